@@ -50,5 +50,5 @@ fn execute() -> u8 {
     };
     let printer = Printer::new(&arguments.global, name);
     let result = arguments::dispatch(&printer, arguments.command);
-    render::conclude(&printer, result)
+    render::print_result(&printer, result)
 }

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use super::admin::{Admin, ClusterView, metadata, resolve};
-use super::connection::within;
+use super::connection::with_timeout;
 use super::error::{CallError, ClientError};
 
 /// If a broker has not answered after this time, the next one is asked too. Most answer earlier.
@@ -63,7 +63,7 @@ async fn parse_one(word: &str) -> Result<SocketAddr, BootstrapError> {
 /// Connects to one of the `bootstrap` brokers, preferring one that knows the controller. Returns the connection and
 /// that broker's cluster metadata, without topics. `timeout` applies to each broker. Fails if the list is empty or no
 /// broker responds.
-pub async fn any(
+pub async fn connect_any(
     bootstrap: &[SocketAddr],
     timeout: Duration,
 ) -> Result<(Admin, ClusterView), BootstrapError> {
@@ -95,7 +95,7 @@ async fn view_of(addr: SocketAddr, timeout: Duration) -> Result<(Admin, ClusterV
         let view = admin.metadata(Some(&[])).await?;
         Ok((admin, view))
     };
-    within(addr, timeout, asking).await
+    with_timeout(addr, timeout, asking).await
 }
 
 /// Waits until every reachable broker lists `topic` in its metadata. Gives up silently after [`LISTING_TIMEOUT`]. The
@@ -120,11 +120,11 @@ pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
 
 /// Connects to the controller, which creates and deletes topics. Uses any broker if no controller is known.
 /// Fails if no broker answers, or if the controller is unreachable.
-pub async fn controller(
+pub async fn connect_to_controller(
     bootstrap: &[SocketAddr],
     timeout: Duration,
 ) -> Result<Admin, BootstrapError> {
-    let (admin, view) = any(bootstrap, timeout).await?;
+    let (admin, view) = connect_any(bootstrap, timeout).await?;
     let controller = view.controller.and_then(|node| view.addr(node));
     match controller {
         Some(addr) if addr != admin.addr() => {
@@ -161,11 +161,11 @@ mod tests {
         let mut cluster = FakeCluster::start(3).await;
         cluster.kill(1).await;
         let addrs = cluster.addrs();
-        let (admin, view) = any(&addrs, SOON).await.unwrap();
+        let (admin, view) = connect_any(&addrs, SOON).await.unwrap();
         assert_eq!(admin.addr(), addrs[1]);
         assert_eq!(view.brokers.len(), 3);
         // The fake cluster's controller is the killed broker.
-        let error = controller(&addrs, SOON).await.unwrap_err();
+        let error = connect_to_controller(&addrs, SOON).await.unwrap_err();
         assert!(matches!(error, BootstrapError::Unreachable(_)));
     }
 
@@ -175,18 +175,21 @@ mod tests {
         cut_off.forget_controller();
         let healthy = FakeCluster::start(1).await;
         let addrs = [cut_off.addrs(), healthy.addrs()].concat();
-        assert_eq!(any(&addrs, SOON).await.unwrap().0.addr(), addrs[1]);
-        assert_eq!(any(&addrs[..1], SOON).await.unwrap().0.addr(), addrs[0]);
+        assert_eq!(connect_any(&addrs, SOON).await.unwrap().0.addr(), addrs[1]);
+        assert_eq!(
+            connect_any(&addrs[..1], SOON).await.unwrap().0.addr(),
+            addrs[0]
+        );
     }
 
     #[tokio::test]
     async fn an_unresponsive_broker_does_not_block_bootstrap() {
         let cluster = FakeCluster::start(3).await;
         let addrs = cluster.addrs();
-        cluster.mute(1);
+        cluster.hang(1);
         // Waiting for the silent broker would exceed the test's timeout.
         let long = Duration::from_hours(1);
-        let found = tokio::time::timeout(SOON, any(&addrs, long)).await;
+        let found = tokio::time::timeout(SOON, connect_any(&addrs, long)).await;
         assert_eq!(found.unwrap().unwrap().0.addr(), addrs[1]);
     }
 }

@@ -39,21 +39,21 @@ pub enum ClientError {
 
 impl ClientError {
     /// The error for a connection to `addr` that could not be established.
-    pub fn refused(addr: SocketAddr, source: io::Error) -> Self {
+    pub fn connect_failed(addr: SocketAddr, source: io::Error) -> Self {
         let source = Arc::new(source);
         Self::Refused { addr, source }
     }
 
     /// The error for a connection to `addr` that has ended.
-    pub fn closed(addr: SocketAddr, why: &str) -> Self {
-        let why = why.into();
-        Self::Closed { addr, why }
+    pub fn closed(addr: SocketAddr, reason: &str) -> Self {
+        let reason = reason.into();
+        Self::Closed { addr, why: reason }
     }
 
     /// The error for an invalid response from the broker at `addr`.
-    pub fn malformed(addr: SocketAddr, why: impl fmt::Display) -> Self {
-        let why = why.to_string().into();
-        Self::Malformed { addr, why }
+    pub fn malformed(addr: SocketAddr, reason: impl fmt::Display) -> Self {
+        let reason = reason.to_string().into();
+        Self::Malformed { addr, why: reason }
     }
 
     /// Builds the non-retriable error for a request that cannot be encoded.

@@ -79,15 +79,15 @@ pub struct FakeCluster {
 }
 
 impl FakeCluster {
-    /// Starts in-process fake brokers with the ids 1 to `brokers`, on free loopback ports.
-    pub async fn start(brokers: i32) -> Self {
+    /// Starts in-process fake brokers with the ids 1 to `broker_count`, on free loopback ports.
+    pub async fn start(broker_count: i32) -> Self {
         let mut cluster = Self {
             state: Shared::default(),
             brokers: BTreeMap::new(),
             muted: Arc::default(),
             unmuted: Arc::default(),
         };
-        for id in 1..=brokers {
+        for id in 1..=broker_count {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             cluster.state().addrs.push(listener.local_addr().unwrap());
             let mut tasks = JoinSet::new();
@@ -107,23 +107,23 @@ impl FakeCluster {
     }
 
     /// Creates a topic. Brokers 1, 2 and so on lead its partitions in turn.
-    pub fn topic(&self, name: &str, partitions: i32) {
+    pub fn create_topic(&self, name: &str, partitions: i32) {
         create(&mut self.state(), name, partitions);
     }
 
-    /// Makes broker `to` the partition's leader, and increments the leader epoch.
-    pub fn move_leader(&self, topic: &str, partition: usize, to: i32) {
+    /// Makes broker `new_leader` the partition's leader, and increments the leader epoch.
+    pub fn move_leader(&self, topic: &str, partition: usize, new_leader: i32) {
         let mut state = self.state();
         let partition = &mut state.topics.get_mut(topic).unwrap()[partition];
-        (partition.leader, partition.epoch) = (to, partition.epoch + 1);
+        (partition.leader, partition.epoch) = (new_leader, partition.epoch + 1);
     }
 
-    /// Makes the next Produce requests for the partition fail without appending, each with the next of `codes`.
-    pub fn refuse(&self, topic: &str, partition: usize, codes: &[i16]) {
+    /// Makes the next Produce requests for the partition fail without appending, each with the next of `error_codes`.
+    pub fn reject_next_produces(&self, topic: &str, partition: usize, error_codes: &[i16]) {
         let mut state = self.state();
         state.topics.get_mut(topic).unwrap()[partition]
             .refusals
-            .extend(codes);
+            .extend(error_codes);
     }
 
     /// Makes the next ListOffsets requests for the partition fail, each with the next of `codes`.
@@ -135,12 +135,12 @@ impl FakeCluster {
     }
 
     /// Returns how many injected ListOffsets errors are still queued for the partition. `refuse_offsets` queues them.
-    pub fn refused_offsets(&self, topic: &str, partition: usize) -> usize {
+    pub fn queued_offset_errors(&self, topic: &str, partition: usize) -> usize {
         self.state().topics[topic][partition].unplaced.len()
     }
 
     /// Makes the fake brokers respond to all further InitProducerId requests with COORDINATOR_NOT_AVAILABLE.
-    pub fn withhold_identities(&self) {
+    pub fn refuse_producer_ids(&self) {
         self.state().without_identities = true;
     }
 
@@ -150,7 +150,7 @@ impl FakeCluster {
     }
 
     /// Rejects batches above `max_bytes`, as the topic config `max.message.bytes` does.
-    pub fn limit(&self, topic: &str, max_bytes: usize) {
+    pub fn limit_batch_size(&self, topic: &str, max_bytes: usize) {
         for partition in self.state().topics.get_mut(topic).unwrap() {
             partition.max_bytes = max_bytes;
         }
@@ -168,12 +168,12 @@ impl FakeCluster {
     }
 
     /// Simulates a hung broker: it stops reading requests, but keeps its sockets open.
-    pub fn mute(&self, broker: i32) {
+    pub fn hang(&self, broker: i32) {
         self.muted.lock().unwrap().push(broker);
     }
 
     /// Number of records in each received batch, in order of arrival.
-    pub fn batches(&self) -> Vec<i32> {
+    pub fn batch_record_counts(&self) -> Vec<i32> {
         self.state().batches.clone()
     }
 

@@ -106,16 +106,16 @@ impl InputRecord {
     }
 
     /// Chooses this record's partition: the one that the record names, or else one by the hash of its key, or else
-    /// round-robin. `number` is the record's position in the input, and `partitions` is the topic's partition count.
+    /// round-robin by `record_index`.
     ///
     /// The result is out of range if the record names a partition that does not exist. Only records copied from the
     /// output of `consume` fall back to the key or round-robin then, because their source topic may have had more
     /// partitions.
-    pub fn choose_partition(&self, number: u64, partitions: u32) -> u32 {
+    pub fn choose_partition(&self, record_index: u64, partition_count: u32) -> u32 {
         match (self.partition, &self.key) {
-            (Some(partition), _) if partition < partitions || !self.is_copy => partition,
-            (_, Some(key)) => partitioner::of_key(key, partitions),
-            (_, None) => (number % u64::from(partitions)) as u32,
+            (Some(partition), _) if partition < partition_count || !self.is_copy => partition,
+            (_, Some(key)) => partitioner::partition_for_key(key, partition_count),
+            (_, None) => (record_index % u64::from(partition_count)) as u32,
         }
     }
 

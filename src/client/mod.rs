@@ -22,7 +22,7 @@ pub mod profiles;
 pub mod status;
 pub mod transactions;
 
-pub use admin::{LeaderlessPartition, leaderless};
+pub use admin::{LeaderlessPartition, leaderless_partitions};
 pub use api::{Api, InVersion};
 pub use connection::{Connection, PendingResponse};
 pub use error::{CallError, ClientError, ErrorCode};

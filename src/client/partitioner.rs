@@ -1,9 +1,9 @@
 //! Chooses the partition of a key as Kafka's own clients do, so that all clients choose the same.
 
 /// The partition of a key: its murmur2 hash modulo the number of partitions.
-pub fn of_key(key: &[u8], partitions: u32) -> u32 {
-    assert!(partitions > 0, "a topic has a partition");
-    (murmur2(key) & 0x7fff_ffff) % partitions
+pub fn partition_for_key(key: &[u8], partition_count: u32) -> u32 {
+    assert!(partition_count > 0, "a topic has a partition");
+    (murmur2(key) & 0x7fff_ffff) % partition_count
 }
 
 /// Murmur2 with Kafka's seed.
@@ -48,6 +48,6 @@ mod tests {
         ] {
             assert_eq!(murmur2(key.as_bytes()) as i32, hash, "{key}");
         }
-        assert!(of_key(b"foobar", 3) < 3);
+        assert!(partition_for_key(b"foobar", 3) < 3);
     }
 }

@@ -44,12 +44,12 @@ pub fn init_request(id: &TransactionalId, timeout: Duration) -> InitProducerIdRe
 }
 
 impl TransactionalProducer {
-    /// Builds the request that adds partitions `0..partitions` of a topic to the transaction. Only for the
+    /// Builds the request that adds partitions `0..partition_count` of a topic to the transaction. Only for the
     /// protocol before KIP-890.
-    pub fn add_partitions(&self, topic: &str, partitions: u32) -> AddPartitionsToTxnRequest {
+    pub fn add_partitions(&self, topic: &str, partition_count: u32) -> AddPartitionsToTxnRequest {
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(topic_name(topic))
-            .with_partitions((0..partitions as i32).collect());
+            .with_partitions((0..partition_count as i32).collect());
         AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(self.id.clone())
             .with_v3_and_below_producer_id(self.identity.id.into())
@@ -59,7 +59,7 @@ impl TransactionalProducer {
 
     /// Builds the request that adds a consumer group's offsets to this producer's transaction. Only for the protocol
     /// before KIP-890.
-    pub fn add_group(&self, group: &str) -> AddOffsetsToTxnRequest {
+    pub fn add_offsets_request(&self, group: &str) -> AddOffsetsToTxnRequest {
         AddOffsetsToTxnRequest::default()
             .with_transactional_id(self.id.clone())
             .with_producer_id(self.identity.id.into())
@@ -69,14 +69,14 @@ impl TransactionalProducer {
 
     /// Adds this producer's transactional id to a Produce request, and picks the request's API version. The version
     /// tells the broker whether to add the partitions to the transaction itself (KIP-890).
-    pub fn produce(&self, request: ProduceRequest) -> InVersion<ProduceRequest> {
+    pub fn produce_request(&self, request: ProduceRequest) -> InVersion<ProduceRequest> {
         self.versioned(request.with_transactional_id(Some(self.id.clone())), 12)
     }
 
     /// Builds a TxnOffsetCommit request (KIP-98), which commits `offset` for the consumer group `group` as part of the
     /// transaction. `offset` is the next offset to read. The request carries no member id, so the group must have no
     /// members.
-    pub fn commit_offset(
+    pub fn offset_commit_request(
         &self,
         group: &str,
         topic: &str,
@@ -100,7 +100,7 @@ impl TransactionalProducer {
     }
 
     /// Builds the request that commits or aborts the transaction, without sending it.
-    pub fn end(&self, result: TransactionResult) -> InVersion<EndTxnRequest> {
+    pub fn end_request(&self, result: TransactionResult) -> InVersion<EndTxnRequest> {
         let request = EndTxnRequest::default()
             .with_transactional_id(self.id.clone())
             .with_producer_id(self.identity.id.into())

@@ -142,7 +142,7 @@ impl Bug {
     }
 
     /// Reverses [`Self::name`]; `None` for an unknown name.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::from_str(name, false).ok()
     }
 
@@ -162,9 +162,9 @@ mod tests {
     #[test]
     fn the_name_of_every_planted_bug_parses_back_to_that_bug() {
         for bug in Bug::value_variants() {
-            assert_eq!(Bug::named(&bug.name()), Some(*bug));
+            assert_eq!(Bug::from_name(&bug.name()), Some(*bug));
         }
         assert_eq!(Bug::FetchSkipsABatch.name(), "fetch-skips-a-batch");
-        assert_eq!(Bug::named("no-such-bug"), None);
+        assert_eq!(Bug::from_name("no-such-bug"), None);
     }
 }

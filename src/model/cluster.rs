@@ -93,7 +93,7 @@ pub struct PortPlan(pub Vec<NodePorts>);
 
 impl PortPlan {
     /// The ports of `node`. Panics if the node is not in this plan.
-    pub fn of(&self, node: NodeId) -> NodePorts {
+    pub fn ports_of(&self, node: NodeId) -> NodePorts {
         self.0[node.position()]
     }
 
@@ -123,7 +123,7 @@ pub struct ClusterSpec {
     pub direct: bool,
     /// Whether the directory is deleted when the cluster stops.
     pub ephemeral: bool,
-    #[serde(default, skip_serializing_if = "Engine::is_own")]
+    #[serde(default, skip_serializing_if = "Engine::is_built_in")]
     pub engine: Engine,
     /// The relays through which all clients connect. Their ports change with each start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,7 +149,7 @@ pub struct ClientListener {
 impl ClientListener {
     /// Creates the listener settings for the relays that Kafka clients connect to. The relays bind and advertise
     /// `address`. No ports are assigned yet.
-    pub fn on(address: Ipv4Addr) -> Self {
+    pub fn new(address: Ipv4Addr) -> Self {
         Self {
             address,
             host: address.to_string(),
@@ -180,7 +180,7 @@ impl ClusterSpec {
     /// The port on 127.0.0.1 at which clients reach a node.
     pub fn advertised_port(&self, node: NodeId) -> u16 {
         let relays = self.client_links.as_ref();
-        relays.map_or(self.ports.of(node).kafka, |links| {
+        relays.map_or(self.ports.ports_of(node).kafka, |links| {
             links.ports[node.position()]
         })
     }
@@ -189,17 +189,17 @@ impl ClusterSpec {
     /// fault-injecting relay, this is the relay's port. Otherwise it is the node's own Kafka port.
     pub fn port_in_metadata(&self, node: NodeId) -> u16 {
         match &self.client_links {
-            Some(relays) if relays.can_be_bypassed => self.ports.of(node).kafka,
+            Some(relays) if relays.can_be_bypassed => self.ports.ports_of(node).kafka,
             _ => self.advertised_port(node),
         }
     }
 
     /// The number of nodes.
-    pub fn nodes(&self) -> usize {
+    pub fn node_count(&self) -> usize {
         self.ports.0.len()
     }
 
     pub fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
-        (1..=self.nodes() as u64).map(NodeId)
+        (1..=self.node_count() as u64).map(NodeId)
     }
 }

@@ -107,7 +107,7 @@ impl Invariant {
     }
 
     /// Returns the invariant's human-readable name for messages and reports, such as `acked is durable`.
-    pub fn words(self) -> &'static str {
+    pub fn display_name(self) -> &'static str {
         match self {
             Self::AckedIsDurable => "acked is durable",
             Self::OneOffsetOneValue => "one offset, one value",
@@ -135,7 +135,7 @@ impl Invariant {
 
 impl fmt::Display for Invariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.words())
+        f.write_str(self.display_name())
     }
 }
 

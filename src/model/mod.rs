@@ -33,7 +33,7 @@ pub use node::{NodeSpec, Peer};
 pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal};
 pub use settings::{InternalTopicSettings, SettingError, Settings, SyncMode};
-pub use spelling::similar;
+pub use spelling::closest_match;
 pub use status::{
     LastingRetry, LinkStatus, LostRecords, MetadataStatus, NodeStatus, PartitionStatus,
     ReplicaRole, StuckReplica,

@@ -177,29 +177,29 @@ impl Settings {
     }
 
     /// Returns the replication factor of a new topic: the setting `default.replication.factor`. If that is not set,
-    /// returns 3, capped at `nodes`, the number of nodes in the cluster.
-    pub fn replication_factor(&self, nodes: usize) -> usize {
-        let default = defaults::REPLICATION_FACTOR.min(nodes);
+    /// returns 3, capped at `node_count`.
+    pub fn replication_factor(&self, node_count: usize) -> usize {
+        let default = defaults::REPLICATION_FACTOR.min(node_count);
         self.number("default.replication.factor", default)
     }
 
     /// Number of replicas that must have a record before it is acked with acks=all. The default
-    /// lets a topic with `replicas` replicas survive the loss of one.
-    pub fn min_insync_replicas(&self, replicas: usize) -> usize {
+    /// lets a topic with `replica_count` replicas survive the loss of one.
+    pub fn min_insync_replicas(&self, replica_count: usize) -> usize {
         self.number(
             "min.insync.replicas",
-            defaults::MIN_INSYNC_REPLICAS.clamp(1, replicas.saturating_sub(1).max(1)),
+            defaults::MIN_INSYNC_REPLICAS.clamp(1, replica_count.saturating_sub(1).max(1)),
         )
     }
 
-    /// The settings of `__consumer_offsets` in a cluster of `nodes` nodes.
-    pub fn offsets_topic(&self, nodes: usize) -> InternalTopicSettings {
-        self.internal_topic("offsets.topic", nodes)
+    /// The settings of `__consumer_offsets` in a cluster of `node_count` nodes.
+    pub fn offsets_topic(&self, node_count: usize) -> InternalTopicSettings {
+        self.internal_topic("offsets.topic", node_count)
     }
 
-    /// The settings of `__transaction_state` in a cluster of `nodes` nodes.
-    pub fn transaction_topic(&self, nodes: usize) -> InternalTopicSettings {
-        self.internal_topic("transaction.state.log", nodes)
+    /// The settings of `__transaction_state` in a cluster of `node_count` nodes.
+    pub fn transaction_topic(&self, node_count: usize) -> InternalTopicSettings {
+        self.internal_topic("transaction.state.log", node_count)
     }
 
     fn internal_topic(&self, prefix: &str, nodes: usize) -> InternalTopicSettings {
@@ -300,7 +300,7 @@ impl Settings {
     }
 
     /// The time after which an idle connection is closed.
-    pub fn connection_idle(&self) -> Duration {
+    pub fn connection_idle_timeout(&self) -> Duration {
         self.millis("connections.max.idle.ms", defaults::CONNECTION_IDLE)
     }
 
@@ -348,7 +348,7 @@ impl Settings {
     }
 
     /// When writes are flushed to disk (`storage.sync`). The default is [`SyncMode::Always`].
-    pub fn sync(&self) -> SyncMode {
+    pub fn sync_mode(&self) -> SyncMode {
         match self.0.get("storage.sync").map(String::as_str) {
             Some("os") => SyncMode::Os,
             _ => SyncMode::Always,
@@ -358,7 +358,7 @@ impl Settings {
     /// The planted bug to activate; `None` if the setting `bug` names none.
     #[cfg(feature = "planted-bugs")]
     pub fn bug(&self) -> Option<super::Bug> {
-        super::Bug::named(self.0.get("bug")?)
+        super::Bug::from_name(self.0.get("bug")?)
     }
 
     /// Size of a write-ahead log file in bytes.

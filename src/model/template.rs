@@ -26,9 +26,9 @@ pub struct LineError {
 }
 
 impl LineError {
-    /// An error for the line that contains byte `offset` of `file`, which is the file's text.
-    pub fn at(file: &str, offset: usize, message: impl Into<String>) -> Self {
-        let before = file.get(..offset).unwrap_or(file);
+    /// An error for the line that contains byte `offset` of `file_text`.
+    pub fn at(file_text: &str, offset: usize, message: impl Into<String>) -> Self {
+        let before = file_text.get(..offset).unwrap_or(file_text);
         Self {
             line: before.matches('\n').count() + 1,
             message: message.into(),
@@ -36,11 +36,11 @@ impl LineError {
     }
 }
 
-/// Parses `file`, the text of a TOML file. Fails with the line number if the text is not TOML or does not match `T`.
-pub fn parse_toml<T: DeserializeOwned>(file: &str) -> Result<T, LineError> {
-    toml::from_str(file).map_err(|error| {
+/// Parses TOML text. Fails with the line number if the text is not TOML or does not match `T`.
+pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, LineError> {
+    toml::from_str(text).map_err(|error| {
         let offset = error.span().map_or(0, |span| span.start);
-        LineError::at(file, offset, error.message())
+        LineError::at(text, offset, error.message())
     })
 }
 
@@ -66,25 +66,29 @@ impl Template {
         found.filter_map(|found| Some(found.name("name")?.as_str()))
     }
 
-    /// Checks that the template uses only placeholders from `known`. The error names the first unknown placeholder and
-    /// its line in `file`, which is the text that the template was parsed from.
-    pub fn check(&self, file: &str, known: &[&str]) -> Result<(), LineError> {
-        let Some(name) = self.placeholders().find(|name| !known.contains(name)) else {
+    /// Checks that the template uses only placeholders from `known_names`. The error names the first unknown
+    /// placeholder and its line in `source_text`, which is the text that the template was parsed from.
+    pub fn check(&self, source_text: &str, known_names: &[&str]) -> Result<(), LineError> {
+        let Some(name) = self.placeholders().find(|name| !known_names.contains(name)) else {
             return Ok(());
         };
         let start = self.0.span().start;
-        let within = file[self.0.span()].find(&format!("{{{name}}}"));
+        let within = source_text[self.0.span()].find(&format!("{{{name}}}"));
         let message = format!(
             "unknown placeholder {{{name}}}; known are {}",
-            known.join(", ")
+            known_names.join(", ")
         );
-        Err(LineError::at(file, start + within.unwrap_or(0), message))
+        Err(LineError::at(
+            source_text,
+            start + within.unwrap_or(0),
+            message,
+        ))
     }
 
-    /// Replaces each placeholder with the result of `value` for its name.
-    pub fn fill(&self, value: impl Fn(&str) -> String) -> String {
+    /// Replaces each placeholder with the result of `value_of` for its name.
+    pub fn fill(&self, value_of: impl Fn(&str) -> String) -> String {
         let replace = |found: &Captures| match (found.name("name"), found.name("text")) {
-            (Some(name), _) => value(name.as_str()),
+            (Some(name), _) => value_of(name.as_str()),
             (None, Some(text)) => text.as_str().to_owned(),
             (None, None) => found[0].to_owned(),
         };

@@ -46,11 +46,11 @@ impl Voters {
         self.all.contains(&node)
     }
 
-    /// Whether `counts` returns true for a majority of the Raft voters. During a membership change, this must hold for
-    /// both the old and the new voters.
-    pub fn have_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+    /// Whether `predicate` returns true for a majority of the Raft voters. During a membership change, this must hold
+    /// for both the old and the new voters.
+    pub fn have_majority(&self, predicate: impl Fn(NodeId) -> bool) -> bool {
         self.configurations.iter().all(|voters| {
-            let accepted = voters.iter().filter(|voter| counts(**voter));
+            let accepted = voters.iter().filter(|voter| predicate(**voter));
             accepted.count() > voters.len() / 2
         })
     }

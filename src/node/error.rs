@@ -11,20 +11,20 @@ pub struct FatalError {
 
 impl FatalError {
     /// Creates the error for something that the node needs but cannot use, such as a port or its data directory. The
-    /// node exits with [`NodeExit::Precondition`] and the message `what`.
-    pub fn precondition(what: String) -> Self {
+    /// node exits with [`NodeExit::Precondition`].
+    pub fn precondition(message: String) -> Self {
         Self {
             exit: NodeExit::Precondition,
-            what,
+            what: message,
             hint: None,
         }
     }
 
-    /// Wraps an I/O error with the message `{what}: {error}`. The node exits with [`NodeExit::Precondition`].
-    pub fn io(what: &str, error: &std::io::Error) -> Self {
+    /// Wraps an I/O error with the message `{context}: {error}`. The node exits with [`NodeExit::Precondition`].
+    pub fn io(context: &str, error: &std::io::Error) -> Self {
         Self {
             exit: NodeExit::Precondition,
-            what: format!("{what}: {error}"),
+            what: format!("{context}: {error}"),
             hint: None,
         }
     }

@@ -39,7 +39,7 @@ impl PeerHandler for PeerRequestRouter {
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         match method {
             PeerMethod::Search => match self.search.borrow().clone() {
-                Some(search) => search.answer(payload).boxed(),
+                Some(search) => search.handle_peer_request(payload).boxed(),
                 None => async { Err(PeerError::NoSearch) }.boxed(),
             },
             PeerMethod::Broker => match self.broker.borrow().clone() {

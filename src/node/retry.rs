@@ -28,33 +28,37 @@ struct FailingWork {
 pub struct Retry(Option<u64>);
 
 impl Retry {
-    /// Records that an operation on the Raft group `group` failed with the error `why`, so that the node's status can
-    /// report it. `what` names the operation as a verb phrase, such as "compact the log".
-    pub fn record_failure(&mut self, what: &'static str, group: GroupId, why: impl Display) {
+    /// Records that `operation` failed on a Raft group, so that the node's status can report it. `operation` is a verb
+    /// phrase, such as "compact the log".
+    pub fn record_failure(&mut self, operation: &'static str, group: GroupId, error: impl Display) {
         let id = *self
             .0
             .get_or_insert_with(|| NEXT_ID.fetch_add(1, Ordering::Relaxed));
-        let (why, mut failing) = (why.to_string(), failing());
+        let (error, mut failing) = (error.to_string(), failing());
         let since = failing
             .get(&id)
             .map_or_else(Instant::now, |work| work.since);
         failing.insert(
             id,
             FailingWork {
-                what,
+                what: operation,
                 group,
-                why,
+                why: error,
                 since,
             },
         );
     }
 
-    /// Records whether an attempt at the operation `what`, such as "compact the log", has failed. `failure` holds the
-    /// affected Raft group and the cause, or is `None` after a success. The node's status reports the failure until an
-    /// attempt succeeds.
-    pub fn record_attempt(&mut self, what: &'static str, failure: Option<(GroupId, impl Display)>) {
+    /// Records whether an attempt at `operation`, such as "compact the log", has failed. `failure` holds the affected
+    /// Raft group and the cause, or is `None` after a success. The node's status reports the failure until an attempt
+    /// succeeds.
+    pub fn record_attempt(
+        &mut self,
+        operation: &'static str,
+        failure: Option<(GroupId, impl Display)>,
+    ) {
         match failure {
-            Some((group, why)) => self.record_failure(what, group, why),
+            Some((group, why)) => self.record_failure(operation, group, why),
             None => self.end(),
         }
     }
@@ -79,7 +83,7 @@ fn failing() -> MutexGuard<'static, BTreeMap<u64, FailingWork>> {
 
 /// Lists this node's operations that have been failing for at least [`SHOWN_AFTER`], for the `status` command. `node`
 /// is this node's id, and `name_of` returns the display name of a Raft group.
-pub fn lasting(node: NodeId, name_of: impl Fn(GroupId) -> String) -> Vec<LastingRetry> {
+pub fn lasting_failures(node: NodeId, name_of: impl Fn(GroupId) -> String) -> Vec<LastingRetry> {
     let failing = failing();
     let lasting = failing
         .values()

@@ -45,9 +45,9 @@ pub async fn wait_for_shutdown(has_parent: HasParent) -> std::io::Result<Shutdow
 /// Waits for a second stop request, after which the node must stop immediately. A stop request is SIGTERM, SIGINT or,
 /// if the node has a parent process, the end of stdin.
 ///
-/// If the `first` request was the end of stdin, only a signal counts, because stdin would report its end again at once.
-pub async fn wait_for_forced_shutdown(has_parent: HasParent, first: ShutdownRequest) {
-    let has_parent = match first {
+/// If `first_request` was the end of stdin, only a signal counts, because stdin would report its end again at once.
+pub async fn wait_for_forced_shutdown(has_parent: HasParent, first_request: ShutdownRequest) {
+    let has_parent = match first_request {
         ShutdownRequest::Graceful => has_parent,
         ShutdownRequest::Immediate => HasParent::No,
     };

@@ -10,9 +10,9 @@ use tokio_util::task::TaskTracker;
 
 use super::broker::Broker;
 use super::cluster::{
-    Cluster, KafkaPortGate, Readiness, reconcile_replicas, run_metadata_contact,
-    run_node_maintenance, run_preferred_leaders, run_readiness, run_reassignments, run_recovery,
-    run_space,
+    Cluster, KafkaPortGate, Readiness, monitor_disk_space, reconcile_replicas,
+    run_metadata_contact, run_node_maintenance, run_preferred_leaders, run_readiness,
+    run_reassignments, run_recovery,
 };
 use super::error::FatalError;
 use super::identity::{self, StoredIndex};
@@ -86,12 +86,12 @@ pub async fn run_node(spec: NodeSpec) -> Result<(), FatalError> {
             request.map_err(|error| FatalError::io("cannot wait for signals", &error))?
         }
         error = &mut broker => return Err(FatalError::precondition(error)),
-        failed = node.cluster.storage.failed() => return Err(disk_failed(&failed)),
+        failed = node.cluster.storage.wait_for_failure() => return Err(disk_failed(&failed)),
         failed = wait_for_fatal_error(&node.cluster) => return Err(disk_failed(&failed)),
     };
     report(&NodeReport::Leaving);
     node.leaving.send_replace(true);
-    node.cluster.links.leave();
+    node.cluster.links.announce_shutdown();
     tokio::select! {
         () = leave(&node, request, &mut broker, stop) => {}
         () = shutdown::wait_for_forced_shutdown(has_parent, request) => tracing::warn!("second stop request: exiting"),
@@ -196,7 +196,7 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
     tasks.spawn(run_recovery(cluster.clone()));
     tasks.spawn(reconcile_replicas(cluster.clone()));
     tasks.spawn(run_node_maintenance(cluster.clone(), ticks, noop_term));
-    tasks.spawn(run_space(cluster.clone()));
+    tasks.spawn(monitor_disk_space(cluster.clone()));
     tasks.spawn(run_metadata_contact(cluster.clone()));
     tasks.spawn(run_reassignments(cluster.clone()));
     tasks.spawn(run_preferred_leaders(cluster.clone(), leaving.subscribe()));
@@ -300,9 +300,9 @@ async fn start_metadata_group(
     cluster: &Cluster,
     applier: MetadataApplier,
 ) -> Result<(), FatalError> {
-    let log = cluster.storage.group(GroupId::METADATA, LogKind::Opaque);
+    let log = cluster.storage.open_log(GroupId::METADATA, LogKind::Opaque);
     let log = log.map_err(|error| storage_failed(&error))?;
-    planted_bugs::found_metadata(log.state().last.map(|last| last.index));
+    planted_bugs::record_startup_index(log.state().last.map(|last| last.index));
     let members = GroupMembership {
         me: MemberId::new(cluster.spec.node, 0),
         nodes: ReplicaNodes::fixed(cluster.spec.node_ids()),
@@ -340,7 +340,7 @@ fn search_lag_reader(index: Search) -> http::SearchLagReader {
 
 fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
     let options = StorageOptions {
-        sync: spec.settings.sync(),
+        sync: spec.settings.sync_mode(),
         wal_bytes: spec.settings.wal_bytes(),
         segment_bytes: spec.settings.segment_bytes(),
         voter_check: Some(VoterCheck {

@@ -38,26 +38,26 @@ pub struct AcquiredPorts {
 /// attempt finds a port in use.
 pub fn acquire(
     locks: &PortLocks,
-    nodes: usize,
+    node_count: usize,
     layout: &PortLayout,
     policy: PlanPolicy,
 ) -> Result<AcquiredPorts, LeaseError> {
     match policy {
         PlanPolicy::Asked(base) => {
-            let lease = lease(locks, plan(nodes, base, layout)?)?;
+            let lease = lease(locks, plan(node_count, base, layout)?)?;
             Ok(AcquiredPorts { lease, moved_by: 0 })
         }
         PlanPolicy::Default => {
-            let highest = highest_base(nodes)?;
+            let highest = highest_base(node_count)?;
             let bases = (PORT_BASE..=highest).step_by(PORT_MOVE.into());
-            let (lease, base) = first_free(locks, nodes, layout, bases)?;
+            let (lease, base) = first_free(locks, node_count, layout, bases)?;
             let moved_by = base - PORT_BASE;
             Ok(AcquiredPorts { lease, moved_by })
         }
         PlanPolicy::Random => {
-            let highest = highest_base(nodes)?.min(RANDOM_TO - 1);
+            let highest = highest_base(node_count)?.min(RANDOM_TO - 1);
             let bases = (0..RANDOM_TRIES).map(|_| random_base(highest));
-            let (lease, _) = first_free(locks, nodes, layout, bases)?;
+            let (lease, _) = first_free(locks, node_count, layout, bases)?;
             Ok(AcquiredPorts { lease, moved_by: 0 })
         }
     }

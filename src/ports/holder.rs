@@ -19,11 +19,11 @@ impl fmt::Display for PortHolder {
 /// The process that listens on a loopback port. `None` if there is none, or if it is not visible to
 /// this user.
 pub fn holder_of(port: u16) -> Option<PortHolder> {
-    named(listening_pid(port)?)
+    find_process(listening_pid(port)?)
 }
 
 /// A running process and its name; `None` if no process has this pid.
-pub fn named(pid: u32) -> Option<PortHolder> {
+pub fn find_process(pid: u32) -> Option<PortHolder> {
     let name = ProcessInfo::of(pid)?.name;
     Some(PortHolder { pid, name })
 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 
-use super::holder::{PortHolder, named};
+use super::holder::{PortHolder, find_process};
 
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
@@ -45,7 +45,7 @@ impl PortLocks {
     /// All supervisors of a user must use the same path. Fails if the directory cannot be created or is not
     /// private to this user.
     pub fn open(directory: &Path) -> Result<Self, LockError> {
-        match create_private(directory) {
+        match create_private_dir(directory) {
             Ok(true) => {}
             Ok(false) => return Err(LockError::Foreign(directory.to_owned())),
             Err(source) => return Err(io_error(directory, source)),
@@ -80,7 +80,7 @@ impl PortLocks {
 
 /// Creates a directory with mode 0700 if it is missing. Returns false if the path is not a directory, belongs
 /// to another user, or other users have access to it. Fails if it cannot be created or inspected.
-pub fn create_private(directory: &Path) -> io::Result<bool> {
+pub fn create_private_dir(directory: &Path) -> io::Result<bool> {
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
@@ -109,7 +109,7 @@ fn lock_holder(file: &mut File) -> Option<PortHolder> {
     let mut text = String::new();
     file.rewind().ok()?;
     file.take(20).read_to_string(&mut text).ok()?;
-    named(text.trim().parse().ok()?)
+    find_process(text.trim().parse().ok()?)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ mod tests;
 pub use acquire::{AcquiredPorts, PlanPolicy, acquire};
 pub use holder::{PortHolder, holder_of};
 pub use lease::{LeaseError, PortLease, PortTaken, find_taken, lease};
-pub use locks::{LockError, PortLocks, create_private};
+pub use locks::{LockError, PortLocks, create_private_dir};
 pub use loopback::{
     ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,
 };

@@ -70,7 +70,7 @@ impl From<SearchPortUse> for PortLayout {
 impl PortLayout {
     /// Returns the base port of `service` if the broker implementation hardcodes it. Each node then listens on that
     /// port plus its node id. Returns `None` if the port is configurable.
-    pub fn fixed(&self, service: Service) -> Option<u16> {
+    pub fn fixed_base_port(&self, service: Service) -> Option<u16> {
         Some(*self.engine.file()?.fixed_ports.get(&service)?.get_ref())
     }
 
@@ -86,7 +86,7 @@ impl PortLayout {
     /// Whether this `port` of `service` changes with the base port (`--port-base`). False for a port that is configured
     /// explicitly.
     pub fn moves_with_base(&self, service: Service, port: u16) -> bool {
-        self.fixed(service).is_none() && !self.kafka.contains(&port)
+        self.fixed_base_port(service).is_none() && !self.kafka.contains(&port)
     }
 
     fn has(&self, service: Service) -> bool {
@@ -99,7 +99,7 @@ impl PortLayout {
     }
 
     fn ports(&self, base: u16, position: u16) -> NodePorts {
-        let port = |service| match self.fixed(service) {
+        let port = |service| match self.fixed_base_port(service) {
             Some(fixed) => fixed + position + 1,
             None => base + position * PORT_STRIDE + service as u16,
         };
@@ -119,28 +119,31 @@ impl PortLayout {
     }
 }
 
-/// Assigns ports to a cluster whose node count is `nodes`. By default, node i gets the Kafka port `base` + 100·(i-1),
-/// and its other services follow in the order of [`Service::ALL`]. `layout` selects the services, and can override the
-/// Kafka ports.
+/// Assigns ports to a cluster's nodes. By default, node i gets the Kafka port `base_port` + 100·(i-1), and its other
+/// services follow in the order of [`Service::ALL`]. `layout` selects the services, and can override the Kafka ports.
 ///
-/// Fails if the node count is invalid, `base` is 0, a port would be out of range, or two services would share a port.
-pub fn plan(nodes: usize, base: u16, layout: &PortLayout) -> Result<PortPlan, PlanError> {
-    let highest_base = highest_base(nodes)?;
-    if base == 0 {
+/// Fails if `node_count` is invalid, `base_port` is 0, a port would be out of range, or two services would share a
+/// port.
+pub fn plan(node_count: usize, base_port: u16, layout: &PortLayout) -> Result<PortPlan, PlanError> {
+    let highest_base = highest_base(node_count)?;
+    if base_port == 0 {
         return Err(PlanError::Zero);
     }
-    let nodes = nodes as u16;
-    if base > highest_base {
-        let above = (nodes - 1) * PORT_STRIDE + LAST_SERVICE;
+    let node_count = node_count as u16;
+    if base_port > highest_base {
+        let above = (node_count - 1) * PORT_STRIDE + LAST_SERVICE;
         return Err(PlanError::Ceiling {
-            nodes,
-            base,
-            highest: u32::from(base) + u32::from(above),
+            nodes: node_count,
+            base: base_port,
+            highest: u32::from(base_port) + u32::from(above),
             highest_base,
         });
     }
-    let of_node = |position: u16| layout.ports(base, position);
-    let (plan, mut seen) = (PortPlan((0..nodes).map(of_node).collect()), HashSet::new());
+    let of_node = |position: u16| layout.ports(base_port, position);
+    let (plan, mut seen) = (
+        PortPlan((0..node_count).map(of_node).collect()),
+        HashSet::new(),
+    );
     let twice = plan
         .0
         .iter()
@@ -169,7 +172,7 @@ mod tests {
     #[test]
     fn default_ports_start_at_9092_and_increase_by_100_per_node() {
         let plan = plan(3, PORT_BASE, &SearchPortUse::On.into()).unwrap();
-        let third = plan.of(NodeId(3));
+        let third = plan.ports_of(NodeId(3));
         assert_eq!(
             (
                 third.kafka,
@@ -179,7 +182,7 @@ mod tests {
             ),
             (9292, 9293, 9294, Some(9295))
         );
-        assert_eq!(plan.of(NodeId(1)).raft, 9093);
+        assert_eq!(plan.ports_of(NodeId(1)).raft, 9093);
     }
 
     #[test]
@@ -197,7 +200,7 @@ mod tests {
     #[test]
     fn a_node_gets_no_search_port_if_search_is_disabled() {
         let plan = plan(1, 9092, &SearchPortUse::Off.into()).unwrap();
-        assert_eq!(plan.of(NodeId(1)).search, None);
+        assert_eq!(plan.ports_of(NodeId(1)).search, None);
     }
 
     #[test]

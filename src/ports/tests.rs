@@ -44,7 +44,7 @@ fn taken(result: Result<PortLease, LeaseError>) -> PortTaken {
 fn a_reserved_port_refuses_connections_before_its_node_listens() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
-    let ports = lease.plan().of(NodeId(1));
+    let ports = lease.plan().ports_of(NodeId(1));
     for (_, port) in ports.services() {
         for family in families() {
             let error = dial(family.address(port)).unwrap_err();
@@ -57,7 +57,7 @@ fn a_reserved_port_refuses_connections_before_its_node_listens() {
 async fn a_port_stays_reserved_for_the_cluster_after_its_node_exits() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
-    let port = lease.plan().of(NodeId(1)).kafka;
+    let port = lease.plan().ports_of(NodeId(1)).kafka;
     for _life in 0..2 {
         let listeners = bind_loopback(port).unwrap();
         for listener in listeners {
@@ -82,7 +82,7 @@ async fn connections_in_time_wait_do_not_block_a_port_reservation() {
     let (_place, locks) = locks();
     let first = random(&locks, 1);
     let plan = first.plan().clone();
-    for listener in bind_loopback(plan.of(NodeId(1)).kafka).unwrap() {
+    for listener in bind_loopback(plan.ports_of(NodeId(1)).kafka).unwrap() {
         let client = dial(listener.local_addr().unwrap()).unwrap();
         drop(listener.accept().await.unwrap());
         drop(client);
@@ -99,7 +99,7 @@ async fn a_port_can_be_reserved_while_old_connections_on_it_are_in_time_wait() {
     drop(first);
     for family in families() {
         // std sets SO_REUSEADDR and not SO_REUSEPORT, as most servers do.
-        let listener = TcpListener::bind(family.address(plan.of(NodeId(1)).kafka)).unwrap();
+        let listener = TcpListener::bind(family.address(plan.ports_of(NodeId(1)).kafka)).unwrap();
         let client = dial(listener.local_addr().unwrap()).unwrap();
         drop(listener.accept().unwrap());
         drop(client);
@@ -114,7 +114,7 @@ fn launchers_with_different_lock_directories_cannot_reserve_the_same_port() {
     let (_elsewhere, theirs) = locks();
     let lease = random(&mine, 1);
     let second = taken(super::lease(&theirs, lease.plan().clone()));
-    assert_eq!(second.port, lease.plan().of(NodeId(1)).kafka);
+    assert_eq!(second.port, lease.plan().ports_of(NodeId(1)).kafka);
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_port_bound_on_either_ipv4_or_ipv6_cannot_be_reserved() {
         let lease = random(&locks, 1);
         let plan = lease.plan().clone();
         drop(lease);
-        let ports = plan.of(NodeId(1));
+        let ports = plan.ports_of(NodeId(1));
         let _stranger = TcpListener::bind(family.address(ports.metrics.unwrap())).unwrap();
         let found = taken(super::lease(&locks, plan));
         assert_eq!(
@@ -145,7 +145,7 @@ fn a_raft_port_can_be_reserved_on_ipv4_even_if_it_is_in_use_on_ipv6() {
     let lease = random(&locks, 1);
     let plan = lease.plan().clone();
     drop(lease);
-    let _stranger = TcpListener::bind(Family::V6.address(plan.of(NodeId(1)).raft)).unwrap();
+    let _stranger = TcpListener::bind(Family::V6.address(plan.ports_of(NodeId(1)).raft)).unwrap();
     super::lease(&locks, plan).unwrap();
 }
 
@@ -155,7 +155,7 @@ fn a_port_reservation_that_fails_on_one_port_releases_the_others() {
     let lease = random(&locks, 2);
     let plan = lease.plan().clone();
     drop(lease);
-    let last = plan.of(NodeId(2)).search.unwrap();
+    let last = plan.ports_of(NodeId(2)).search.unwrap();
     let stranger = TcpListener::bind(Family::V4.address(last)).unwrap();
     assert_eq!(taken(super::lease(&locks, plan.clone())).port, last);
     drop(stranger);
@@ -181,7 +181,7 @@ fn concurrent_launchers_get_disjoint_ports() {
         assert!(mine.is_disjoint(&theirs), "{mine:?} {theirs:?}");
         assert_ne!(one.moved_by, two.moved_by);
         for acquired in [&one, &two] {
-            let kafka = acquired.lease.plan().of(NodeId(1)).kafka;
+            let kafka = acquired.lease.plan().ports_of(NodeId(1)).kafka;
             assert_eq!(kafka, PORT_BASE + acquired.moved_by);
         }
     }
@@ -191,7 +191,7 @@ fn concurrent_launchers_get_disjoint_ports() {
 fn reserving_ports_fails_if_the_requested_base_port_is_taken() {
     let (_place, locks) = locks();
     let lease = random(&locks, 1);
-    let base = lease.plan().of(NodeId(1)).kafka;
+    let base = lease.plan().ports_of(NodeId(1)).kafka;
     let asked = acquire(
         &locks,
         1,
@@ -212,7 +212,7 @@ fn checking_for_port_conflicts_reports_every_port_in_use_and_reserves_none() {
     let plan = lease.plan().clone();
     assert_eq!(find_taken(&locks, &plan).unwrap().len(), 8);
     drop(lease);
-    let ports = plan.of(NodeId(2));
+    let ports = plan.ports_of(NodeId(2));
     let _stranger = TcpListener::bind(Family::V4.address(ports.raft)).unwrap();
     let found = find_taken(&locks, &plan).unwrap();
     assert_eq!(found.len(), 1);

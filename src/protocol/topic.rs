@@ -8,7 +8,7 @@ const MAX_LEN: usize = 249;
 /// Checks a topic name: 1 to 249 characters of `[a-zA-Z0-9._-]`, but neither `.` nor `..`.
 ///
 /// The error is a reason that can be shown to the user.
-pub fn valid_name(name: &str) -> Result<(), &'static str> {
+pub fn check_name(name: &str) -> Result<(), &'static str> {
     match name {
         "" => Err("a topic name cannot be empty"),
         "." | ".." => Err("a topic name cannot be . or .."),
@@ -37,7 +37,7 @@ mod tests {
             "A.b-C_9",
             longest.as_str(),
         ] {
-            assert_eq!(valid_name(name), Ok(()), "{name}");
+            assert_eq!(check_name(name), Ok(()), "{name}");
         }
     }
 
@@ -54,7 +54,7 @@ mod tests {
             ("ä", "only ASCII"),
             ("a\0", "only ASCII"),
         ] {
-            assert!(valid_name(name).unwrap_err().contains(reason), "{name:?}");
+            assert!(check_name(name).unwrap_err().contains(reason), "{name:?}");
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::client::bootstrap::BootstrapError;
 use crate::client::{CallError, ClientError};
 use crate::supervisor::ControlError;
 
-/// The poll interval of [`until`].
+/// The poll interval of [`poll_until`].
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
 
 #[derive(Debug, thiserror::Error)]
@@ -65,8 +65,8 @@ pub enum Unmet {
 
 impl Unmet {
     /// An unmet condition, described by what was observed instead.
-    pub fn observed(what: impl Display) -> Self {
-        Self::Observed(what.to_string())
+    pub fn observed(observation: impl Display) -> Self {
+        Self::Observed(observation.to_string())
     }
 }
 
@@ -82,35 +82,39 @@ macro_rules! unmet {
 }
 pub(crate) use unmet;
 
-/// Calls `look` repeatedly until it returns `Ok`. If that takes longer than `within`, returns
-/// [`ScenarioError::TimedOut`] with the last error. `what` describes the awaited condition for the error message.
-pub async fn until<T>(
-    what: &str,
-    within: Duration,
-    mut look: impl AsyncFnMut() -> Result<T, Unmet>,
+/// Calls `check` repeatedly until it returns `Ok`. After `timeout`, fails with [`ScenarioError::TimedOut`], which holds
+/// the `description` of the awaited condition and the last error.
+pub async fn poll_until<T>(
+    description: &str,
+    timeout: Duration,
+    mut check: impl AsyncFnMut() -> Result<T, Unmet>,
 ) -> Result<T, ScenarioError> {
-    let deadline = Instant::now() + within;
+    let deadline = Instant::now() + timeout;
     loop {
-        let last = match look().await {
+        let last = match check().await {
             Ok(found) => return Ok(found),
             Err(last) => last,
         };
         if Instant::now() > deadline {
-            let (what, last) = (what.to_owned(), last.to_string());
-            return Err(ScenarioError::TimedOut { what, within, last });
+            let (description, last) = (description.to_owned(), last.to_string());
+            return Err(ScenarioError::TimedOut {
+                what: description,
+                within: timeout,
+                last,
+            });
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Calls `look` repeatedly until it returns `Ok`, and returns that value. Fails if this takes longer than `within`;
-/// `what` names the awaited condition in the error. For an async closure, use [`until`].
-pub async fn until_now<T>(
-    what: &str,
-    within: Duration,
-    look: impl Fn() -> Result<T, Unmet>,
+/// Calls `check` repeatedly until it returns `Ok`, and returns that value. Fails if this takes longer than `timeout`;
+/// `description` names the awaited condition in the error. For an async closure, use [`poll_until`].
+pub async fn until_sync<T>(
+    description: &str,
+    timeout: Duration,
+    check: impl Fn() -> Result<T, Unmet>,
 ) -> Result<T, ScenarioError> {
-    until(what, within, async || look()).await
+    poll_until(description, timeout, async || check()).await
 }
 
 #[cfg(test)]
@@ -120,7 +124,7 @@ mod tests {
     #[tokio::test]
     async fn a_timeout_error_names_the_awaited_condition_and_its_last_status() {
         let within = Duration::from_millis(10);
-        let waited = until_now("a leader is named", within, || {
+        let waited = until_sync("a leader is named", within, || {
             Err::<(), _>(unmet!("no leader"))
         });
         let error = waited.await.unwrap_err();

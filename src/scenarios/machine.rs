@@ -29,14 +29,14 @@ pub fn sync_times(dir: &Path) -> io::Result<Vec<Duration>> {
     file.sync_all()?;
     let (started, mut samples) = (Instant::now(), Vec::with_capacity(SAMPLES));
     while samples.len() < SAMPLES && (samples.is_empty() || started.elapsed() < BUDGET) {
-        samples.push(sync_once(&file)?);
+        samples.push(measure_sync_latency(&file)?);
     }
     Ok(samples)
 }
 
 /// Measures disk sync latency: overwrites the first 4 KiB of `file`, calls fdatasync, and returns how long both took.
 /// Blocks the thread. Fails if the write or the sync fails.
-pub fn sync_once(file: &File) -> io::Result<Duration> {
+pub fn measure_sync_latency(file: &File) -> io::Result<Duration> {
     let begun = Instant::now();
     file.write_all_at(&BLOCK, 0)?;
     file.sync_data()?;

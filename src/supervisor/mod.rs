@@ -43,9 +43,9 @@ pub use handle::launcher::{
 };
 pub use handle::profile::register_profiles;
 pub use handle::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
-pub use handle::stored_cluster::{locate, wipe};
+pub use handle::stored_cluster::{load_spec, wipe};
 pub use process::init::run_as_init;
-pub use process::spawn::{ExitWatcher, Spawner, exec_engine, shell_command};
+pub use process::spawn::{ExitWatcher, Spawner, exec_engine, run_shell_command};
 pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
 pub use process::user_command::{
     ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
@@ -53,10 +53,11 @@ pub use process::user_command::{
 pub use run::supervise;
 pub use startup::dry_run::{DryRun, dry_run};
 pub use startup::error::{PortConflict, StartError};
-pub use startup::prepare::refuse_contradiction;
-pub use state_dir::disk_faults::has_all_classes;
+pub use startup::prepare::check_option_conflicts;
+pub use state_dir::disk_faults::has_all_kinds;
 pub use state_dir::project_state::{ProjectState, SeedState};
 pub use state_dir::user_dirs::{UserDirs, ensure_private};
 pub use state_dir::{
-    ClusterDir, ClusterEntry, DirectoryError, abandoned, find, list, register, sweep,
+    ClusterDir, ClusterEntry, DirectoryError, find, list, lock_abandoned, register,
+    remove_abandoned,
 };

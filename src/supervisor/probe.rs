@@ -18,7 +18,7 @@ use super::api::{
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use crate::client::admin::{self, ClusterView};
 use crate::client::status::StatusConnection;
-use crate::client::{CallError, http, leaderless};
+use crate::client::{CallError, http, leaderless_partitions};
 use crate::model::{NodeId, NodePorts, NodeStatus};
 
 /// Timeout of one request of a probe.
@@ -32,18 +32,18 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which the kernel refuses a connection to a closed port, also on a busy machine.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Polls a node with Metadata requests until a response lists at least `required` brokers. Reports the broker counts
-/// and errors to `events`.
-pub async fn brokers(
+/// Polls a node with Metadata requests until a response lists at least `min_brokers`. Reports the broker counts and
+/// errors to `events`.
+pub async fn wait_for_brokers(
     process_id: NodeProcessId,
     ports: NodePorts,
-    required: usize,
+    min_brokers: usize,
     events: mpsc::Sender<impl From<ProcessEvent>>,
 ) {
     repeat(process_id, events, || async move {
         let view = metadata(ports.kafka, &[]).await;
         match view.map(|view| view.brokers.len()) {
-            Ok(brokers) => (NodeEvent::Brokers(brokers), brokers >= required),
+            Ok(brokers) => (NodeEvent::Brokers(brokers), brokers >= min_brokers),
             Err(error) => (NodeEvent::ProbeFailed(error.to_string()), false),
         }
     })
@@ -52,7 +52,7 @@ pub async fn brokers(
 
 /// Polls a node's `/health/ready` until it returns 200. Reports failures and the final success to `events`, tagged with
 /// `process_id`.
-pub async fn health(
+pub async fn poll_until_ready(
     process_id: NodeProcessId,
     ports: NodePorts,
     events: mpsc::Sender<impl From<ProcessEvent>>,
@@ -92,18 +92,18 @@ pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, CallErr
 }
 
 /// The Metadata response of the broker on `port` for these topics. Fails if the broker is unreachable, or a
-/// request takes longer than `within`.
+/// request takes longer than `timeout`.
 pub async fn metadata_within(
     port: u16,
     topics: &[&str],
-    within: Duration,
+    timeout: Duration,
 ) -> Result<ClusterView, CallError> {
-    admin::metadata(loopback(port), Some(topics), within).await
+    admin::metadata(loopback(port), Some(topics), timeout).await
 }
 
 /// Queries the running nodes and adds their details to `status`: partition statistics, operations being retried, data
 /// losses and leaderless partitions. Skips nodes that do not respond in time.
-pub async fn fill_in(status: &mut ClusterStatus) {
+pub async fn add_node_details(status: &mut ClusterStatus) {
     let answers = node_statuses(status).await;
     for answer in &answers {
         let load = load(answer, &answers);
@@ -116,7 +116,7 @@ pub async fn fill_in(status: &mut ClusterStatus) {
     status.retries = answers.into_iter().flat_map(|node| node.retries).collect();
     let ready = status.nodes.iter().filter(|node| node.is_ready());
     let brokers: Vec<SocketAddr> = ready.map(|node| loopback(node.ports.kafka)).collect();
-    status.leaderless_partitions = leaderless(&brokers, None, STATUS_TIMEOUT).await;
+    status.leaderless_partitions = leaderless_partitions(&brokers, None, STATUS_TIMEOUT).await;
 }
 
 /// Requests the status of all running nodes concurrently. Omits nodes that are paused or do not respond in time.
@@ -165,17 +165,21 @@ pub fn is_listening(port: u16) -> bool {
 /// Waits until the Kafka ports of exited nodes are closed. An external broker, such as one in a container, can keep its
 /// port open after the command that started it has exited.
 ///
-/// `exited` returns the Kafka port of each exited node. Fails if a port is still open after [`CLOSE_TIMEOUT`].
+/// `exited_node_ports` returns the Kafka port of each exited node. Fails if a port is still open after
+/// [`CLOSE_TIMEOUT`].
 pub async fn wait_until_ports_close(
     cluster: &str,
-    exited: impl Fn() -> BTreeMap<NodeId, u16>,
+    exited_node_ports: impl Fn() -> BTreeMap<NodeId, u16>,
 ) -> Result<(), ControlError> {
     let deadline = Instant::now() + CLOSE_TIMEOUT;
-    while let Some((node, port)) = exited().into_iter().find(|(_, port)| is_listening(*port)) {
+    while let Some((node, port)) = exited_node_ports()
+        .into_iter()
+        .find(|(_, port)| is_listening(*port))
+    {
         if Instant::now() > deadline {
             let message =
                 format!("the command of {node} has exited, but port {port} is still open");
-            return Err(detached_broker(cluster, message));
+            return Err(detached_broker_error(cluster, message));
         }
         sleep(ASK_AGAIN).await;
     }
@@ -184,7 +188,7 @@ pub async fn wait_until_ports_close(
 
 /// Builds the error for a broker that has detached from its launch command, as a daemon does. The supervisor's signals
 /// cannot reach such a broker.
-pub fn detached_broker(cluster: &str, message: String) -> ControlError {
+pub fn detached_broker_error(cluster: &str, message: String) -> ControlError {
     ControlError::new(ControlErrorCode::Precondition, message)
         .with_problem(cluster, Problem::DetachedBroker)
 }

@@ -25,7 +25,7 @@ use super::process::termination_signals::TerminationSignals;
 use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::error::StartError;
-use super::startup::prepare::{PreparedCluster, prepare, remove_if_new, take};
+use super::startup::prepare::{PreparedCluster, claim_directory, prepare, remove_if_new};
 use super::state_dir::user_dirs::UserDirs;
 
 /// How many events a slow listener may lag behind before it misses some.
@@ -41,14 +41,14 @@ fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
 /// Starts a cluster and supervises it until it stops. Must be called on the main thread, because nodes die with the
 /// thread that spawned them. Fails if the async runtime or the cluster's directory, ports or relays cannot be set up.
 ///
-/// `listen` consumes the cluster's events, and is awaited before this function returns. The future `launcher` should
-/// complete when the launching process exits; the cluster then stops.
+/// `event_listener` consumes the cluster's events, and is awaited before this function returns. The future
+/// `launcher_exit` should complete when the launching process exits; the cluster then stops.
 pub fn supervise<L, W>(
     user_dirs: &UserDirs,
     spawner: Spawner,
     request: &LaunchRequest,
-    listen: impl FnOnce(broadcast::Receiver<ClusterEvent>) -> L,
-    launcher: W,
+    event_listener: impl FnOnce(broadcast::Receiver<ClusterEvent>) -> L,
+    launcher_exit: W,
 ) -> Result<SupervisorExit, StartError>
 where
     L: Future<Output = ()> + Send + 'static,
@@ -64,15 +64,15 @@ where
     runtime.block_on(async {
         let (cluster_events, receiver) = broadcast::channel(MAX_EVENT_LAG);
         let mut listeners = JoinSet::new();
-        listeners.spawn(listen(receiver));
-        let exit = run(user_dirs, spawner, request, cluster_events, launcher).await;
+        listeners.spawn(event_listener(receiver));
+        let exit = run(user_dirs, spawner, request, cluster_events, launcher_exit).await;
         listeners.join_next().await;
         exit
     })
 }
 
-/// Starts the cluster that `request` describes, and supervises it until it stops. The caller passes a `launcher` future
-/// that completes when the launching process exits; the supervisor then stops the cluster.
+/// Starts the cluster that `request` describes, and supervises it until it stops. The caller passes a `launcher_exit`
+/// future that completes when the launching process exits; the supervisor then stops the cluster.
 ///
 /// Fails if the signal handlers, the cluster's directory, the ports or the relays cannot be set up. Also fails if a
 /// temporary cluster's directory cannot be removed after the stop.
@@ -81,7 +81,7 @@ pub async fn run(
     spawner: Spawner,
     request: &LaunchRequest,
     cluster_events: broadcast::Sender<ClusterEvent>,
-    launcher: impl Future<Output = ()> + Send + 'static,
+    launcher_exit: impl Future<Output = ()> + Send + 'static,
 ) -> Result<SupervisorExit, StartError> {
     let began = Instant::now();
     let termination_signals = TerminationSignals::listen().map_err(system("listen for signals"))?;
@@ -89,13 +89,13 @@ pub async fn run(
     // from here on.
     let suspend = SignalKind::from_raw(nix::sys::signal::SIGTSTP as i32);
     drop(signal(suspend).map_err(system("listen for signals"))?);
-    let claimed = take(user_dirs, request)?;
+    let claimed = claim_directory(user_dirs, request)?;
     let socket = match ControlSocket::bind(user_dirs, &request.cluster, claimed.dir()) {
         Ok(socket) => socket,
         Err(error) => return Err(remove_if_new(claimed, error)),
     };
     let prepared = prepare(user_dirs, claimed, request).await?;
-    let removed = prepared.claimed.removed();
+    let removed = prepared.claimed.wait_for_removal();
     register_profiles(&prepared.spec, None);
     announce(&cluster_events, &prepared);
     let relays =
@@ -113,7 +113,7 @@ pub async fn run(
     let mut helpers = JoinSet::new();
     helpers.spawn(forward(termination_signals, context.events.clone()));
     helpers.spawn(send_after(
-        launcher,
+        launcher_exit,
         Event::LauncherGone,
         context.events.clone(),
     ));
@@ -139,7 +139,7 @@ pub async fn run(
 fn announce(cluster_events: &broadcast::Sender<ClusterEvent>, prepared: &PreparedCluster) {
     let starting = ClusterEvent::Starting {
         cluster: prepared.spec.name.clone(),
-        nodes: prepared.spec.nodes(),
+        nodes: prepared.spec.node_count(),
         directory: prepared.claimed.dir().path().to_owned(),
     };
     let notices = prepared.notices.iter().cloned();

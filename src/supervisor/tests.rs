@@ -74,7 +74,7 @@ impl Stage {
             ports: PlanPolicy::Random,
             wait,
             timeout,
-            ..LaunchRequest::of(self.name())
+            ..LaunchRequest::new(self.name())
         }
     }
 
@@ -89,7 +89,7 @@ impl Stage {
         request: LaunchRequest,
     ) -> (SupervisorExit, Vec<ClusterEvent>) {
         let (cluster_events, mut heard) = broadcast::channel(1024);
-        let spawner = Spawner::of(self.program(script));
+        let spawner = Spawner::for_program(self.program(script));
         let ended = run(
             &self.user_dirs(),
             spawner,
@@ -173,7 +173,7 @@ async fn a_running_supervisor_executes_the_pause_resume_kill_and_down_commands()
         };
         let act = async |action, select: &str| {
             let select = select.parse().unwrap();
-            handle.act(action, select, None).await
+            handle.apply_action(action, select, None).await
         };
         let paused = act(NodeAction::Pause, "2").await.unwrap();
         assert_eq!(paused.nodes, [crate::model::NodeId(2)]);
@@ -220,7 +220,7 @@ async fn a_node_that_does_not_stop_is_killed_after_the_grace_period() {
 #[tokio::test]
 async fn a_second_stop_request_forces_an_unresponsive_supervisor_to_exit() {
     let stage = Stage::new();
-    let spawner = Spawner::of(stage.program(IGNORES_CLOSED_STDIN));
+    let spawner = Spawner::for_program(stage.program(IGNORES_CLOSED_STDIN));
     let request = stage.request(AwaitedNodes::None, Duration::from_secs(20));
     let log = std::fs::File::create(stage.root.path().join("log")).unwrap();
     let launched = launch(&spawner, &request, log).await.unwrap();
@@ -242,11 +242,11 @@ async fn a_supervisor_exit_during_startup_is_reported_as_a_bug_unless_sigkill_ca
     ] {
         let stage = Stage::new();
         let script = format!("#!/bin/sh\nread -r _\n{last}\n");
-        let spawner = Spawner::of(stage.program(&script));
+        let spawner = Spawner::for_program(stage.program(&script));
         let request = stage.request(AwaitedNodes::All, Duration::from_secs(20));
         let log = std::fs::File::create(stage.root.path().join("log")).unwrap();
         let mut launched = launch(&spawner, &request, log).await.unwrap();
-        let trouble = launched.ready(|_| {}).await.unwrap_err();
+        let trouble = launched.wait_ready(|_| {}).await.unwrap_err();
         assert_eq!(trouble.code, code, "{last}: {trouble:?}");
     }
 }

@@ -226,7 +226,7 @@ async fn compressed_and_uncompressed_batches_on_one_connection_are_stored_in_sen
         responses.push(connection.send(request).await.unwrap());
     }
     for (offset, response) in (0..).zip(responses) {
-        let answer = response.within(SOON).await.unwrap();
+        let answer = response.wait(SOON).await.unwrap();
         let written = &answer.responses[0].partition_responses[0];
         assert_eq!((written.error_code, written.base_offset), (0, offset));
     }

@@ -32,7 +32,7 @@ pub(crate) async fn commit(
         generation: -1,
         ..Membership::default()
     };
-    let mut request = offsets::commit(group, &nobody, topic, &[(0, offset)].into());
+    let mut request = offsets::commit_request(group, &nobody, topic, &[(0, offset)].into());
     request.topics[0].partitions[0].committed_metadata = Some(StrBytes::from_static_str(METADATA));
     let connection = Connection::connect(addr, SOON).await?;
     let answer = connection.call(request, SOON).await?;
@@ -49,7 +49,7 @@ pub(crate) async fn committed(
     let connection = Connection::connect(addr, SOON).await?;
     let request = offsets::fetch_request(group, topic, partitions);
     let answer = connection.call(request, SOON).await?;
-    match offsets::committed(&answer, topic) {
+    match offsets::committed_offsets(&answer, topic) {
         Ok(_offsets) => Ok(answer),
         Err(code) => Err(refused(addr, ErrorCode(code))),
     }
@@ -68,7 +68,7 @@ fn refused(addr: SocketAddr, code: ErrorCode) -> CallError {
 async fn offset_of_group(via: SocketAddr) -> Result<i64, String> {
     let read = async { committed(coordinator(via, "g").await?.addr, "g", "orders", &[0]).await };
     let response = read.await.map_err(|why| why.to_string())?;
-    let offsets = offsets::committed(&response, "orders").unwrap();
+    let offsets = offsets::committed_offsets(&response, "orders").unwrap();
     Ok(offsets[&0].unwrap_or(-1))
 }
 

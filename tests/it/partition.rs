@@ -121,9 +121,9 @@ async fn an_isolated_leader_acks_no_records_while_the_other_nodes_resume_acking(
                     .leader_other_than(Some(alone), ORDERS, &majority)
                     .await;
             }
-            let before = recorder.acked();
+            let before = recorder.acked_count();
             until("the majority serves", async || {
-                let acked = recorder.acked() - before;
+                let acked = recorder.acked_count() - before;
                 (acked > 0)
                     .then_some(())
                     .ok_or_else(|| "no acks".to_owned())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_dev::client::Connection;
 use chronik_dev::client::admin::{Admin, Coordinator, topic_name};
-use chronik_dev::client::group::offsets::committed as offsets_in;
+use chronik_dev::client::group::offsets::committed_offsets as offsets_in;
 use chronik_dev::model::NodeId;
 use kafka_protocol::messages::DeleteTopicsRequest;
 

@@ -24,7 +24,8 @@ fn header() -> Header {
     Header {
         engine: None,
         limits: Some(
-            catalog::topic_replication::SCENARIO.limits(&Engine::Own, std::time::Duration::ZERO),
+            catalog::topic_replication::SCENARIO
+                .gap_limits(&Engine::Own, std::time::Duration::ZERO),
         ),
         version: VERSION,
         scenario: String::from("topic-replication"),
@@ -34,8 +35,8 @@ fn header() -> Header {
         repeat: String::from("chronik-dev scenario topic-replication --seed 7"),
         nodes: NODES.into(),
         settings: Vec::new(),
-        skipped: catalog::topic_replication::SCENARIO.not_applicable(&Target::Fresh(3), 3),
-        minimum: MinimumEvidence::load(),
+        skipped: catalog::topic_replication::SCENARIO.inapplicable_invariants(&Target::Fresh(3), 3),
+        minimum: MinimumEvidence::acks_only(),
     }
 }
 

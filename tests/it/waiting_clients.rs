@@ -90,7 +90,7 @@ async fn a_fetch_that_waits_for_several_appends_gets_all_their_records() {
         everything(Duration::from_mins(5), RECORDS - 1).with_min_bytes(4 * RECORD_BYTES as i32);
     let response = connection.send(request).await.unwrap();
     append(leader, 3).await;
-    assert_eq!(records_in(&response.within(SOON).await.unwrap()), 4);
+    assert_eq!(records_in(&response.wait(SOON).await.unwrap()), 4);
 }
 
 #[tokio::test]

@@ -36,7 +36,7 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     in_flight: u32,
     /// Required acknowledgements
-    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
+    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_parser())]
     acks: Acks,
     /// Partitions of the benchmark topic
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -50,7 +50,7 @@ pub struct Args {
 
 /// Returns the command-line parser for a producer's `acks` setting. It accepts `1`, `all`, and `-1` as an alias of
 /// `all`.
-pub fn acks_words() -> impl TypedValueParser<Value = Acks> {
+pub fn acks_parser() -> impl TypedValueParser<Value = Acks> {
     let words = [
         PossibleValue::new("all").alias("-1"),
         PossibleValue::new("1"),
@@ -87,7 +87,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 /// Runs the benchmark with the default options of `bench`. Fails if its topic cannot be set up.
-pub async fn with_defaults(printer: &Printer, target: &Target) -> Result<BenchReport, Failure> {
+pub async fn run_with_defaults(printer: &Printer, target: &Target) -> Result<BenchReport, Failure> {
     let args: Result<Args, _> = clap::Parser::try_parse_from(["bench"]);
     let args = args.map_err(|error| Failure::usage(error.to_string()))?;
     measure(printer, &args, target).await
@@ -128,8 +128,8 @@ fn plan(args: &Args, target: &Target) -> BenchPlan {
 fn failure(target: &Target, error: &BenchError) -> Failure {
     match error {
         BenchError::Bootstrap(error) => target.unreachable(error),
-        BenchError::Create { source, .. } => target.refused("create the topic", source),
-        BenchError::Delete { source, .. } => target.refused("delete the topic", source),
+        BenchError::Create { source, .. } => target.request_failure("create the topic", source),
+        BenchError::Delete { source, .. } => target.request_failure("delete the topic", source),
         BenchError::Open(_) | BenchError::Push { .. } => {
             Failure::new(Exit::Precondition, "NO_ANSWER", error.to_string())
                 .hint(target.status_hint())

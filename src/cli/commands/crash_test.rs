@@ -21,7 +21,7 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
-use crate::cli::output::render::progress::live_line;
+use crate::cli::output::render::progress::spinner;
 use crate::model::{Capability, defaults};
 use crate::scenarios::application::crash_test::{
     CrashTest, CrashTestError, CrashTestPlan, FeedPlan,
@@ -30,7 +30,7 @@ use crate::scenarios::application::report::ApplicationReport;
 use crate::scenarios::application::round::{Round, RoundResult, RoundStatus};
 use crate::scenarios::application::rule::Rule;
 use crate::scenarios::checker::Conclusion;
-use crate::supervisor::{LaunchRequest, UserCommand, escape, sweep};
+use crate::supervisor::{LaunchRequest, UserCommand, escape, remove_abandoned};
 
 const PARTITIONS: u32 = 3;
 const SPINNER_FRAME: Duration = Duration::from_millis(100);
@@ -99,26 +99,26 @@ fn round_parser() -> impl TypedValueParser<Value = Round> {
 /// Fails if the cluster or the service does not start. A failed test is reported in the result, not as an error.
 pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
     // Removes the clusters of killed commands. An error is ignored: old clusters do no harm.
-    drop(sweep(&user_dirs()));
-    let mut project = args.options.project()?;
+    drop(remove_abandoned(&user_dirs()));
+    let mut project = args.options.load_project()?;
     args.complete_from(&project)?;
     let (request, feed) = (args.request(printer, &project)?, args.feed()?);
     args.adapt_topics(printer, &mut project, &feed);
     let report = block_on(async {
         let mut signals = termination_signals()?;
-        let (mut launched, ready) = launch::with_project(printer, &request, &project).await?;
-        ready.warn(printer);
+        let (mut launched, ready) = launch::start_with_project(printer, &request, &project).await?;
+        ready.print_warnings(printer);
         let cluster = Cluster {
             name: request.cluster,
         };
         let failed = |source| Failure::system("cannot watch the processes of the service", &source);
-        let reaper = UserCommand::reaper(cluster.name.as_str()).map_err(failed)?;
+        let reaper = UserCommand::start_watchdog(cluster.name.as_str()).map_err(failed)?;
         let report = tokio::select! {
             report = test(printer, &args, feed, &cluster) => report,
             () = signals.next() => Err(Failure::interrupted()),
             () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
         };
-        reaper.run().await.map_err(failed)?;
+        reaper.run_cleanup().await.map_err(failed)?;
         launched.stop().await?;
         report
     })?;
@@ -138,7 +138,7 @@ async fn test(
 ) -> Result<ApplicationReport, Failure> {
     let (spec, handle) = (cluster.spec()?, cluster.connect().await?);
     let mut variables = env::variables(&spec);
-    variables.push(environment::with_cluster_of_run(&spec.name));
+    variables.push(environment::run_clusters_variable(&spec.name));
     let options = args.verdict.options();
     let plan = CrashTestPlan {
         command: args.command.clone(),
@@ -151,18 +151,18 @@ async fn test(
         only: args.only.clone(),
     };
     let played = async {
-        printer.say("starting the service");
+        printer.print_progress("starting the service");
         let mut test = CrashTest::start(&plan, &handle, &spec).await?;
         while let Some(round) = test.next_round() {
             let line = printer
                 .draws_progress()
-                .then(|| live_line().with_message(round.to_string()));
+                .then(|| spinner().with_message(round.to_string()));
             line.as_ref()
                 .inspect(|line| line.enable_steady_tick(SPINNER_FRAME));
-            let result = test.play(round).await?;
+            let result = test.execute_round(round).await?;
             drop(line);
             if !matches!(result.status, RoundStatus::NotApplicable(_)) {
-                printer.say(progress_line(&result, printer.stderr));
+                printer.print_progress(progress_line(&result, printer.stderr));
             }
         }
         test.finish().await
@@ -215,7 +215,7 @@ impl Args {
             .collect::<Vec<_>>()
         {
             if project.seeds.remove(&name).is_some() {
-                printer.say(format!(
+                printer.print_progress(format!(
                     "topic {name} is part of the test, so it is not seeded"
                 ));
             }
@@ -228,7 +228,7 @@ impl Args {
 
     fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
         let options = self.options.or_from(project);
-        let engine = options.engine.installed(printer)?.unwrap_or_default();
+        let engine = options.engine.selected_engine(printer)?.unwrap_or_default();
         let slow_failover = engine
             .has(Capability::OwnSettings)
             .then_some(defaults::LIKE_KAFKA);
@@ -237,7 +237,7 @@ impl Args {
 
             client_links: true,
             direct_clients: true,
-            ..options.ephemeral(engine)
+            ..options.temporary_launch_request(engine)
         })
     }
 

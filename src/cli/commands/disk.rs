@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
-use crate::cli::context::duration::lasting;
+use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure};
 use crate::cli::output::printer::Printer;
@@ -36,7 +36,7 @@ enum DiskCommand {
         #[command(flatten)]
         target: NodeArgs,
         /// Remove the fault after this time
-        #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_duration)]
         lasting: Option<Duration>,
     },
     /// Delete all data of a node that is down
@@ -94,7 +94,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 fn destroy(args: &LossArgs, fault: DiskFault) -> CommandResult {
-    let cluster = args.target.cluster.named()?;
+    let cluster = args.target.cluster.named_cluster()?;
     if !cluster.spec()?.ephemeral && !args.accept_loss {
         let message = format!(
             "cluster {} is stored, and would lose the records that only this node has",

@@ -12,7 +12,7 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::supervisor::{
-    self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, locate, register,
+    self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, load_spec, register,
 };
 
 #[derive(Debug, clap::Args)]
@@ -81,14 +81,15 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
     let data_dir = args.data_dir.as_deref();
     if let Some(path) = data_dir {
         let registered = register(&user_dirs(), path);
-        registered.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+        registered
+            .map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
     }
     if args.all {
         let mut chosen = clusters()?;
         for other in chosen.extract_if(.., |entry| {
             data_dir.is_some_and(|path| !entry.dir.is_at(path))
         }) {
-            printer.say(format!(
+            printer.print_progress(format!(
                 "cluster {} is in another directory and is left alone",
                 other.name
             ));
@@ -97,16 +98,16 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
     }
     // `--wipe` deletes data, so it acts only on the cluster that the user named, or on the default one.
     let cluster = if args.wipe {
-        args.cluster.named()?
+        args.cluster.named_cluster()?
     } else {
         args.cluster.choose(printer)?
     };
-    cluster.require_in(data_dir)?;
+    cluster.check_data_dir(data_dir)?;
     Ok(vec![cluster.name])
 }
 
 async fn down(printer: &Printer, args: &Args, name: &ClusterName) -> Result<(), ControlError> {
-    let ephemeral = locate(&user_dirs(), name).is_ok_and(|spec| spec.ephemeral);
+    let ephemeral = load_spec(&user_dirs(), name).is_ok_and(|spec| spec.ephemeral);
     if environment::is_cluster_of_run(name)
         && let Some(dir) = find(&user_dirs(), name)
         && let Err(error) = dir.keep_logs()
@@ -121,7 +122,7 @@ async fn down(printer: &Printer, args: &Args, name: &ClusterName) -> Result<(), 
     match stopped {
         Err(error) if args.wipe && is_gone(error.code) => {}
         Err(error) => return Err(error),
-        Ok(()) => printer.say(format!("cluster {name} is stopped")),
+        Ok(()) => printer.print_progress(format!("cluster {name} is stopped")),
     }
     if args.wipe {
         match supervisor::wipe(&user_dirs(), name) {
@@ -129,7 +130,7 @@ async fn down(printer: &Printer, args: &Args, name: &ClusterName) -> Result<(), 
             Err(error) if ephemeral && error.code == ControlErrorCode::NoCluster => {}
             wiped => wiped?,
         }
-        printer.say(format!("cluster {name} is removed"));
+        printer.print_progress(format!("cluster {name} is removed"));
     }
     Ok(())
 }

@@ -50,7 +50,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let variables = variables(&cluster.spec()?);
     let stopped = (!args.unset && cluster.is_stopped()).then(|| {
-        let up = cluster.command("up -d");
+        let up = cluster.command_line("up -d");
         format!(
             "cluster {} is not running, so these addresses may reach another program; {up}",
             cluster.name

@@ -23,7 +23,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let faults = status.faults;
     let outcome = Outcome::new(render::to_json(&faults));
     if faults.is_empty() {
-        printer.say("no active faults");
+        printer.print_progress("no active faults");
         return Ok(outcome);
     }
     let mut table = Table::new(&["ID", "FAULT", "ENDS"]);

@@ -9,7 +9,7 @@ use crate::cli::context::target::{Target, TargetArgs};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Table;
-use crate::cli::output::render::{counted, to_json};
+use crate::cli::output::render::{format_count, to_json};
 use crate::client::CallError;
 use crate::client::admin::{ClusterAdmin, GroupDescription, OffsetSpec};
 use crate::supervisor::escape;
@@ -109,11 +109,11 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 async fn list(printer: &Printer, target: &Target) -> CommandResult {
     let groups = target
-        .admin("list the groups", ClusterAdmin::groups)
+        .run_admin("list the groups", ClusterAdmin::groups)
         .await?;
     let outcome = Outcome::new(to_json(&groups));
     if groups.is_empty() {
-        printer.say("no groups");
+        printer.print_progress("no groups");
         return Ok(outcome);
     }
     let mut table = Table::new(&["GROUP", "STATE", "MEMBERS", "LAG"]);
@@ -154,7 +154,7 @@ async fn describe(target: &Target, name: &str) -> CommandResult {
     for member in &group.members {
         members.add_row([&member.id, &member.client_id, &member.host].map(|text| escape(text)));
     }
-    let size = counted(group.members.len() as u64, "member");
+    let size = format_count(group.members.len() as u64, "member");
     let mut parts = vec![format!(
         "{}: {}, {size}, lag {}",
         escape(name),
@@ -187,7 +187,7 @@ async fn reset(target: &Target, args: &ResetArgs) -> CommandResult {
     }
     for topic in &topics {
         target
-            .admin("commit the offsets", async |admin| {
+            .run_admin("commit the offsets", async |admin| {
                 admin
                     .commit(name, topic, &offsets(admin, topic, args.to).await?)
                     .await
@@ -203,7 +203,7 @@ async fn offsets(
     to: Destination,
 ) -> Result<BTreeMap<u32, i64>, CallError> {
     let mut offsets = BTreeMap::new();
-    for (partition, range) in admin.ranges(topic, None).await? {
+    for (partition, range) in admin.offset_ranges(topic, None).await? {
         let offset = match to {
             Destination::Offset(offset) => offset.max(range.start).min(range.end),
             Destination::Time(ms) => admin.offset(topic, partition, OffsetSpec::Time(ms)).await?,
@@ -219,17 +219,17 @@ async fn delete(printer: &Printer, args: &GroupArg) -> CommandResult {
         .await?
         .ok_or_else(|| no_group(&target, name))?;
     target
-        .admin("delete the group", async |admin| {
+        .run_admin("delete the group", async |admin| {
             admin.delete_group(name).await
         })
         .await?;
-    printer.say(format!("deleted group {}", escape(name)));
+    printer.print_progress(format!("deleted group {}", escape(name)));
     Ok(Outcome::new(json!({ "name": name })))
 }
 
 async fn find(target: &Target, name: &str) -> Result<Option<GroupDescription>, Failure> {
     target
-        .admin("describe the group", async |admin| admin.group(name).await)
+        .run_admin("describe the group", async |admin| admin.group(name).await)
         .await
 }
 
@@ -239,7 +239,7 @@ async fn find_without_members(
 ) -> Result<Option<GroupDescription>, Failure> {
     match find(target, name).await? {
         Some(group) if !group.members.is_empty() => {
-            let members = counted(group.members.len() as u64, "member");
+            let members = format_count(group.members.len() as u64, "member");
             Err(Failure::new(
                 Exit::Precondition,
                 "GROUP_NOT_EMPTY",
@@ -257,7 +257,7 @@ fn no_group(target: &Target, name: &str) -> Failure {
         "NO_GROUP",
         format!("there is no group {name:?}"),
     )
-    .hint(target.command("group list"))
+    .hint(target.command_line("group list"))
 }
 
 fn number(value: Option<i64>) -> String {

@@ -35,7 +35,7 @@ pub struct Args {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let handle = args.cluster.choose(printer)?.connect().await?;
-        let loss = handle.dir().loss_of_all_data();
+        let loss = handle.dir().data_loss_warning();
         let ended = handle
             .heal(args.id.map(FaultId).map_or(HealScope::All, HealScope::One))
             .await?;
@@ -48,7 +48,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         } else {
             lines.join("\n")
         };
-        let data = json!({ "ended": ended, "faults": handle.nodes().await?.faults });
+        let data = json!({ "ended": ended, "faults": handle.quick_status().await?.faults });
         Ok(Outcome::new(data)
             .with_text(text)
             .with_warnings(loss.into_iter().collect()))

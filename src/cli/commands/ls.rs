@@ -11,7 +11,7 @@ use crate::cli::output::render::Table;
 use crate::cli::output::render::tables::or_dash;
 use crate::model::ClusterSpec;
 use crate::supervisor::{
-    ClusterEntry, ClusterHandle, ClusterStatus, ControlError, ControlErrorCode, sweep,
+    ClusterEntry, ClusterHandle, ClusterStatus, ControlError, ControlErrorCode, remove_abandoned,
 };
 
 #[derive(Debug, clap::Args)]
@@ -29,8 +29,8 @@ struct Row {
 
 /// Removes abandoned ephemeral clusters and lists the rest. Fails if a directory cannot be read or removed.
 pub fn run(printer: &Printer, _: &Args) -> CommandResult {
-    let swept = sweep(&user_dirs());
-    swept.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+    let swept = remove_abandoned(&user_dirs());
+    swept.map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
     let rows = clusters()?.into_iter().map(row);
     let rows = block_on(async { Ok(join_all(rows).await) })?;
     let mut table = Table::new(&["CLUSTER", "STATE", "NODES", "BOOTSTRAP", "DIRECTORY"]);
@@ -46,7 +46,7 @@ pub fn run(printer: &Printer, _: &Args) -> CommandResult {
     let data: Value = rows.iter().map(Row::json).collect();
     let outcome = Outcome::new(data);
     if rows.is_empty() {
-        printer.say("no clusters; chronik-dev up starts one");
+        printer.print_progress("no clusters; chronik-dev up starts one");
         return Ok(outcome);
     }
     Ok(outcome.with_text(table.text()))
@@ -92,7 +92,7 @@ impl Row {
 
     fn nodes(&self) -> Option<usize> {
         let running = self.status.as_ref().map(|status| status.nodes.len());
-        running.or_else(|| self.spec.as_ref().map(ClusterSpec::nodes))
+        running.or_else(|| self.spec.as_ref().map(ClusterSpec::node_count))
     }
 
     fn bootstrap(&self) -> Option<String> {

@@ -46,7 +46,7 @@ pub fn run(_: &Printer, args: &Args) -> CommandResult {
         spec.parent_pid = None;
     }
     let exit = node::run(&spec);
-    let outcome = Outcome::printed();
+    let outcome = Outcome::already_printed();
     Ok(match exit {
         NodeExit::Left => outcome,
         other => outcome.with_exit(Exit::Child(other.code())),

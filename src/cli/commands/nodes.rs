@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use crate::cli::context::cluster::ClusterNameArgs;
-use crate::cli::context::duration::lasting;
+use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
@@ -59,7 +59,7 @@ pub struct TimedArgs {
     #[arg(value_name = "SEL")]
     select: Selector,
     /// Revert the action after this time
-    #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_duration)]
     lasting: Option<Duration>,
     #[command(flatten)]
     cluster: ClusterNameArgs,
@@ -148,10 +148,10 @@ fn act(
     block_on(async {
         let handle = cluster.choose(printer)?.connect().await?;
         let starts = matches!(action, NodeAction::Start | NodeAction::Restart);
-        let loss = handle.dir().loss_of_all_data().filter(|_| starts);
-        let mut acted = handle.act(action, select.clone(), lasting).await?;
+        let loss = handle.dir().data_loss_warning().filter(|_| starts);
+        let mut acted = handle.apply_action(action, select.clone(), lasting).await?;
         acted.warnings.extend(loss);
-        let text = text(action, &acted);
+        let text = describe_action(action, &acted);
         let data = json!({
             "nodes": acted.nodes,
             "fault_ids": acted.faults.iter().map(|fault| fault.id).collect::<Vec<_>>(),
@@ -167,8 +167,8 @@ fn act(
 }
 
 /// Describes the result of an action on nodes in one line, such as `killed node-2 in 1.5 ms`.
-pub fn text(action: NodeAction, acted: &ActionResult) -> String {
-    if acted.nodes.is_empty() {
+pub fn describe_action(action: NodeAction, result: &ActionResult) -> String {
+    if result.nodes.is_empty() {
         return format!("nothing to {action}");
     }
     let done = match action {
@@ -182,13 +182,13 @@ pub fn text(action: NodeAction, acted: &ActionResult) -> String {
         NodeAction::Pause => "paused".into(),
         NodeAction::Resume => "resumed".into(),
     };
-    let names: Vec<String> = acted.nodes.iter().map(ToString::to_string).collect();
+    let names: Vec<String> = result.nodes.iter().map(ToString::to_string).collect();
     let names = names.join(", ");
-    let leader = match (&acted.old_leader, &acted.new_leader, acted.election_ms) {
+    let leader = match (&result.old_leader, &result.new_leader, result.election_ms) {
         (Some(old), Some(new), Some(ms)) => format!("; leader {old} -> {new} in {ms:.1} ms"),
         _ => String::new(),
     };
-    format!("{done} {names} in {:.1} ms{leader}", acted.took_ms)
+    format!("{done} {names} in {:.1} ms{leader}", result.took_ms)
 }
 
 #[cfg(test)]
@@ -215,16 +215,19 @@ mod tests {
             warnings: Vec::new(),
         };
         assert_eq!(
-            text(NodeAction::Kill, &acted),
+            describe_action(NodeAction::Kill, &acted),
             "killed node-1 in 3.2 ms; leader node-1 -> node-2 in 31.0 ms"
         );
-        assert!(text(NodeAction::Signal(12), &acted).starts_with("killed node-1"));
-        let window_changed = text(NodeAction::Signal(28), &acted);
+        assert!(describe_action(NodeAction::Signal(12), &acted).starts_with("killed node-1"));
+        let window_changed = describe_action(NodeAction::Signal(28), &acted);
         assert!(window_changed.starts_with("sent signal 28 to node-1"));
         let idle = ActionResult {
             nodes: Vec::new(),
             ..acted
         };
-        assert_eq!(text(NodeAction::Resume, &idle), "nothing to resume");
+        assert_eq!(
+            describe_action(NodeAction::Resume, &idle),
+            "nothing to resume"
+        );
     }
 }

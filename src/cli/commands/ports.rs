@@ -50,7 +50,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         ]);
     }
     if rows.is_empty() {
-        printer.say("no ports");
+        printer.print_progress("no ports");
     }
     let data: Value = rows.iter().map(Row::json).collect();
     Ok(Outcome::new(data).with_text(table.text()))

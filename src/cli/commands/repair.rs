@@ -61,12 +61,12 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         let cluster = if args.accept_loss {
             // `--accept-loss` can lose records, so it repairs only the cluster that the user named,
             // or `dev`.
-            args.cluster.named()?
+            args.cluster.named_cluster()?
         } else {
             args.cluster.choose(printer)?
         };
         let handle = cluster.connect().await?;
-        cluster.spec_with(Capability::Storage, "repair")?;
+        cluster.load_spec_requiring(Capability::Storage, "repair")?;
         if !args.without.is_empty() {
             give_up(printer, &handle, &args.without).await?;
         }
@@ -85,7 +85,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         }
         if !args.without.is_empty() {
             let without = Selector::Nodes(args.without.clone());
-            handle.act(NodeAction::Start, without, None).await?;
+            handle
+                .apply_action(NodeAction::Start, without, None)
+                .await?;
         }
         served(&handle).await?;
         let mut losses = handle.status().await?.losses;
@@ -116,14 +118,14 @@ async fn give_up(
     nodes: &[NodeId],
 ) -> Result<(), Failure> {
     let select = Selector::Nodes(nodes.to_vec());
-    handle.act(NodeAction::Kill, select, None).await?;
+    handle.apply_action(NodeAction::Kill, select, None).await?;
     for node in handle.status().await?.nodes {
         let data = Path::new(&node.data_dir);
         if nodes.contains(&node.id) && data.exists() {
             let aside = set_data_aside(data);
             let aside =
                 aside.map_err(|error| Failure::system("cannot move the data aside", &error))?;
-            printer.say(format!(
+            printer.print_progress(format!(
                 "the data of {} is now in {}",
                 node.name,
                 aside.display()
@@ -164,13 +166,13 @@ async fn refuse_while_down(
         "{} is down, and may have the records that the others lost",
         down.name
     );
-    let start = cluster.command(&format!("start {}", down.id.0));
+    let start = cluster.command_line(&format!("start {}", down.id.0));
     let without = format!("repair --accept-loss --without {}", down.id.0);
     Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
         .hint(start)
         .hint(format!(
             "{} continues without its data",
-            cluster.command(&without)
+            cluster.command_line(&without)
         )))
 }
 
@@ -193,7 +195,7 @@ async fn served(handle: &ClusterHandle) -> Result<(), Failure> {
 
 fn shown(cluster: &Cluster, groups: &[StuckGroup]) -> Outcome {
     let mut lines: Vec<String> = groups.iter().map(line).collect();
-    let accept = cluster.command("repair --accept-loss");
+    let accept = cluster.command_line("repair --accept-loss");
     lines.push(format!(
         "nothing was changed; {accept} continues with the best copy that is left"
     ));

@@ -11,7 +11,7 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::counted;
+use crate::cli::output::render::format_count;
 use crate::model::configs::{DefaultValueInputs, broker_keys};
 use crate::model::{ClusterSpec, Settings};
 use crate::supervisor::HealScope;
@@ -40,7 +40,7 @@ pub struct Args {
 /// Deletes all data of a running cluster, and sets up the topics of its project. Fails before it deletes anything if
 /// the project file has a mistake or belongs to another cluster.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.named()?;
+    let cluster = args.cluster.named_cluster()?;
     let spec = cluster.spec()?;
     let project = Project::load(
         project_file(args, &cluster, &spec)?,
@@ -62,10 +62,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     warnings.extend(wanted.missing_in(&spec.settings).map(|(key, _)| {
         format!("{key} differs from the file, and changes only with `down` and `up`")
     }));
-    printer.say(format!(
+    printer.print_progress(format!(
         "reset cluster {} to {}",
         cluster.name,
-        counted(project.topics.len() as u64, "topic")
+        format_count(project.topics.len() as u64, "topic")
     ));
     let topics: Vec<_> = project.topics.keys().collect();
     Ok(Outcome::new(
@@ -105,8 +105,8 @@ fn project_file(
 fn settings_in_effect(spec: &ClusterSpec) -> Settings {
     let inputs = DefaultValueInputs {
         settings: &spec.settings,
-        nodes: spec.nodes(),
-        replicas: spec.settings.replication_factor(spec.nodes()),
+        nodes: spec.node_count(),
+        replicas: spec.settings.replication_factor(spec.node_count()),
     };
     let mut settings = spec.settings.clone();
     for key in broker_keys() {

@@ -28,7 +28,7 @@ use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
 use crate::scenarios::checker::Conclusion;
 use crate::supervisor::{
     ClusterDir, ClusterEvent, ClusterHandle, Fault, LaunchRequest, ProcessGroup, ServiceFault,
-    StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, sweep,
+    StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, remove_abandoned,
 };
 
 /// Success, SIGINT and SIGTERM. The signals are the usual ways to end a service.
@@ -78,12 +78,12 @@ pub struct Args {
 /// Fails if the cluster or the program cannot be started, or the cluster does not stop.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
-    drop(sweep(&user_dirs()));
-    let project = args.options.project()?;
+    drop(remove_abandoned(&user_dirs()));
+    let project = args.options.load_project()?;
     let request = args.request(printer, &project)?;
     block_on(async {
-        let (mut launched, ready) = launch::with_project(printer, &request, &project).await?;
-        ready.warn(printer);
+        let (mut launched, ready) = launch::start_with_project(printer, &request, &project).await?;
+        ready.print_warnings(printer);
         let cluster = Cluster {
             name: request.cluster,
         };
@@ -92,7 +92,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         match dir {
             Some(dir) if has_failed(&outcome) => keep_logs(printer, &dir),
             // The command ran `down`, which kept the logs, and then succeeded. They are not needed.
-            Some(dir) if !dir.is_ours() => drop(dir.remove_kept_logs()),
+            Some(dir) if !dir.has_marker_file() => drop(dir.remove_kept_logs()),
             _ => {}
         }
         launched.stop().await?;
@@ -118,7 +118,7 @@ fn keep_logs(printer: &Printer, dir: &ClusterDir) {
         printer.warn(format!("{full}; TMPDIR chooses another directory"));
     }
     // Without the marker, the cluster was removed already.
-    let kept = dir.is_ours().then(|| dir.keep_logs());
+    let kept = dir.has_marker_file().then(|| dir.keep_logs());
     match kept.transpose() {
         Ok(_) if !dir.path().exists() => {
             printer.warn("the nodes' logs were removed with the cluster");
@@ -134,15 +134,15 @@ fn keep_logs(printer: &Printer, dir: &ClusterDir) {
 impl Args {
     fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
         let options = self.options.or_from(project);
-        let engine = options.engine.installed(printer)?.unwrap_or_default();
+        let engine = options.engine.selected_engine(printer)?.unwrap_or_default();
         let nodes = options.nodes.unwrap_or_else(|| engine.default_nodes());
         self.check_faults(&engine, nodes)?;
         let like = self.like.and_then(|like| like.setting(printer, &engine));
         Ok(LaunchRequest {
             settings: options.settings(&engine, like)?,
 
-            client_links: !self.faults.is_empty() || self.verdict.are_given(),
-            ..options.ephemeral(engine)
+            client_links: !self.faults.is_empty() || self.verdict.any_given(),
+            ..options.temporary_launch_request(engine)
         })
     }
 
@@ -264,7 +264,7 @@ impl Application<'_> {
             .unwrap_or_else(|| rand::random::<u32>().into());
         if self.args.faults.contains(&ApplicationFault::Chaos) {
             self.printer
-                .say(format!("--seed {seed} repeats the order of the faults"));
+                .print_progress(format!("--seed {seed} repeats the order of the faults"));
         }
 
         let driver = FaultDriver {
@@ -312,7 +312,7 @@ impl Application<'_> {
                     child.signal_all(Signal::SIGKILL).await.map_err(failed)?;
                     child.wait().await.map_err(failed)?;
                     self.handle.inject(Fault::Application(ServiceFault::Kill), None).await?;
-                    self.printer.say(self.printer.event_line("the command was killed, and starts again"));
+                    self.printer.print_progress(self.printer.event_line("the command was killed, and starts again"));
                     child = self.spawn().await?;
                 }
                 event = launched.next() => {
@@ -341,7 +341,7 @@ impl Application<'_> {
             ProcessGroup::Ours
         };
         let mut variables = env::variables(&self.spec);
-        variables.push(environment::with_cluster_of_run(&self.spec.name));
+        variables.push(environment::run_clusters_variable(&self.spec.name));
         UserCommand::spawn(words, &variables, stdout, group)
             .await
             .map_err(failed)
@@ -358,7 +358,8 @@ impl Application<'_> {
             | ClusterEvent::FaultsChanged { .. }
                 if !self.args.faults.is_empty() =>
             {
-                self.printer.say(self.printer.event_line(&text()));
+                self.printer
+                    .print_progress(self.printer.event_line(&text()));
             }
             _ => {}
         }

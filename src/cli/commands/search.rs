@@ -11,7 +11,7 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::Target;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::counted;
+use crate::cli::output::render::format_count;
 use crate::cli::output::render::hits::{self, SearchResponse};
 use crate::client::http;
 use crate::model::Capability;
@@ -58,9 +58,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let answer = block_on(ask(args, &cluster))?;
     let found: SearchResponse = serde_json::from_slice(&answer).map_err(|_| not_a_node())?;
-    printer.say(summary(args, &found));
+    printer.print_progress(summary(args, &found));
     let text = hits::table(&found.hits.hits, &args.topic, printer.stdout);
-    let outcome = Outcome::exact(found.data(&args.topic, args.query.as_deref()));
+    let outcome = Outcome::from_raw_json(found.to_json(&args.topic, args.query.as_deref()));
     Ok(outcome.with_text(text).with_warnings(found.warnings()))
 }
 
@@ -73,9 +73,9 @@ fn summary(args: &Args, found: &SearchResponse) -> String {
     let lag = match found.progress.lag {
         0 if found.is_complete() => String::from("all committed records searched"),
         0 => String::from("partitions are missing"),
-        lag => format!("{} not searched yet", counted(lag, "committed record")),
+        lag => format!("{} not searched yet", format_count(lag, "committed record")),
     };
-    let total = counted(found.hits.total.value, "hit");
+    let total = format_count(found.hits.total.value, "hit");
     format!("{least}{total} in {} ms{shown}; {lag}", found.took_ms)
 }
 
@@ -86,7 +86,7 @@ async fn ask(args: &Args, cluster: &Cluster) -> Result<Bytes, Failure> {
         Ok((200, body)) => Ok(body),
         Ok((status, body)) => {
             let failure = refused(args, cluster, (status, &body));
-            let target = Target::of(cluster.clone()).await?;
+            let target = Target::from_cluster(cluster.clone()).await?;
             target.suggest_topic(&args.topic, Err(failure)).await
         }
         Err(error) => Err(no_answer(cluster, &error.to_string())),
@@ -102,7 +102,7 @@ async fn find_node(cluster: &Cluster) -> Result<SocketAddr, Failure> {
         return Err(cluster.not_running());
     }
     // Another program may have the port of a node that is down, and a paused node does not answer.
-    let nodes = cluster.connect().await?.nodes().await?.nodes;
+    let nodes = cluster.connect().await?.quick_status().await?.nodes;
     for (node, (search, metrics)) in nodes.iter().zip(ports) {
         if !node.state.can_answer() {
             reasons.push(format!("{} is {}", node.name, node.state));
@@ -127,7 +127,7 @@ async fn is_ready(metrics: SocketAddr) -> bool {
 
 /// The search port of each node, with its metrics port, which also serves the health check.
 fn search_ports(cluster: &Cluster) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
-    let spec = cluster.spec_with(Capability::Search, "search")?;
+    let spec = cluster.load_spec_requiring(Capability::Search, "search")?;
     let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     let ports = spec.ports.0.iter();
     let ports: Vec<(SocketAddr, SocketAddr)> = ports
@@ -191,17 +191,17 @@ fn refused(args: &Args, cluster: &Cluster, (status, body): (u16, &[u8])) -> Fail
             let message = format!("there is no topic {topic:?}");
             let create = format!("topic create {topic} --config searchable.enabled=true");
             Failure::new(Exit::Precondition, "NO_TOPIC", message)
-                .hint(cluster.command(&create))
-                .hint(cluster.command("topic list"))
+                .hint(cluster.command_line(&create))
+                .hint(cluster.command_line("topic list"))
         }
         (400, true) => {
             let message = format!("topic {topic:?} is not searchable");
             let create = "topic create NAME --config searchable.enabled=true";
-            let down = cluster.command("down");
-            let default = cluster.command("up -d --set search.default=true");
+            let down = cluster.command_line("down");
+            let default = cluster.command_line("up -d --set search.default=true");
             Failure::new(Exit::Precondition, "NOT_SEARCHABLE", message)
                 .fact("a topic can be made searchable only when it is created")
-                .hint(cluster.command(create))
+                .hint(cluster.command_line(create))
                 .hint(format!(
                     "{down}, then {default} makes every new topic searchable"
                 ))
@@ -225,14 +225,14 @@ async fn not_running(cluster: &Cluster, reasons: Vec<String>) -> Failure {
         Err(_) => "up -d",
     };
     failure
-        .hint(cluster.command("status"))
-        .hint(cluster.command(start))
+        .hint(cluster.command_line("status"))
+        .hint(cluster.command_line(start))
 }
 
 fn no_answer(cluster: &Cluster, reason: &str) -> Failure {
     Failure::new(Exit::NotReady, "NO_ANSWER", "the search failed")
         .fact(format!("caused by: {reason}"))
-        .hint(cluster.command("status"))
+        .hint(cluster.command_line("status"))
 }
 
 fn not_a_node() -> Failure {

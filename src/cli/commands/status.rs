@@ -78,9 +78,9 @@ async fn watch(printer: &Printer, handle: &ClusterHandle) -> CommandResult {
         show(printer, &handle.status().await?)?;
         tokio::select! {
             changed = changed(printer, &mut events) => if changed?.is_none() {
-                return Ok(Outcome::printed());
+                return Ok(Outcome::already_printed());
             },
-            _ = &mut interrupt => return Ok(Outcome::printed()),
+            _ = &mut interrupt => return Ok(Outcome::already_printed()),
         }
     }
 }
@@ -88,7 +88,7 @@ async fn watch(printer: &Printer, handle: &ClusterHandle) -> CommandResult {
 /// Prints the status. On a terminal, it replaces the previous one.
 fn show(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure> {
     let text = tables::status(status, printer.stdout);
-    if printer.stdout.live() {
+    if printer.stdout.can_redraw() {
         // Moves the cursor home and clears the screen.
         return printer.line(format!("\u{1b}[H\u{1b}[2J{text}"));
     }
@@ -98,7 +98,7 @@ fn show(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure> {
 /// On a terminal, waits until the status must be shown again. Otherwise, prints one line for each
 /// event. Returns `None` when there are no more events.
 async fn changed(printer: &Printer, events: &mut ClusterEvents) -> Result<Option<()>, Failure> {
-    if printer.stdout.live() {
+    if printer.stdout.can_redraw() {
         return Ok(match timeout(REFRESH, events.next()).await {
             Ok(event) => event.map(drop),
             Err(_elapsed) => Some(()),

@@ -20,7 +20,7 @@ pub fn run(_: &Printer) -> CommandResult {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     let request = read_request()
         .map_err(|source| Failure::system("cannot read a request from stdin", &source))?;
-    let spawner = Spawner::own()
+    let spawner = Spawner::for_current_exe()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     match supervise(
         &user_dirs(),
@@ -31,7 +31,7 @@ pub fn run(_: &Printer) -> CommandResult {
     ) {
         Ok(SupervisorExit::Failed(error)) => Err(error.into()),
         Ok(SupervisorExit::Asked | SupervisorExit::Interrupted | SupervisorExit::Killed) => {
-            Ok(Outcome::printed())
+            Ok(Outcome::already_printed())
         }
         Err(error) => {
             let error = error.with_advice(&request.cluster);

@@ -75,7 +75,7 @@ pub struct VerdictArgs {
 
 impl VerdictArgs {
     /// Whether the user passed any of `--strict`, `--settle`, `--report`, `--expect` and `--allow`.
-    pub fn are_given(&self) -> bool {
+    pub fn any_given(&self) -> bool {
         self.strict
             || self.settle.is_some()
             || self.report.is_some()
@@ -115,7 +115,7 @@ pub async fn check(
         ScenarioError::Control(error) => error.into(),
         other => Failure::new(Exit::Inconclusive, "INCONCLUSIVE", other.to_string()).hint(format!(
             "{} shows what is not healed",
-            cluster.command("faults")
+            cluster.command_line("faults")
         )),
     })
 }
@@ -228,7 +228,7 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
     let word = match report.conclusion() {
         Conclusion::Pass => style.green("PASS"),
         Conclusion::Fail => style.red("FAIL"),
-        other => style.yellow(&other.word()),
+        other => style.yellow(&other.uppercase_name()),
     };
     let unchecked = report
         .findings

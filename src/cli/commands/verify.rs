@@ -9,7 +9,7 @@ use super::verdict;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
-use crate::scenarios::catalog::complete_older_header;
+use crate::scenarios::catalog::upgrade_header;
 use crate::scenarios::checker::{
     CheckReport, InvariantReport, InvariantResult, Verdict, check_history,
 };
@@ -38,9 +38,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         return verdict::verify(printer, &args.history);
     }
     let mut history = load(args)?;
-    complete_older_header(&mut history.header);
+    upgrade_header(&mut history.header);
     let judgment = check_history(&history);
-    let text = render::judgment::text(&history.header, &judgment, printer.stdout);
+    let text = render::judgment::format_report(&history.header, &judgment, printer.stdout);
     let outcome = Outcome::new(json(&history, &judgment)).with_text(text);
     Ok(match error(&history, &judgment) {
         Some(failure) => outcome.with_error(failure),

@@ -101,19 +101,19 @@ pub fn container_bridge() -> Option<(String, Ipv4Addr)> {
 impl ClientArgs {
     /// The listener for clients in containers; `None` without `--listen-containers`. Fails if the option names no
     /// address and this machine has no container bridge.
-    pub fn containers(&self) -> Result<Option<ClientListener>, Failure> {
+    pub fn container_listener(&self) -> Result<Option<ClientListener>, Failure> {
         let mut listener = match self.listen_containers {
             None => return Ok(None),
             Some(ContainerAddress::Given(Ipv4Addr::UNSPECIFIED)) => ClientListener {
                 host: String::from("localhost"),
-                ..ClientListener::on(Ipv4Addr::UNSPECIFIED)
+                ..ClientListener::new(Ipv4Addr::UNSPECIFIED)
             },
-            Some(ContainerAddress::Given(address)) => ClientListener::on(address),
+            Some(ContainerAddress::Given(address)) => ClientListener::new(address),
             Some(ContainerAddress::Bridge) => {
                 let (_, address) = container_bridge().ok_or_else(no_bridge)?;
                 ClientListener {
                     host: CONTAINER_HOST.into(),
-                    ..ClientListener::on(address)
+                    ..ClientListener::new(address)
                 }
             }
         };

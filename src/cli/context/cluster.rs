@@ -13,7 +13,7 @@ use crate::cli::output::printer::{Format, Printer};
 use crate::model::{Capability, ClusterSpec, NodeId, show_duration};
 use crate::supervisor::{
     ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Fault, InjectedFault,
-    Selector, UserDirs, find, leader_for, list, locate,
+    Selector, UserDirs, find, leader_for, list, load_spec,
 };
 
 #[derive(Debug, Clone, clap::Args)]
@@ -30,7 +30,7 @@ impl ClusterNameArgs {
     /// Without the option and the file, the default is `dev`. If `dev` does not exist and exactly one cluster is
     /// running, returns that cluster and tells the user through `printer`.
     pub fn choose(&self, printer: &Printer) -> Result<Cluster, Failure> {
-        let named = self.named()?;
+        let named = self.named_cluster()?;
         if self.is_given()
             || environment::project_file().is_some()
             || find(&user_dirs(), &named.name).is_some()
@@ -45,7 +45,7 @@ impl ClusterNameArgs {
         }
         let name = running.remove(0).name;
         if printer.format == Format::Text {
-            printer.say(format!(
+            printer.print_progress(format!(
                 "using cluster {name}, the only one that is running"
             ));
         }
@@ -54,7 +54,7 @@ impl ClusterNameArgs {
 
     /// Returns the cluster that `--cluster` names. Without that option, the name comes from the project file
     /// (`chronik.toml`), or defaults to `dev`. Fails if the project file is consulted and yields no valid name.
-    pub fn named(&self) -> Result<Cluster, Failure> {
+    pub fn named_cluster(&self) -> Result<Cluster, Failure> {
         let name = match &self.cluster {
             Some(name) => name.clone(),
             None => project::cluster_name()?
@@ -79,21 +79,21 @@ impl Cluster {
     /// Connects to the cluster's supervisor process. Fails if the cluster is not running, or if `CHRONIK_DATA_DIR`
     /// names a directory other than the cluster's.
     pub async fn connect(&self) -> Result<ClusterHandle, Failure> {
-        self.require_in(environment::cluster_dir().as_deref())?;
+        self.check_data_dir(environment::cluster_dir().as_deref())?;
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
     }
 
     /// Loads the cluster's saved configuration. Fails if the cluster does not exist, its configuration is unreadable,
     /// or `CHRONIK_DATA_DIR` names a directory other than the cluster's.
     pub fn spec(&self) -> Result<ClusterSpec, Failure> {
-        self.require_in(environment::cluster_dir().as_deref())?;
-        Ok(locate(&user_dirs(), &self.name)?)
+        self.check_data_dir(environment::cluster_dir().as_deref())?;
+        Ok(load_spec(&user_dirs(), &self.name)?)
     }
 
     /// Checks that the cluster is stored in `data_dir`, the directory that the user specified, and fails if it is
     /// stored elsewhere. Passes if `data_dir` is `None`. A temporary cluster also passes, because the user does not
     /// choose its directory.
-    pub fn require_in(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
+    pub fn check_data_dir(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
         let Some((named, dir)) =
             data_dir.and_then(|named| Some((named, find(&user_dirs(), &self.name)?)))
         else {
@@ -111,18 +111,18 @@ impl Cluster {
         )
     }
 
-    /// Injects `fault` and returns a description of it to print. The fault ends after `lasting` or, if that is `None`,
+    /// Injects `fault` and returns a description of it to print. The fault ends after `duration` or, if that is `None`,
     /// when it is healed. Fails if the cluster is not running, the fault cannot be applied to the cluster in its
     /// current state, or it has no effect.
-    pub async fn inject(&self, fault: Fault, lasting: Option<Duration>) -> CommandResult {
+    pub async fn inject(&self, fault: Fault, duration: Option<Duration>) -> CommandResult {
         let handle = self.connect().await?;
-        let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), lasting).await?;
-        let text = match (lasting, &proof) {
+        let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), duration).await?;
+        let text = match (duration, &proof) {
             (_, Some(proof)) if fault.is_instant() => format!("{fault}: {proof}"),
-            (Some(lasting), _) => format!("{fault} for {}", show_duration(lasting)),
-            (None, _) => format!("{fault} until {}", self.command(&format!("heal {id}"))),
+            (Some(duration), _) => format!("{fault} for {}", show_duration(duration)),
+            (None, _) => format!("{fault} until {}", self.command_line(&format!("heal {id}"))),
         };
-        let faults = handle.nodes().await?.faults;
+        let faults = handle.quick_status().await?.faults;
         let data =
             json!({ "id": id, "fault": fault.to_string(), "proof": proof, "faults": faults });
         Ok(Outcome::new(data).with_text(text))
@@ -136,12 +136,16 @@ impl Cluster {
     /// Builds the "cluster is not running" error, with a hint on how to start it.
     pub fn not_running(&self) -> Failure {
         let message = format!("cluster {:?} is not running", self.name.as_str());
-        Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command("up -d"))
+        Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command_line("up -d"))
     }
 
     /// Loads the cluster's configuration. Fails if it cannot be loaded, or if the cluster's engine lacks `capability`.
     /// `command` is the name of the CLI command that needs the capability, for the error message.
-    pub fn spec_with(&self, capability: Capability, command: &str) -> Result<ClusterSpec, Failure> {
+    pub fn load_spec_requiring(
+        &self,
+        capability: Capability,
+        command: &str,
+    ) -> Result<ClusterSpec, Failure> {
         let spec = self.spec()?;
         if spec.engine.has(capability) {
             return Ok(spec);
@@ -154,36 +158,36 @@ impl Cluster {
             .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"))
     }
 
-    /// Returns the nodes that `select` names, or all nodes if it is `None`. Fails if the cluster does not have the
+    /// Returns the nodes that `selector` names, or all nodes if it is `None`. Fails if the cluster does not have the
     /// requested nodes. Selecting by role, such as `leader` or `follower`, also fails if the cluster is not running or
     /// the leader is unknown.
     pub async fn nodes(
         &self,
         spec: &ClusterSpec,
-        select: Option<&Selector>,
+        selector: Option<&Selector>,
     ) -> Result<Vec<NodeId>, Failure> {
-        let Some(select) = select else {
+        let Some(selector) = selector else {
             return Ok(spec.node_ids().collect());
         };
         let mut leader = None;
-        if select.needs_leader() {
+        if selector.needs_leader() {
             let status = self.connect().await?.status().await?;
-            leader = leader_for(select, &status).await;
+            leader = leader_for(selector, &status).await;
         }
-        Ok(select.choose(self.name.as_str(), spec.nodes(), leader)?)
+        Ok(selector.choose(self.name.as_str(), spec.node_count(), leader)?)
     }
 
-    /// Formats a `chronik-dev` command line that targets this cluster, to suggest to the user. `words` is the
-    /// subcommand with its arguments.
-    pub fn command(&self, words: &str) -> String {
-        command(self.name.as_str(), words)
+    /// Formats a `chronik-dev` command line that runs `subcommand` (including its arguments) on this cluster, to
+    /// suggest to the user.
+    pub fn command_line(&self, subcommand: &str) -> String {
+        command(self.name.as_str(), subcommand)
     }
 }
 
 /// All clusters of this user, running or stopped. Fails if their directory cannot be read.
 pub fn clusters() -> Result<Vec<ClusterEntry>, Failure> {
     let entries = list(&user_dirs());
-    entries.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error).into())
+    entries.map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error).into())
 }
 
 /// The directories in which this user's clusters store data and sockets.

@@ -39,12 +39,12 @@ pub struct ClusterOptions {
 impl ClusterOptions {
     /// Builds the request to launch the temporary cluster of `run` or `crash-test`. The caller must still add the
     /// broker settings from [`Self::settings`].
-    pub fn ephemeral(&self, engine: Engine) -> LaunchRequest {
+    pub fn temporary_launch_request(&self, engine: Engine) -> LaunchRequest {
         LaunchRequest {
             nodes: Some(self.nodes.unwrap_or_else(|| engine.default_nodes())),
             ports: self.ports(PlanPolicy::Random),
             kafka_ports: self.kafka_ports.clone(),
-            timeout: engine.ready_within(),
+            timeout: engine.ready_timeout(),
             engine: Some(engine),
             ..LaunchRequest::ephemeral(ClusterName::unique("run"))
         }
@@ -52,7 +52,7 @@ impl ClusterOptions {
 
     /// Loads the project file (`chronik.toml`), or returns an empty project if there is none. Fails if the file is
     /// unreadable or invalid.
-    pub fn project(&self) -> Result<Project, Failure> {
+    pub fn load_project(&self) -> Result<Project, Failure> {
         // Invalid settings are reported later, when the engine is known.
         let overrides = self.settings(&Engine::Own, None).unwrap_or_default();
         Project::load(
@@ -89,10 +89,14 @@ impl ClusterOptions {
         }
     }
 
-    /// Merges the settings from the project file, `CHRONIK_SET`, `--set` and `implied`; later sources win. `implied` is
-    /// a `key=value` setting that stands for another option, such as `--like`. Fails if the engine does not accept a
-    /// key or value.
-    pub fn settings(&self, engine: &Engine, implied: Option<&str>) -> Result<Settings, Failure> {
+    /// Merges the settings from the project file, `CHRONIK_SET`, `--set` and `extra_setting`; later sources win.
+    /// `extra_setting` is a `key=value` setting that stands for another option, such as `--like`. Fails if the engine
+    /// does not accept a key or value.
+    pub fn settings(
+        &self,
+        engine: &Engine,
+        extra_setting: Option<&str>,
+    ) -> Result<Settings, Failure> {
         // clap reads the variable only if the option is absent.
         let variable = environment::settings();
         let words = self
@@ -102,7 +106,7 @@ impl ClusterOptions {
             .chain(variable.split_terminator(','));
         let words = words
             .chain(self.set.iter().map(String::as_str))
-            .chain(implied);
+            .chain(extra_setting);
         Settings::parse_for(engine, words).map_err(|error| {
             let failure = Failure::usage(format!("--set: {error}"));
             if engine.has(Capability::OwnSettings) {
@@ -124,7 +128,7 @@ impl ClusterOptions {
             self.nodes.map(usize::from),
             self.port_base.map(NonZeroU16::get),
         );
-        let option = if nodes.is_some() && nodes != spec.map(ClusterSpec::nodes) {
+        let option = if nodes.is_some() && nodes != spec.map(ClusterSpec::node_count) {
             "--nodes or CHRONIK_NODES"
         } else if base.is_some() && base != spec.map(|spec| spec.ports.0[0].kafka) {
             "--port-base or CHRONIK_PORT_BASE"

@@ -10,7 +10,7 @@ pub fn millis(duration: Duration) -> f64 {
 }
 
 /// Parses how long a fault lasts, such as `5s`. Fails if the duration is malformed or zero.
-pub fn lasting(text: &str) -> Result<Duration, LastingError> {
+pub fn parse_fault_duration(text: &str) -> Result<Duration, LastingError> {
     let duration = parse_duration(text)?;
     if duration.is_zero() {
         return Err(LastingError::Zero);
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_fault_duration_must_not_be_zero() {
-        assert_eq!(lasting("10s"), Ok(Duration::from_secs(10)));
-        assert!(lasting("0s").is_err() && lasting("soon").is_err());
+        assert_eq!(parse_fault_duration("10s"), Ok(Duration::from_secs(10)));
+        assert!(parse_fault_duration("0s").is_err() && parse_fault_duration("soon").is_err());
     }
 }

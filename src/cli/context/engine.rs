@@ -28,13 +28,13 @@ pub struct EngineArgs {
 impl EngineArgs {
     /// Returns the broker implementation that `--engine` selects, or `None` without that flag. Fails if the
     /// implementation is unknown, has an invalid definition, or is not installed.
-    pub fn installed(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
+    pub fn selected_engine(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
         let has_path = self.paths.engine_home.is_some() || self.paths.engine_bin.is_some();
         if has_path && self.engine.is_none() {
             printer.warn("--engine-home and --engine-bin have no effect without --engine");
         }
         let name = self.engine.as_deref();
-        let engine = name.map(|name| self.paths.installed(name)).transpose()?;
+        let engine = name.map(|name| self.paths.load_engine(name)).transpose()?;
         if let Some(engine) = &engine {
             self.paths.warn_of_unused(printer, engine);
         }
@@ -42,7 +42,7 @@ impl EngineArgs {
     }
 
     /// The given `--engine*` options as text to append to a command line, such as `" --engine kafka"`.
-    pub fn words(&self) -> String {
+    pub fn command_line_suffix(&self) -> String {
         let options = [
             ("--engine", self.engine.as_deref().map(Path::new)),
             ("--engine-home", self.paths.engine_home.as_deref()),
@@ -77,7 +77,7 @@ pub struct EnginePaths {
 impl EnginePaths {
     /// Loads the definition of the broker implementation `name`, and locates its installation directory and executable.
     /// Fails if the definition file is invalid, or the directory or executable is missing.
-    pub fn installed(&self, name: &str) -> Result<Engine, Failure> {
+    pub fn load_engine(&self, name: &str) -> Result<Engine, Failure> {
         if name == Engine::OWN_NAME {
             return Ok(Engine::Own);
         }
@@ -161,7 +161,7 @@ impl EnginePaths {
 
 /// Loads the definition of the broker implementation `name` for a remote cluster, so its program need not be installed
 /// on this machine. Fails if the definition file is missing or invalid.
-pub fn remote(name: &str) -> Result<Engine, Failure> {
+pub fn load_remote(name: &str) -> Result<Engine, Failure> {
     if name == Engine::OWN_NAME {
         return Ok(Engine::Own);
     }

@@ -18,7 +18,7 @@ use crate::supervisor::{
 pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {
     let log = user_dirs().open_supervisor_log(&request.cluster);
     let log = log.map_err(|error| ControlError::unusable_directory(&error))?;
-    let spawner = Spawner::own()
+    let spawner = Spawner::for_current_exe()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     let launched = launch(&spawner, request, log).await;
     launched.map_err(|source| Failure::system("cannot launch a supervisor", &source))
@@ -26,28 +26,28 @@ pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure
 
 /// Waits until the cluster is ready, and shows the progress. Ctrl-C stops the cluster. Fails if the start
 /// fails or is interrupted.
-pub async fn ready(
+pub async fn wait_ready(
     printer: &Printer,
-    mut launched: SupervisorProcess,
+    mut supervisor: SupervisorProcess,
 ) -> Result<(SupervisorProcess, ClusterStatus), ControlError> {
     let mut progress = StartProgress::new(printer);
     let interrupt = tokio::signal::ctrl_c();
     tokio::pin!(interrupt);
     loop {
         let event = tokio::select! {
-            event = launched.next() => event,
+            event = supervisor.next() => event,
             () = progress.tick() => continue,
             _ = &mut interrupt => {
-                launched.stop().await?;
+                supervisor.stop().await?;
                 return Err(ControlError::new(ControlErrorCode::Interrupted, "interrupted"));
             }
         };
         let Some(event) = event else {
-            return Err(launched.exit_error().await);
+            return Err(supervisor.exit_error().await);
         };
-        progress.on(&event);
+        progress.on_event(&event);
         match event {
-            ClusterEvent::Ready { status } => return Ok((launched, *status)),
+            ClusterEvent::Ready { status } => return Ok((supervisor, *status)),
             ClusterEvent::Failed { trouble } => return Err(trouble),
             _ => {}
         }
@@ -56,12 +56,12 @@ pub async fn ready(
 
 /// Starts a cluster, waits until it is ready, and sets up the topics of the project file (`chronik.toml`). If any of
 /// this fails, stops the cluster and returns the error.
-pub async fn with_project(
+pub async fn start_with_project(
     printer: &Printer,
     request: &LaunchRequest,
     project: &Project,
 ) -> Result<(SupervisorProcess, ReadyCluster), Failure> {
-    let (launched, status) = ready(printer, start(request).await?).await?;
+    let (launched, status) = wait_ready(printer, start(request).await?).await?;
     let set_up = tokio::select! {
         set_up = ReadyCluster::set_up(status, project) => set_up,
         _ = tokio::signal::ctrl_c() => Err(Failure::interrupted()),
@@ -123,7 +123,7 @@ impl ReadyCluster {
     }
 
     /// Prints the warnings from the cluster's startup on stderr.
-    pub fn warn(&self, printer: &Printer) {
+    pub fn print_warnings(&self, printer: &Printer) {
         for warning in &self.warnings {
             printer.warn(format!("warning: {warning}"));
         }
@@ -137,9 +137,9 @@ impl ReadyCluster {
             .page_url()
             .filter(|_| printer.format == Format::Text)
         {
-            printer.say(format!("browser page: {url}"));
+            printer.print_progress(format!("browser page: {url}"));
         }
-        reached(&self.status).with_warnings(self.warnings)
+        ready_outcome(&self.status).with_warnings(self.warnings)
     }
 }
 
@@ -149,13 +149,13 @@ fn has_majority(status: &ClusterStatus) -> bool {
 
 /// Tells the supervisor to keep the cluster running after this process exits. Fails if the message cannot be written to
 /// the supervisor's stdin.
-pub async fn detach(launched: SupervisorProcess) -> Result<(), Failure> {
-    let detached = launched.detach().await;
+pub async fn detach(supervisor: SupervisorProcess) -> Result<(), Failure> {
+    let detached = supervisor.detach().await;
     detached.map_err(|source| Failure::system("cannot detach from the cluster", &source))
 }
 
 /// Builds the command output that reports a ready cluster: the status as JSON, and the `READY` line as text.
-pub fn reached(status: &ClusterStatus) -> Outcome {
+pub fn ready_outcome(status: &ClusterStatus) -> Outcome {
     Outcome::new(render::to_json(status)).with_text(ready_line(status))
 }
 

@@ -11,8 +11,8 @@ use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
 use crate::client::admin::{BrokerAddresses, ClusterAdmin};
 use crate::client::bootstrap::{self, BootstrapError};
-use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless};
-use crate::model::{Capability, ClusterSpec, NodeId, similar};
+use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless_partitions};
+use crate::model::{Capability, ClusterSpec, NodeId, closest_match};
 use crate::supervisor::{find, register_profiles};
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
@@ -57,7 +57,7 @@ impl TargetArgs {
     pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
-            None => Target::of(self.cluster.named()?).await,
+            None => Target::from_cluster(self.cluster.named_cluster()?).await,
         }
     }
 
@@ -67,7 +67,7 @@ impl TargetArgs {
     /// The default cluster is `dev`. If `dev` does not exist and exactly one cluster is running, uses that one.
     pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
         let Some(list) = &self.bootstrap else {
-            return Target::of(self.cluster.choose(printer)?).await;
+            return Target::from_cluster(self.cluster.choose(printer)?).await;
         };
         let brokers = bootstrap::parse(list).await.map_err(|error| {
             Failure::usage(format!("--bootstrap: {error}")).hint("such as 127.0.0.1:9092")
@@ -87,7 +87,7 @@ impl TargetArgs {
 impl Target {
     /// Finds the broker addresses of a local cluster. Fails if its saved configuration cannot be loaded. Also fails if
     /// the cluster is not running, because another program may then be using its ports.
-    pub async fn of(cluster: Cluster) -> Result<Self, Failure> {
+    pub async fn from_cluster(cluster: Cluster) -> Result<Self, Failure> {
         cluster.spec()?;
         if cluster.is_stopped() {
             return Err(cluster.not_running());
@@ -95,7 +95,7 @@ impl Target {
         // A supervisor that is starting answers when it has stored the ports. One of an earlier version
         // answers with an error.
         let supervisor = cluster.connect().await?;
-        drop(supervisor.nodes().await);
+        drop(supervisor.quick_status().await);
         let spec = cluster.spec()?;
         register_profiles(&spec, Some(&supervisor));
         // Under `crash-test` only the service passes the relays, and not the commands of its feed and rules.
@@ -120,26 +120,25 @@ impl Target {
         })
     }
 
-    /// Runs `work`, which sends admin requests, and retries it after temporary errors such as a leader change. Fails if
-    /// a broker rejects a request, or after [`ADMIN_TIMEOUT`]. `doing` is a verb phrase for the error message "cannot
-    /// {doing}".
-    pub async fn admin<T>(
+    /// Runs `work`, which sends admin requests, and retries it after temporary errors such as a leader change. Fails
+    /// with the message "cannot {action}" if a broker rejects a request, or after [`ADMIN_TIMEOUT`].
+    pub async fn run_admin<T>(
         &self,
-        doing: &str,
+        action: &str,
         work: impl AsyncFn(&ClusterAdmin) -> Result<T, CallError>,
     ) -> Result<T, Failure> {
         match self.addresses.retry(ADMIN_TIMEOUT, work).await {
             Err(error @ CallError::Client(ClientError::Refused { .. })) => {
-                Err(self.silent(&[error]))
+                Err(self.no_response_error(&[error]))
             }
-            result => result.map_err(|error| self.refused(doing, &error)),
+            result => result.map_err(|error| self.request_failure(action, &error)),
         }
     }
 
     /// Fails if the topic does not exist, or no broker answers.
     pub async fn require_topic(&self, name: &str) -> Result<(), Failure> {
         let exists = self
-            .admin("list the topics", async |admin| {
+            .run_admin("list the topics", async |admin| {
                 Ok(admin.topic(name).is_ok())
             })
             .await?;
@@ -149,18 +148,18 @@ impl Target {
     /// Converts a bootstrap error into the CLI error that no broker answers.
     pub fn unreachable(&self, error: &BootstrapError) -> Failure {
         match error {
-            BootstrapError::Unreachable(reasons) => self.silent(reasons),
-            other => self.silent(&[]).fact(other.to_string()),
+            BootstrapError::Unreachable(reasons) => self.no_response_error(reasons),
+            other => self.no_response_error(&[]).fact(other.to_string()),
         }
     }
 
-    /// Builds the error to show when no broker responds, with the failed calls in `reasons` as details. For a stopped
-    /// cluster, returns the plain "not running" error instead.
-    pub fn silent(&self, reasons: &[CallError]) -> Failure {
+    /// Builds the error to show when no broker responds, with `call_errors` as details. For a stopped cluster, returns
+    /// the plain "not running" error instead.
+    pub fn no_response_error(&self, call_errors: &[CallError]) -> Failure {
         let Some(cluster) = &self.cluster else {
             let failure = Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
                 .hint("check the addresses in --bootstrap, and that the brokers run");
-            return with_facts(failure, reasons);
+            return with_facts(failure, call_errors);
         };
         if self.is_stopped() {
             return cluster.not_running();
@@ -168,7 +167,7 @@ impl Target {
         let message = format!("no broker of cluster {:?} answers", cluster.name.as_str());
         let failure =
             Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.status_hint());
-        with_facts(failure, reasons).hint(self.start_hint(reasons))
+        with_facts(failure, call_errors).hint(self.start_hint(call_errors))
     }
 
     /// Whether the target is a chronik-dev cluster whose supervisor is not running. Returns false while the supervisor
@@ -183,18 +182,17 @@ impl Target {
         let down =
             |reason: &CallError| matches!(reason, CallError::Client(ClientError::Refused { .. }));
         if reasons.is_empty() || reasons.iter().any(down) {
-            self.command("start all")
+            self.command_line("start all")
         } else {
-            format!("{} if nodes are paused", self.command("resume all"))
+            format!("{} if nodes are paused", self.command_line("resume all"))
         }
     }
 
-    /// Converts a failed broker request into a CLI error, with a hint if one applies. `doing` names the attempted
-    /// action; the message is "cannot {doing}".
-    pub fn refused(&self, doing: &str, error: &CallError) -> Failure {
+    /// Converts a failed broker request into a CLI error with the message "cannot {action}", and a hint if one applies.
+    pub fn request_failure(&self, action: &str, error: &CallError) -> Failure {
         let (code, hint) = match error.code().map(|code| code.0) {
-            Some(3) => ("NO_TOPIC", Some(self.command("topic list"))),
-            Some(36) => ("TOPIC_EXISTS", Some(self.command("topic list"))),
+            Some(3) => ("NO_TOPIC", Some(self.command_line("topic list"))),
+            Some(36) => ("TOPIC_EXISTS", Some(self.command_line("topic list"))),
             // The request is invalid: topic name, partitions, replicas or configuration.
             Some(17 | 37 | 38 | 40) => {
                 let help = "--help shows the options of the command";
@@ -209,7 +207,7 @@ impl Target {
             }
             None => ("NO_ANSWER", Some(self.status_hint())),
         };
-        let failure = Failure::new(Exit::Precondition, code, format!("cannot {doing}"))
+        let failure = Failure::new(Exit::Precondition, code, format!("cannot {action}"))
             .fact(format!("caused by: {error}"));
         hint.into_iter().fold(failure, Failure::hint)
     }
@@ -218,8 +216,8 @@ impl Target {
     pub fn no_topic(&self, topic: &str) -> Failure {
         let message = format!("there is no topic {topic:?}");
         Failure::new(Exit::Precondition, "NO_TOPIC", message)
-            .hint(self.command(&format!("topic create {topic}")))
-            .hint(self.command("topic list"))
+            .hint(self.command_line(&format!("topic create {topic}")))
+            .hint(self.command_line("topic list"))
     }
 
     /// Adds a "did you mean" hint to `result` if it failed because `topic` does not exist. Asks the brokers for a topic
@@ -233,9 +231,9 @@ impl Target {
             Err(failure) if failure.code == "NO_TOPIC" => failure,
             other => return other,
         };
-        if let Ok((admin, _)) = bootstrap::any(&self.brokers, ANSWER_TIMEOUT).await
+        if let Ok((admin, _)) = bootstrap::connect_any(&self.brokers, ANSWER_TIMEOUT).await
             && let Ok(view) = admin.metadata(None).await
-            && let Some(name) = similar(topic, view.topics.iter().map(|topic| &*topic.name))
+            && let Some(name) = closest_match(topic, view.topics.iter().map(|topic| &*topic.name))
         {
             failure.hints.insert(0, format!("did you mean {name}?"));
         }
@@ -244,11 +242,11 @@ impl Target {
 
     /// Polls the brokers until some partitions of `topic` have had no leader for 10 seconds, and returns those
     /// partitions. Waits forever if that never happens.
-    pub async fn leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
+    pub async fn wait_for_leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
         let mut since: BTreeMap<u32, Instant> = BTreeMap::new();
         loop {
             tokio::time::sleep(ANSWER_TIMEOUT).await;
-            let mut found = leaderless(&self.brokers, Some(topic), ANSWER_TIMEOUT).await;
+            let mut found = leaderless_partitions(&self.brokers, Some(topic), ANSWER_TIMEOUT).await;
             since.retain(|index, _| {
                 found
                     .iter()
@@ -269,7 +267,7 @@ impl Target {
     /// Builds the error for a missing partition of `topic`, with a hint to run `topic describe`.
     pub fn no_partition(&self, topic: &str, message: String) -> Failure {
         Failure::new(Exit::Precondition, "NO_PARTITION", message)
-            .hint(self.command(&format!("topic describe {topic}")))
+            .hint(self.command_line(&format!("topic describe {topic}")))
     }
 
     /// Returns the advice to show when brokers do not answer. For a chronik-dev cluster, it suggests the `status`
@@ -277,7 +275,7 @@ impl Target {
     pub fn status_hint(&self) -> String {
         match &self.cluster {
             Some(cluster) => {
-                let status = cluster.command("status");
+                let status = cluster.command_line("status");
                 format!("{status} shows whether a majority of the nodes runs")
             }
             None => String::from("check that the brokers in --bootstrap run"),
@@ -285,30 +283,29 @@ impl Target {
     }
 
     /// Returns the hint for the error that a partition's replicas are down. It tells the user to start their nodes.
-    pub fn replicas_down(&self) -> String {
+    pub fn replicas_down_hint(&self) -> String {
         match &self.cluster {
             Some(cluster) => {
-                let start = cluster.command("start all");
+                let start = cluster.command_line("start all");
                 format!("{start} starts nodes that are down")
             }
             None => String::from("start the brokers that have the replicas"),
         }
     }
 
-    /// Returns a `chronik-dev` command line that targets this cluster. `words` is the subcommand with its arguments,
-    /// such as `topic list`. It must accept `--bootstrap`, which is appended if the cluster is known only by its
-    /// addresses.
-    pub fn command(&self, words: &str) -> String {
+    /// Returns the `chronik-dev` command line that runs `subcommand`, such as `topic list`, on this cluster. The
+    /// subcommand must accept `--bootstrap`, which is appended if the cluster is known only by its addresses.
+    pub fn command_line(&self, subcommand: &str) -> String {
         if let Some(cluster) = &self.cluster {
-            return cluster.command(words);
+            return cluster.command_line(subcommand);
         }
         let brokers: Vec<String> = self.brokers.iter().map(ToString::to_string).collect();
-        format!("chronik-dev {words} --bootstrap {}", brokers.join(","))
+        format!("chronik-dev {subcommand} --bootstrap {}", brokers.join(","))
     }
 }
 
 /// A message such as `no leader for orders/0, orders/1`.
-pub fn no_leader(partitions: &[LeaderlessPartition]) -> String {
+pub fn no_leader_message(partitions: &[LeaderlessPartition]) -> String {
     let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     format!("no leader for {}", partitions.join(", "))
 }

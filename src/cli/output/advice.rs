@@ -15,16 +15,16 @@ const WIPE_OTHERS: &str =
     "remove a cluster of `chronik-dev ls` with `down --wipe`, or choose ports: --port-base PORT";
 const PORTS: &str = "chronik-dev ports shows which process uses which port";
 
-/// Formats a `chronik-dev` command line that targets `cluster`, to suggest to the user. `words` is the subcommand with
-/// its arguments.
-pub fn command(cluster: &str, words: &str) -> String {
+/// Formats a `chronik-dev` command line that targets `cluster`, to suggest to the user. `arguments` begins with the
+/// subcommand.
+pub fn command(cluster: &str, arguments: &str) -> String {
     match cluster {
         "dev"
             if environment::default_cluster() == "dev" && environment::project_file().is_none() =>
         {
-            format!("chronik-dev {words}")
+            format!("chronik-dev {arguments}")
         }
-        name => format!("chronik-dev {words} --cluster {name}"),
+        name => format!("chronik-dev {arguments} --cluster {name}"),
     }
 }
 
@@ -155,7 +155,7 @@ impl StartError {
         };
         let error = hints
             .into_iter()
-            .fold(ControlError::of(code, self), ControlError::hint);
+            .fold(ControlError::from_error(code, self), ControlError::hint);
         match self {
             Self::PortTaken(PortConflict { taken, .. })
             | Self::FixedPortTaken(PortConflict { taken, .. })

@@ -20,14 +20,14 @@ pub fn color() -> ColorChoice {
     if variable("CLICOLOR_FORCE").is_some_and(|value| value != "0") {
         return ColorChoice::Always;
     }
-    if dumb_terminal() || variable("CLICOLOR").is_some_and(|value| value == "0") {
+    if is_dumb_terminal() || variable("CLICOLOR").is_some_and(|value| value == "0") {
         return ColorChoice::Never;
     }
     ColorChoice::Auto
 }
 
 /// Whether the terminal does not support control codes.
-pub fn dumb_terminal() -> bool {
+pub fn is_dumb_terminal() -> bool {
     variable("TERM").is_some_and(|value| value == "dumb")
 }
 
@@ -92,7 +92,7 @@ pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
 /// Returns the name and value of the environment variable that tells a child process which clusters `chronik-dev run`
 /// has created. The value lists `cluster` and the clusters of any enclosing `run` commands. [`is_cluster_of_run`] reads
 /// it.
-pub fn with_cluster_of_run(cluster: &str) -> (&'static str, String) {
+pub fn run_clusters_variable(cluster: &str) -> (&'static str, String) {
     let outer = variable(RUN_CLUSTERS).map(|names| names + " ");
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
 }

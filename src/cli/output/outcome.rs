@@ -93,7 +93,7 @@ impl Outcome {
     }
 
     /// A successful outcome whose JSON `data` is printed verbatim, so that records in it are not reformatted.
-    pub fn exact(data: Box<RawValue>) -> Self {
+    pub fn from_raw_json(data: Box<RawValue>) -> Self {
         Self {
             exact: Some(data),
             ..Self::new(Value::Null)
@@ -101,7 +101,7 @@ impl Outcome {
     }
 
     /// Returns the successful outcome of a command that has already printed all its output.
-    pub fn printed() -> Self {
+    pub fn already_printed() -> Self {
         Self {
             printed: true,
             ..Self::new(Value::Null)
@@ -179,7 +179,7 @@ impl Failure {
 
     /// Converts an error from writing to stdout into a CLI failure. A closed pipe results in exit code 0 and no
     /// message.
-    pub fn stdout(source: &std::io::Error) -> Self {
+    pub fn from_stdout_error(source: &std::io::Error) -> Self {
         if source.kind() == std::io::ErrorKind::BrokenPipe {
             return Self::new(Exit::Ok, Self::STDOUT_CLOSED, source.to_string());
         }
@@ -187,9 +187,9 @@ impl Failure {
             .hint("free disk space, or redirect the output elsewhere")
     }
 
-    /// The error for a failed call to the operating system, with the message `{doing}: {source}`.
-    pub fn system(doing: impl std::fmt::Display, source: &std::io::Error) -> Self {
-        Self::new(Exit::Precondition, "SYSTEM", format!("{doing}: {source}"))
+    /// The error for a failed call to the operating system, with the message `{action}: {source}`.
+    pub fn system(action: impl std::fmt::Display, source: &std::io::Error) -> Self {
+        Self::new(Exit::Precondition, "SYSTEM", format!("{action}: {source}"))
     }
 
     /// Adds a line of detail below the message, such as `caused by: ...`.

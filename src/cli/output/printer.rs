@@ -56,8 +56,8 @@ impl Printer {
                 Format::Text
             },
             verbosity,
-            stdout: Style::of(global.color, &Term::stdout()),
-            stderr: Style::of(global.color, &Term::stderr()),
+            stdout: Style::for_stream(global.color, &Term::stdout()),
+            stderr: Style::for_stream(global.color, &Term::stderr()),
             command,
         }
     }
@@ -77,7 +77,7 @@ impl Printer {
     }
 
     /// Prints a progress message, unless `--quiet` is given.
-    pub fn say(&self, line: impl AsRef<str>) {
+    pub fn print_progress(&self, line: impl AsRef<str>) {
         if self.verbosity >= Verbosity::Normal {
             print_error(line.as_ref());
         }
@@ -86,7 +86,7 @@ impl Printer {
     /// Formats an event message for stderr. On an interactive terminal, returns `text` unchanged. Elsewhere, such as in
     /// a log file, prefixes it with the current time.
     pub fn event_line(&self, text: &str) -> String {
-        if self.stderr.live() {
+        if self.stderr.can_redraw() {
             return text.to_owned();
         }
         format!("{} {text}", timestamp(SystemTime::now()))
@@ -94,11 +94,11 @@ impl Printer {
 
     /// Whether to draw progress that is updated in place.
     pub fn draws_progress(&self) -> bool {
-        self.stderr.live() && self.verbosity >= Verbosity::Normal
+        self.stderr.can_redraw() && self.verbosity >= Verbosity::Normal
     }
 
     /// Prints a message only with `--verbose`.
-    pub fn detail(&self, line: impl AsRef<str>) {
+    pub fn print_verbose(&self, line: impl AsRef<str>) {
         if self.verbosity >= Verbosity::Verbose {
             print_error(line.as_ref());
         }
@@ -128,7 +128,7 @@ fn print(line: &str) -> Result<(), Failure> {
             }
         })
         .and_then(|()| stdout.flush());
-    written.map_err(|source| Failure::stdout(&source))
+    written.map_err(|source| Failure::from_stdout_error(&source))
 }
 
 /// Writes a line to stderr. Errors are ignored, because there is nowhere to report them.

@@ -64,12 +64,13 @@ impl Admin {
         Ok(offsets.filter(|found| found.offset >= 0).collect())
     }
 
-    /// Deletes a consumer group's committed offset for the partition that `of` names (KIP-496). Fails if no valid
+    /// Deletes a consumer group's committed offset for the partition that `offset` names (KIP-496). Fails if no valid
     /// response arrives or the broker returns an error code, as it does while a member subscribes to that topic.
-    pub async fn delete_offset(&self, group: &str, of: &GroupOffset) -> Result<(), CallError> {
-        let partition = OffsetDeleteRequestPartition::default().with_partition_index(of.partition);
+    pub async fn delete_offset(&self, group: &str, offset: &GroupOffset) -> Result<(), CallError> {
+        let partition =
+            OffsetDeleteRequestPartition::default().with_partition_index(offset.partition);
         let topic = OffsetDeleteRequestTopic::default()
-            .with_name(topic_name(&of.topic))
+            .with_name(topic_name(&offset.topic))
             .with_partitions(vec![partition]);
         let response = self
             .call(

@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::api::Api;
-use super::connection::{Connection, within};
+use super::connection::{Connection, with_timeout};
 use super::error::{CallError, ClientError, ErrorCode};
 use crate::model::{NodeId, TopicId};
 
@@ -35,7 +35,7 @@ pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec};
 #[cfg(test)]
 pub use view::BrokerEndpoint;
 pub use view::resolve;
-pub use view::{ClusterView, LeaderlessPartition, PartitionView, TopicView, leaderless};
+pub use view::{ClusterView, LeaderlessPartition, PartitionView, TopicView, leaderless_partitions};
 
 /// Identity of an idempotent producer (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Admin {
             .with_topics(topics)
             .with_allow_auto_topic_creation(false);
         let answer = self.call(request).await?;
-        Ok(ClusterView::from_answer(answer).await)
+        Ok(ClusterView::from_response(answer).await)
     }
 
     /// Returns the leader of the KRaft quorum and its epoch, or `None` if the responding controller does not lead.
@@ -205,7 +205,7 @@ pub async fn metadata(
     timeout: Duration,
 ) -> Result<ClusterView, CallError> {
     let asking = async { Admin::connect(addr, timeout).await?.metadata(topics).await };
-    within(addr, timeout, asking).await
+    with_timeout(addr, timeout, asking).await
 }
 
 fn named(topic: &str) -> MetadataRequestTopic {

@@ -49,11 +49,11 @@ impl Admin {
     /// arrives, the broker returns an error code, or the coordinator's address cannot be resolved.
     pub async fn find_coordinator(
         &self,
-        of: CoordinatorOf,
+        key_type: CoordinatorOf,
         key: &str,
     ) -> Result<Coordinator, CallError> {
         let request = FindCoordinatorRequest::default()
-            .with_key_type(of as i8)
+            .with_key_type(key_type as i8)
             .with_key(StrBytes::from_string(key.to_owned()));
         let answer = self.call(request).await?;
         self.check(answer.error_code, answer.error_message.as_ref())?;

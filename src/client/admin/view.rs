@@ -83,17 +83,17 @@ impl ClusterView {
 
     /// Builds a view of the cluster from a Metadata response, and resolves the brokers' host names. If a lookup fails,
     /// that broker is listed without a socket address.
-    pub async fn from_answer(answer: MetadataResponse) -> Self {
-        let mut brokers = Vec::with_capacity(answer.brokers.len());
-        for broker in answer.brokers {
+    pub async fn from_response(response: MetadataResponse) -> Self {
+        let mut brokers = Vec::with_capacity(response.brokers.len());
+        for broker in response.brokers {
             brokers.extend(broker_endpoint(broker).await);
         }
         brokers.sort_by_key(|broker: &BrokerEndpoint| broker.id);
-        let mut topics: Vec<TopicView> = answer.topics.into_iter().map(topic_view).collect();
+        let mut topics: Vec<TopicView> = response.topics.into_iter().map(topic_view).collect();
         topics.sort_by(|one, other| one.name.cmp(&other.name));
         Self {
-            cluster_id: answer.cluster_id.map(|id| id.to_string()),
-            controller: node(answer.controller_id),
+            cluster_id: response.cluster_id.map(|id| id.to_string()),
+            controller: node(response.controller_id),
             brokers,
             topics,
         }
@@ -185,7 +185,7 @@ impl fmt::Display for LeaderlessPartition {
 /// `timeout`. If `topic` is `None`, checks all topics.
 ///
 /// Brokers that do not answer are ignored. If none answers, the result is empty.
-pub async fn leaderless(
+pub async fn leaderless_partitions(
     brokers: &[SocketAddr],
     topic: Option<&str>,
     timeout: Duration,

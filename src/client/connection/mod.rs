@@ -78,9 +78,12 @@ impl Connection {
         let connecting = async {
             let stream = TcpStream::connect(addr).await;
             let stream = stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream));
-            stream.map_err(|source| ClientError::refused(addr, source))
+            stream.map_err(|source| ClientError::connect_failed(addr, source))
         };
-        Ok(Self::over(addr, within(addr, timeout, connecting).await?))
+        Ok(Self::over(
+            addr,
+            with_timeout(addr, timeout, connecting).await?,
+        ))
     }
 
     /// Connects to a broker and negotiates the API versions (KIP-35). Fails if the broker is unreachable, or if
@@ -103,7 +106,7 @@ impl Connection {
             let id = connection.call(request, timeout).await?.cluster_id;
             if !is_expected(id.map(|id| id.to_string())).await {
                 let other = std::io::Error::other("a broker of another cluster has this port");
-                return Err(ClientError::refused(addr, other));
+                return Err(ClientError::connect_failed(addr, other));
             }
         }
         connection.observer = profiles::observer(addr);
@@ -114,7 +117,7 @@ impl Connection {
         match self.call(greeting(), timeout).await {
             Ok(response) if response.error_code == 0 => Ok(response.api_keys),
             // An older broker rejects the request with a response in version 0 (KIP-511).
-            Ok(_) | Err(ClientError::Malformed { .. }) if self.ended().is_none() => {
+            Ok(_) | Err(ClientError::Malformed { .. }) if self.close_reason().is_none() => {
                 let (version, request) = (0, ApiVersionsRequest::default());
                 Ok(self
                     .call(InVersion { version, request }, timeout)
@@ -147,7 +150,7 @@ impl Connection {
     }
 
     /// Why the connection ended; `None` while it is open.
-    pub fn ended(&self) -> Option<&ClientError> {
+    pub fn close_reason(&self) -> Option<&ClientError> {
         self.end.get()
     }
 
@@ -161,7 +164,7 @@ impl Connection {
         timeout: Duration,
     ) -> Result<R::Answer, ClientError> {
         let exchange = async { self.send(request).await?.await };
-        within(self.addr, timeout, exchange).await
+        with_timeout(self.addr, timeout, exchange).await
     }
 
     /// Queues a request for sending. Waits only while the queue is full. Fails if the request cannot be
@@ -235,15 +238,21 @@ impl Connection {
     }
 }
 
-/// Awaits `result` and returns its value or error. Fails with [`ClientError::Timeout`] for the broker at `addr`
-/// if that takes longer than `after`.
-pub async fn within<T, E: From<ClientError>>(
+/// Awaits `future` and returns its value or error. Fails with [`ClientError::Timeout`] for the broker at `addr`
+/// if that takes longer than `time_limit`.
+pub async fn with_timeout<T, E: From<ClientError>>(
     addr: SocketAddr,
-    after: Duration,
-    result: impl Future<Output = Result<T, E>>,
+    time_limit: Duration,
+    future: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
-    let result = tokio::time::timeout(after, result).await;
-    result.unwrap_or_else(|_elapsed| Err(ClientError::Timeout { addr, after }.into()))
+    let future = tokio::time::timeout(time_limit, future).await;
+    future.unwrap_or_else(|_elapsed| {
+        Err(ClientError::Timeout {
+            addr,
+            after: time_limit,
+        }
+        .into())
+    })
 }
 
 /// The first request on a connection: it names the client and asks for the supported versions.
@@ -278,8 +287,8 @@ pub struct PendingResponse<R> {
 impl<R: Api> PendingResponse<R> {
     /// Waits for the response. Fails after `timeout`, if the connection ends, or if the response is
     /// malformed.
-    pub async fn within(self, timeout: Duration) -> Result<R::Answer, ClientError> {
-        within(self.addr, timeout, self).await
+    pub async fn wait(self, timeout: Duration) -> Result<R::Answer, ClientError> {
+        with_timeout(self.addr, timeout, self).await
     }
 
     fn decode(&self, frame: Bytes) -> Result<ResponseKind, ClientError> {

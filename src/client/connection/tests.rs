@@ -67,7 +67,7 @@ async fn pipelined_requests_each_get_their_own_response() {
     for (waiting, throttle) in answers.into_iter().zip([10, 20, 30]) {
         assert_eq!(waiting.await.unwrap().throttle_time_ms, throttle);
     }
-    assert!(client.ended().is_none());
+    assert!(client.close_reason().is_none());
 }
 
 #[tokio::test]

@@ -199,7 +199,7 @@ impl Consumer {
     /// Finds the topic, and the start and end offset of each partition. Retries while leaders move. Fails if
     /// no broker answers, the topic or partition does not exist, or the offset lookup fails.
     pub async fn open(settings: ConsumerSettings) -> Result<Self, ConsumeError> {
-        let (admin, _) = bootstrap::any(&settings.bootstrap, TIMEOUT).await?;
+        let (admin, _) = bootstrap::connect_any(&settings.bootstrap, TIMEOUT).await?;
         let unreachable = |error| BootstrapError::Unreachable(vec![error]);
         let view = admin
             .metadata(Some(&[&settings.topic]))

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 pub const PROTOCOL: &str = "consumer";
 /// Every common client supports this assignment strategy.
 pub const STRATEGY: &str = "range";
-/// [`range`] followed by [`withhold`]. No other client has this strategy.
+/// [`assign_ranges`] followed by [`withhold`]. No other client has this strategy.
 pub const COOPERATIVE_STRATEGY: &str = "cooperative-range";
 /// The version of the subscriptions and assignments that this client writes. All clients can read
 /// this first version.
@@ -27,7 +27,7 @@ pub type MemberAssignment = BTreeMap<String, Vec<u32>>;
 pub struct MalformedMessage(&'static str);
 
 /// Encodes the JoinGroup subscription of a member that reads one topic.
-pub fn subscription(topic: &str) -> Bytes {
+pub fn encode_subscription(topic: &str) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION);
     bytes.put_i32(1);
@@ -36,23 +36,29 @@ pub fn subscription(topic: &str) -> Bytes {
     bytes.freeze()
 }
 
-/// Encodes a consumer's subscription to `topic` for cooperative rebalancing (KIP-429). It uses version 1 of the format,
-/// which lists the partitions that the consumer owns (`owned`).
-pub fn subscription_with(topic: &str, owned: &[u32]) -> Bytes {
+/// Encodes a consumer's subscription to `topic` for cooperative rebalancing (KIP-429). Uses version 1 of the format,
+/// which lists the partitions that the consumer owns.
+pub fn cooperative_subscription(topic: &str, owned_partitions: &[u32]) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION + 1);
-    bytes.put_slice(&subscription(topic)[size_of_val(&VERSION)..]);
-    put_partitions(&mut bytes, &[(topic.to_owned(), owned.to_vec())].into());
+    bytes.put_slice(&encode_subscription(topic)[size_of_val(&VERSION)..]);
+    put_partitions(
+        &mut bytes,
+        &[(topic.to_owned(), owned_partitions.to_vec())].into(),
+    );
     bytes.freeze()
 }
 
-/// Returns the partitions of `topic` that a consumer group member owns, according to its encoded subscription `bytes`.
+/// Returns the partitions of `topic` that a consumer group member owns, according to its encoded `subscription`.
 /// Members send this list for cooperative rebalancing (KIP-429). Fails if the message is truncated or has an invalid
 /// length.
-pub fn owned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
-    take_topics(&mut bytes)?;
+pub fn owned_partitions(
+    mut subscription: Bytes,
+    topic: &str,
+) -> Result<Vec<u32>, MalformedMessage> {
+    take_topics(&mut subscription)?;
     Ok(
-        take_partitions(&mut bytes, MalformedMessage("a subscription"))?
+        take_partitions(&mut subscription, MalformedMessage("a subscription"))?
             .remove(topic)
             .unwrap_or_default(),
     )
@@ -60,7 +66,7 @@ pub fn owned(mut bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage
 
 /// Returns the topics that a consumer group member subscribes to. `bytes` is an encoded ConsumerProtocolSubscription of
 /// any version. Fails if it is truncated or has an invalid length.
-pub fn subscribed(mut bytes: Bytes) -> Result<Vec<String>, MalformedMessage> {
+pub fn subscribed_topics(mut bytes: Bytes) -> Result<Vec<String>, MalformedMessage> {
     take_topics(&mut bytes)
 }
 
@@ -74,10 +80,10 @@ fn take_topics(bytes: &mut Bytes) -> Result<Vec<String>, MalformedMessage> {
 }
 
 /// Encodes a member's partitions as the assignment that the group leader sends in SyncGroup.
-pub fn assignment(share: &MemberAssignment) -> Bytes {
+pub fn encode_assignment(member_assignment: &MemberAssignment) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(VERSION);
-    put_partitions(&mut bytes, share);
+    put_partitions(&mut bytes, member_assignment);
     bytes.put_i32(-1);
     bytes.freeze()
 }
@@ -95,7 +101,7 @@ fn put_partitions(bytes: &mut BytesMut, share: &MemberAssignment) {
 
 /// Decodes a SyncGroup assignment and returns its partitions of `topic`, possibly none. Fails if the message is
 /// truncated or has an invalid length.
-pub fn assigned(bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
+pub fn assigned_partitions(bytes: Bytes, topic: &str) -> Result<Vec<u32>, MalformedMessage> {
     Ok(decode_assignment(bytes)?.remove(topic).unwrap_or_default())
 }
 
@@ -136,17 +142,17 @@ fn skip_user_data(bytes: &mut Bytes, torn: MalformedMessage) -> Result<(), Malfo
 }
 
 /// Assigns partitions to consumer group members like Kafka's `RangeAssignor`, and returns the assignments by member id.
-/// `partitions` has each topic's partition count. If a topic does not divide evenly among its subscribers, those with
-/// the lowest member ids get one extra partition.
-pub fn range(
+/// `partition_counts` has each topic's partition count. If a topic does not divide evenly among its subscribers, those
+/// with the lowest member ids get one extra partition.
+pub fn assign_ranges(
     members: &Subscriptions,
-    partitions: &BTreeMap<String, u32>,
+    partition_counts: &BTreeMap<String, u32>,
 ) -> BTreeMap<String, MemberAssignment> {
     let mut shares: BTreeMap<String, MemberAssignment> = members
         .keys()
         .map(|member| (member.clone(), MemberAssignment::new()))
         .collect();
-    for (topic, count) in partitions {
+    for (topic, count) in partition_counts {
         let readers: Vec<&String> = members
             .iter()
             .filter(|(_, topics)| topics.contains(topic))
@@ -165,19 +171,21 @@ pub fn range(
     shares
 }
 
-/// Removes the partitions that `owner` still holds from the new assignments of all other consumer group members. A
-/// cooperative rebalance (KIP-429) may reassign a partition only after its owner has revoked it.
+/// Removes `owned_partitions`, the partitions of `topic` that `owner` still holds, from the new assignments of all
+/// other consumer group members. `assignments` is keyed by member id.
 ///
-/// `kept` lists those partitions of `topic`. `shares` maps each member id to its new assignment.
+/// A cooperative rebalance (KIP-429) may reassign a partition only after its owner has revoked it.
 pub fn withhold(
-    shares: &mut BTreeMap<String, MemberAssignment>,
+    assignments: &mut BTreeMap<String, MemberAssignment>,
     owner: &str,
     topic: &str,
-    kept: &[u32],
+    owned_partitions: &[u32],
 ) {
-    let others = shares.iter_mut().filter(|(member, _)| *member != owner);
+    let others = assignments
+        .iter_mut()
+        .filter(|(member, _)| *member != owner);
     for partitions in others.filter_map(|(_, share)| share.get_mut(topic)) {
-        partitions.retain(|partition| !kept.contains(partition));
+        partitions.retain(|partition| !owned_partitions.contains(partition));
     }
 }
 
@@ -216,22 +224,22 @@ mod tests {
     #[test]
     fn the_range_assignor_divides_each_topic_among_the_members() {
         let members = members(&[("a", &["t", "u"]), ("b", &["t"]), ("c", &["u"])]);
-        let shares = range(&members, &counts(&[("t", 3), ("u", 1)]));
+        let shares = assign_ranges(&members, &counts(&[("t", 3), ("u", 1)]));
         assert_eq!(shares["a"]["t"], [0, 1]);
         assert_eq!(shares["b"]["t"], [2]);
         assert_eq!(shares["a"]["u"], [0]);
         assert!(shares["c"].is_empty());
-        let nobody = range(&Subscriptions::new(), &counts(&[("t", 3)]));
+        let nobody = assign_ranges(&Subscriptions::new(), &counts(&[("t", 3)]));
         assert!(nobody.is_empty());
     }
 
     #[test]
     fn the_assignor_moves_a_partition_only_after_its_current_owner_has_released_it() {
-        let mut shares = range(
+        let mut shares = assign_ranges(
             &members(&[("a", &["t"]), ("b", &["t"])]),
             &counts(&[("t", 4)]),
         );
-        let of_a = owned(subscription_with("t", &[1, 2]), "t").unwrap();
+        let of_a = owned_partitions(cooperative_subscription("t", &[1, 2]), "t").unwrap();
         withhold(&mut shares, "a", "t", &of_a);
         assert_eq!(shares["a"]["t"], [0, 1]);
         assert_eq!(shares["b"]["t"], [3]);
@@ -239,19 +247,28 @@ mod tests {
 
     #[test]
     fn group_subscriptions_and_partition_assignments_are_unchanged_by_encoding_and_decoding() {
-        assert_eq!(subscribed(subscription("t")), Ok(vec!["t".to_owned()]));
+        assert_eq!(
+            subscribed_topics(encode_subscription("t")),
+            Ok(vec!["t".to_owned()])
+        );
         let share =
             MemberAssignment::from([("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]);
-        assert_eq!(assigned(assignment(&share), "t"), Ok(vec![0, 2]));
-        assert_eq!(assigned(assignment(&share), "v"), Ok(Vec::new()));
-        assert_eq!(assigned(Bytes::new(), "t"), Ok(Vec::new()));
+        assert_eq!(
+            assigned_partitions(encode_assignment(&share), "t"),
+            Ok(vec![0, 2])
+        );
+        assert_eq!(
+            assigned_partitions(encode_assignment(&share), "v"),
+            Ok(Vec::new())
+        );
+        assert_eq!(assigned_partitions(Bytes::new(), "t"), Ok(Vec::new()));
     }
 
     /// As sent by kafka-python and the Java client: version 1 appends the owned partitions.
     #[test]
     fn decoding_a_subscription_ignores_the_extra_fields_of_a_newer_version() {
         let later = b"\0\x01\0\0\0\x02\0\x01a\0\x01b\xff\xff\xff\xff\0\0\0\0";
-        let topics = subscribed(Bytes::from_static(later)).unwrap();
+        let topics = subscribed_topics(Bytes::from_static(later)).unwrap();
         assert_eq!(topics, ["a", "b"]);
     }
 
@@ -259,19 +276,31 @@ mod tests {
     fn decoding_a_subscription_or_member_assignment_rejects_an_invalid_length_prefix() {
         let lying = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
         assert_eq!(
-            subscribed(lying.clone()),
+            subscribed_topics(lying.clone()),
             Err(MalformedMessage("a subscription"))
         );
-        assert_eq!(assigned(lying, "t"), Err(MalformedMessage("an assignment")));
+        assert_eq!(
+            assigned_partitions(lying, "t"),
+            Err(MalformedMessage("an assignment"))
+        );
         let long = Bytes::from_static(b"\0\0\0\0\0\x01\xff\xffx");
-        assert_eq!(subscribed(long), Err(MalformedMessage("a subscription")));
+        assert_eq!(
+            subscribed_topics(long),
+            Err(MalformedMessage("a subscription"))
+        );
     }
 
     #[test]
     fn decoding_a_truncated_assignment_or_subscription_fails() {
-        let assignment = assignment(&MemberAssignment::from([("t".to_owned(), vec![0])]));
-        assert!((1..assignment.len()).all(|end| assigned(assignment.slice(..end), "t").is_err()));
-        let subscription = subscription("t");
-        assert!((0..subscription.len()).all(|end| subscribed(subscription.slice(..end)).is_err()));
+        let assignment = encode_assignment(&MemberAssignment::from([("t".to_owned(), vec![0])]));
+        assert!(
+            (1..assignment.len())
+                .all(|end| assigned_partitions(assignment.slice(..end), "t").is_err())
+        );
+        let subscription = encode_subscription("t");
+        assert!(
+            (0..subscription.len())
+                .all(|end| subscribed_topics(subscription.slice(..end)).is_err())
+        );
     }
 }

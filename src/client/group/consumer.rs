@@ -7,7 +7,7 @@
 //!    └────────────────────────┘ the coordinator is lost
 //! ```
 //! The consumer commits the start offsets, and after that only offsets that the caller has marked
-//! as processed with [`GroupConsumer::done`]. It reports each membership error before it recovers.
+//! as processed with [`GroupConsumer::mark_processed`]. It reports each membership error before it recovers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -146,11 +146,11 @@ impl GroupConsumer {
         }
     }
 
-    /// Marks a partition's records before offset `next` as processed, so that the next offset commit covers them. Does
+    /// Marks a partition's records before `next_offset` as processed, so that the next offset commit covers them. Does
     /// nothing while this consumer is joining its group.
-    pub fn done(&mut self, partition: u32, next: i64) {
+    pub fn mark_processed(&mut self, partition: u32, next_offset: i64) {
         if let MembershipState::ActiveGeneration(reading) = &mut self.state {
-            reading.done.insert(partition, next);
+            reading.done.insert(partition, next_offset);
         }
     }
 
@@ -180,7 +180,7 @@ impl GroupConsumer {
             sleep(RETRY_PAUSE).await;
         }
         self.turn += 1;
-        match Member::find(asked, &self.settings.group, who, TIMEOUTS).await {
+        match Member::connect(asked, &self.settings.group, who, TIMEOUTS).await {
             Ok(member) => {
                 self.state = MembershipState::Joining(Box::new(member));
                 Ok(None)
@@ -201,7 +201,7 @@ impl GroupConsumer {
         let MembershipState::Joining(member) = joining else {
             unreachable!("a generation begins with joining");
         };
-        let generation = member.who().generation;
+        let generation = member.membership().generation;
         self.state = MembershipState::ActiveGeneration(Box::new(ActiveGeneration {
             member: *member,
             // The start offsets are committed too. If another member gets the partitions before any
@@ -248,7 +248,7 @@ impl GroupConsumer {
         self.state = match (&lost, member) {
             (MembershipError::Rejoin(_), Ok(member)) => MembershipState::Joining(Box::new(member)),
             // The member keeps its id at the next coordinator.
-            (_, Ok(member)) => MembershipState::Seeking(member.who().clone()),
+            (_, Ok(member)) => MembershipState::Seeking(member.membership().clone()),
             (_, Err(who)) => MembershipState::Seeking(who),
         };
         Ok(lost)
@@ -279,7 +279,9 @@ async fn enter(
     if partitions.is_empty() {
         return Ok((partitions, None));
     }
-    let mut offsets = member.committed(&settings.topic, &partitions).await?;
+    let mut offsets = member
+        .committed_offsets(&settings.topic, &partitions)
+        .await?;
     for (partition, offset) in &mut offsets {
         *offset = (*offset).max(uncommitted.get(partition).copied());
     }
@@ -339,7 +341,7 @@ impl ActiveGeneration {
             return Ok(());
         }
         let answer = self.member.commit(topic, &self.done).await;
-        self.member.settle(&answer)?;
+        self.member.check_commit(&answer)?;
         self.done.clear();
         Ok(())
     }

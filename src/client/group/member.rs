@@ -118,21 +118,21 @@ const GROUP_FULL: i16 = 81;
 const FENCED_INSTANCE: i16 = 82;
 
 impl Member {
-    /// Asks the broker at `asked` for the coordinator of the consumer group `group`, and connects to that coordinator.
-    /// Returns a member with the identity `who`, without joining the group. Fails if either broker is unreachable, or
-    /// if FindCoordinator returns an error code.
-    pub async fn find(
-        asked: SocketAddr,
+    /// Asks the broker at `bootstrap_addr` for the coordinator of the consumer group `group`, and connects to that
+    /// coordinator. Returns a member with the identity `membership`, without joining the group. Fails if either broker
+    /// is unreachable, or if FindCoordinator returns an error code.
+    pub async fn connect(
+        bootstrap_addr: SocketAddr,
         group: &str,
-        who: Membership,
+        membership: Membership,
         timeouts: MemberTimeouts,
     ) -> Result<Self, CallError> {
-        let admin = Admin::connect(asked, timeouts.answer).await?;
+        let admin = Admin::connect(bootstrap_addr, timeouts.answer).await?;
         let found = admin.find_coordinator(CoordinatorOf::Group, group).await?;
         let connection = Connection::open(found.addr, timeouts.answer).await?;
         Ok(Self {
             group: group.to_owned(),
-            who,
+            who: membership,
             expelled: false,
             coordinator: found.node,
             connection,
@@ -142,7 +142,7 @@ impl Member {
 
     /// This member's identity in its consumer group: its member id, its generation, and whether it is an eager, static
     /// or cooperative member.
-    pub fn who(&self) -> &Membership {
+    pub fn membership(&self) -> &Membership {
         &self.who
     }
 
@@ -198,7 +198,7 @@ impl Member {
         let assigned = self.call(sync(&self.group, &self.who, &shares), self.timeouts.join);
         let assigned = assigned.await?;
         self.check(assigned.error_code)?;
-        let partitions = assign::assigned(assigned.assignment, topic);
+        let partitions = assign::assigned_partitions(assigned.assignment, topic);
         partitions.map_err(|torn| MembershipError::Seek(self.malformed(torn)))
     }
 
@@ -222,7 +222,7 @@ impl Member {
     ) -> Result<BTreeMap<String, MemberAssignment>, MembershipError> {
         let mut members = Subscriptions::new();
         for member in &joined.members {
-            let topics = assign::subscribed(member.metadata.clone());
+            let topics = assign::subscribed_topics(member.metadata.clone());
             let topics = topics.map_err(|torn| MembershipError::Seek(self.malformed(torn)))?;
             members.insert(member.member_id.to_string(), topics);
         }
@@ -242,10 +242,10 @@ impl Member {
         if let Some(code) = own.and_then(|own| own.error) {
             return Err(MembershipError::Seek(self.broker(code)));
         }
-        let mut shares = assign::range(&members, &partitions_of(&view));
+        let mut shares = assign::assign_ranges(&members, &partitions_of(&view));
         if matches!(self.who.kind, MemberKind::Cooperative { .. }) {
             for member in &joined.members {
-                let owned = assign::owned(member.metadata.clone(), own_topic);
+                let owned = assign::owned_partitions(member.metadata.clone(), own_topic);
                 let owned = owned.map_err(|torn| MembershipError::Seek(self.malformed(torn)))?;
                 assign::withhold(&mut shares, &member.member_id, own_topic, &owned);
             }
@@ -273,38 +273,39 @@ impl Member {
 
     /// The group's committed offsets of these partitions; `None` for a partition without one. Fails if the
     /// coordinator is unreachable or returns an error code.
-    pub async fn committed(
+    pub async fn committed_offsets(
         &mut self,
         topic: &str,
         partitions: &[u32],
     ) -> Result<BTreeMap<u32, Option<i64>>, MembershipError> {
         let request = offsets::fetch_request(&self.group, topic, partitions);
         let answer = self.call(request, self.timeouts.answer).await?;
-        match offsets::committed(&answer, topic) {
+        match offsets::committed_offsets(&answer, topic) {
             Ok(consumed) => Ok(consumed),
             Err(code) => self.check(code).map(|()| BTreeMap::new()),
         }
     }
 
-    /// Commits offsets of `topic` for this member's consumer group. `next` maps each partition to the next offset to
-    /// read. Fails only if no valid response arrives: [`Member::settle`] checks the error codes in the response.
+    /// Commits offsets of `topic` for this member's consumer group. `next_offsets` maps each partition to the next
+    /// offset to read. Fails only if no valid response arrives: [`Member::check_commit`] checks the error codes in the
+    /// response.
     pub async fn commit(
         &self,
         topic: &str,
-        next: &BTreeMap<u32, i64>,
+        next_offsets: &BTreeMap<u32, i64>,
     ) -> Result<OffsetCommitResponse, ClientError> {
-        let request = offsets::commit(&self.group, &self.who, topic, next);
+        let request = offsets::commit_request(&self.group, &self.who, topic, next_offsets);
         self.connection.call(request, self.timeouts.answer).await
     }
 
     /// Checks the result of [`Member::commit`]. Fails if the request failed, or any partition has an error code.
-    pub fn settle(
+    pub fn check_commit(
         &mut self,
-        answer: &Result<OffsetCommitResponse, ClientError>,
+        result: &Result<OffsetCommitResponse, ClientError>,
     ) -> Result<(), MembershipError> {
-        match answer {
-            Ok(answer) => {
-                let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        match result {
+            Ok(result) => {
+                let partitions = result.topics.iter().flat_map(|topic| &topic.partitions);
                 let mut codes = partitions.map(|partition| partition.error_code);
                 self.check(codes.find(|code| *code != 0).unwrap_or(0))
             }
@@ -381,9 +382,9 @@ fn join(group: &str, topic: &str, who: &Membership, timeouts: MemberTimeouts) ->
     let (strategy, subscription) = match &who.kind {
         MemberKind::Cooperative { owned } => (
             assign::COOPERATIVE_STRATEGY,
-            assign::subscription_with(topic, owned),
+            assign::cooperative_subscription(topic, owned),
         ),
-        _ => (assign::STRATEGY, assign::subscription(topic)),
+        _ => (assign::STRATEGY, assign::encode_subscription(topic)),
     };
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text(strategy))
@@ -407,7 +408,7 @@ fn sync(
     let assignments = shares.iter().map(|(member, share)| {
         SyncGroupRequestAssignment::default()
             .with_member_id(text(member))
-            .with_assignment(assign::assignment(share))
+            .with_assignment(assign::encode_assignment(share))
     });
     SyncGroupRequest::default()
         .with_group_id(group_id(group))

@@ -28,11 +28,11 @@ pub fn fetch_request(group: &str, topic: &str, partitions: &[u32]) -> OffsetFetc
 
 /// The committed offset of each partition of a topic; `None` for a partition without one. Fails with the first
 /// error code in the response, or UNKNOWN_TOPIC_OR_PARTITION if it lacks the topic.
-pub fn committed(
-    answer: &OffsetFetchResponse,
+pub fn committed_offsets(
+    response: &OffsetFetchResponse,
     topic: &str,
 ) -> Result<BTreeMap<u32, Option<i64>>, i16> {
-    let topics = answer
+    let topics = response
         .topics
         .iter()
         .filter(|one| one.name.as_str() == topic);
@@ -42,7 +42,7 @@ pub fn committed(
         .map_or(ErrorCode::UNKNOWN_TOPIC.0, |_| 0);
     let partitions = topics.flat_map(|topic| &topic.partitions);
     let codes = partitions.clone().map(|partition| partition.error_code);
-    let mut codes = [answer.error_code, missing].into_iter().chain(codes);
+    let mut codes = [response.error_code, missing].into_iter().chain(codes);
     if let Some(code) = codes.find(|code| *code != 0) {
         return Err(code);
     }
@@ -53,15 +53,15 @@ pub fn committed(
     Ok(consumed.collect())
 }
 
-/// Builds an OffsetCommit request for the member `who` of the consumer group `group`. `next` has the next offset to
+/// Builds an OffsetCommit request for `member` of the consumer group `group`. `next_offsets` has the next offset to
 /// read in each partition of `topic`.
-pub fn commit(
+pub fn commit_request(
     group: &str,
-    who: &Membership,
+    member: &Membership,
     topic: &str,
-    next: &BTreeMap<u32, i64>,
+    next_offsets: &BTreeMap<u32, i64>,
 ) -> OffsetCommitRequest {
-    let partitions = next.iter().map(|(partition, offset)| {
+    let partitions = next_offsets.iter().map(|(partition, offset)| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(*partition as i32)
             .with_committed_offset(*offset)
@@ -73,16 +73,16 @@ pub fn commit(
         .with_partitions(partitions.collect());
     OffsetCommitRequest::default()
         .with_group_id(group_id(group))
-        .with_generation_id_or_member_epoch(who.generation)
-        .with_member_id(StrBytes::from_string(who.id.clone()))
-        .with_group_instance_id(who.instance_id())
+        .with_generation_id_or_member_epoch(member.generation)
+        .with_member_id(StrBytes::from_string(member.id.clone()))
+        .with_group_instance_id(member.instance_id())
         .with_topics(vec![topic])
 }
 
 /// Returns the error codes for `topic` in an OffsetCommit response, by partition. 0 means that the offset was
 /// committed.
-pub fn commit_codes(answer: &OffsetCommitResponse, topic: &str) -> BTreeMap<u32, i16> {
-    let topics = answer
+pub fn commit_codes(response: &OffsetCommitResponse, topic: &str) -> BTreeMap<u32, i16> {
+    let topics = response
         .topics
         .iter()
         .filter(|one| one.name.as_str() == topic);
@@ -105,7 +105,9 @@ mod tests {
     fn the_client_ignores_other_topics_in_offset_fetch_and_offset_commit_responses() {
         let topic = OffsetFetchResponseTopic::default().with_name(topic_name("a"));
         let fetched = OffsetFetchResponse::default().with_topics(vec![topic]);
-        assert!(committed(&fetched, "a").is_ok() && committed(&fetched, "b").is_err());
+        assert!(
+            committed_offsets(&fetched, "a").is_ok() && committed_offsets(&fetched, "b").is_err()
+        );
         let topic = OffsetCommitResponseTopic::default()
             .with_name(topic_name("a"))
             .with_partitions(vec![OffsetCommitResponsePartition::default()]);

@@ -27,7 +27,7 @@ pub struct NewRecord<'a> {
 
 impl NewRecord<'_> {
     /// Maximum number of bytes that the record takes in a batch.
-    pub fn size(&self) -> usize {
+    pub fn max_encoded_size(&self) -> usize {
         let headers = self
             .headers
             .iter()
@@ -48,19 +48,22 @@ pub struct OpenBatch {
 }
 
 impl OpenBatch {
-    /// Adds `record` to the batch. `at` is the time at which the record was due to be sent; its latency is measured
+    /// Adds `record` to the batch. `due_at` is the time at which the record was due to be sent; its latency is measured
     /// from then.
-    pub fn push(&mut self, record: NewRecord<'_>, at: Instant) {
+    pub fn push(&mut self, record: NewRecord<'_>, due_at: Instant) {
         self.builder.push(
             record.timestamp.unwrap_or_else(now_ms),
             record.key,
             record.value,
             record.headers,
         );
-        self.weight += record.size();
+        self.weight += record.max_encoded_size();
         match self.due.last_mut() {
-            Some(one) if one.at == at => one.records += 1,
-            _ => self.due.push(ScheduledRecords { records: 1, at }),
+            Some(one) if one.at == due_at => one.records += 1,
+            _ => self.due.push(ScheduledRecords {
+                records: 1,
+                at: due_at,
+            }),
         }
     }
 
@@ -74,7 +77,7 @@ impl OpenBatch {
     }
 
     /// The number of records in the batch.
-    pub fn records(&self) -> u32 {
+    pub fn record_count(&self) -> u32 {
         self.builder.len() as u32
     }
 
@@ -84,12 +87,16 @@ impl OpenBatch {
         self.due.first().map(|one| one.at)
     }
 
-    /// Encodes the collected records as a batch, and leaves `self` empty. `first` is the number of records that were
-    /// queued for the partition before this batch. `identity` is (producer id and epoch, base sequence), or `None` if
-    /// the producer is not idempotent.
-    pub fn seal(&mut self, first: u64, identity: Option<(ProducerIdentity, i32)>) -> SealedBatch {
+    /// Encodes the collected records as a batch, and leaves `self` empty. `first_record_number` is the position of its
+    /// first record among all records queued for the partition, from 0. `identity` is (producer id and epoch, base
+    /// sequence), or `None` if the producer is not idempotent.
+    pub fn seal(
+        &mut self,
+        first_record_number: u64,
+        identity: Option<(ProducerIdentity, i32)>,
+    ) -> SealedBatch {
         let filled = std::mem::take(self);
-        let records = filled.records();
+        let records = filled.record_count();
         let due_at = filled.due_at().unwrap_or_else(Instant::now);
         let builder = match identity {
             Some((id, sequence)) => filled.builder.producer(id.id, id.epoch, sequence),
@@ -97,7 +104,7 @@ impl OpenBatch {
         };
         SealedBatch {
             bytes: builder.build(),
-            first,
+            first: first_record_number,
             records,
             weight: filled.weight,
             due: filled.due,
@@ -113,7 +120,7 @@ pub struct SealedBatch {
     /// The number that [`super::Producer::push`] returned for the first record.
     pub first: u64,
     pub records: u32,
-    /// The sum of its records' [`NewRecord::size`].
+    /// The sum of its records' [`NewRecord::max_encoded_size`].
     pub weight: usize,
     pub due: Vec<ScheduledRecords>,
     /// When the first record was due to be sent. The age of the batch counts from then.
@@ -155,7 +162,7 @@ impl SealedBatch {
                 headers: &record.headers,
                 timestamp: None,
             }
-            .size();
+            .max_encoded_size();
         }
         let count = records.len() as u32;
         Self {

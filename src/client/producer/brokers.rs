@@ -44,7 +44,7 @@ impl Brokers {
     }
 
     /// Updates the brokers' addresses from metadata. Drops the connection to a broker whose address has changed.
-    pub fn learn(&mut self, view: &ClusterView) {
+    pub fn update_addresses(&mut self, view: &ClusterView) {
         for broker in &view.brokers {
             let Some(addr) = broker.addr else { continue };
             if !self.turn.iter().any(|(other, _)| *other == addr) {
@@ -76,21 +76,21 @@ impl Brokers {
 
     /// Returns all broker addresses in the order in which to try them. The order rotates between calls, so that the
     /// same broker is not always first.
-    pub fn in_turn(&mut self) -> Vec<SocketAddr> {
+    pub fn rotated_addresses(&mut self) -> Vec<SocketAddr> {
         let all = self.turn.iter().map(|(addr, _)| *addr).collect();
         self.next_to_ask(Instant::now());
         all
     }
 
     /// Records a failure of the broker, so that [`Self::next_to_ask`] prefers other brokers for one second.
-    pub fn suspect(&mut self, broker: NodeId, now: Instant) {
+    pub fn record_failure(&mut self, broker: NodeId, now: Instant) {
         if let Some(addr) = self.known.get(&broker).map(|known| known.addr) {
-            self.suspect_addr(addr, now);
+            self.record_connect_failure(addr, now);
         }
     }
 
     /// Records a failure of the broker at `addr`, so that [`Self::next_to_ask`] prefers other brokers for one second.
-    pub fn suspect_addr(&mut self, addr: SocketAddr, now: Instant) {
+    pub fn record_connect_failure(&mut self, addr: SocketAddr, now: Instant) {
         for (_, failed) in self.turn.iter_mut().filter(|(other, _)| *other == addr) {
             *failed = Some(now);
         }
@@ -111,7 +111,7 @@ impl Brokers {
 
     /// Marks `broker` as connecting. Returns its address and a generation number that distinguishes the new connection
     /// from earlier ones. Returns `None` if the broker is unknown, connected or already connecting.
-    pub fn start_dial(&mut self, broker: NodeId) -> Option<(SocketAddr, u64)> {
+    pub fn mark_connecting(&mut self, broker: NodeId) -> Option<(SocketAddr, u64)> {
         let known = self.known.get_mut(&broker)?;
         if !matches!(known.wire, BrokerLink::Down) {
             return None;
@@ -121,20 +121,25 @@ impl Brokers {
         Some((known.addr, known.generation))
     }
 
-    /// Records the result of an attempt to connect to `broker`. `wire` is the new connection, or `None` if the attempt
-    /// failed. `generation` is the attempt's number; the result is ignored unless that is the broker's current attempt.
-    pub fn dialed(&mut self, broker: NodeId, generation: u64, wire: Option<Connection>) {
+    /// Records the result of connecting to `broker`; `connection` is `None` if that failed. Ignored unless `attempt` is
+    /// the number of the broker's current connection attempt.
+    pub fn record_connect_result(
+        &mut self,
+        broker: NodeId,
+        attempt: u64,
+        connection: Option<Connection>,
+    ) {
         if let Some(known) = self.known.get_mut(&broker)
-            && known.generation == generation
+            && known.generation == attempt
         {
-            known.wire = wire.map_or(BrokerLink::Down, BrokerLink::Up);
+            known.wire = connection.map_or(BrokerLink::Down, BrokerLink::Up);
         }
     }
 
-    /// Closes the connection to `broker`. `generation` is the connection's number from [`Self::start_dial`]. Does
+    /// Closes the connection to `broker`. `generation` is the connection's number from [`Self::mark_connecting`]. Does
     /// nothing if a newer connection has replaced it.
     pub fn disconnect(&mut self, broker: NodeId, generation: u64) {
-        self.dialed(broker, generation, None);
+        self.record_connect_result(broker, generation, None);
     }
 
     /// Whether a metadata response has given an address for this broker.

@@ -18,15 +18,15 @@ use crate::model::NodeId;
 type ConnectionId = (NodeId, u64);
 
 impl Producer {
-    /// Reports each batch of a finished Produce request as acked or failed. `landed` holds the request's response or
+    /// Reports each batch of a finished Produce request as acked or failed. `result` holds the request's response or
     /// connection error.
     ///
     /// A failed batch is queued for a retry if possible, and abandoned otherwise. A failed connection is closed.
-    pub fn handle_produce_result(&mut self, landed: ProduceResult) {
-        let flight = (landed.broker, landed.generation);
-        match landed.answer {
-            Ok(answer) => self.answered(flight, &landed.batch_refs, &answer),
-            Err(error) => self.lost(flight, &landed.batch_refs, &error),
+    pub fn handle_produce_result(&mut self, result: ProduceResult) {
+        let flight = (result.broker, result.generation);
+        match result.answer {
+            Ok(answer) => self.answered(flight, &result.batch_refs, &answer),
+            Err(error) => self.handle_connection_loss(flight, &result.batch_refs, &error),
         }
     }
 
@@ -55,7 +55,7 @@ impl Producer {
             }
             Some(code) => {
                 self.failed(batch_ref, AttemptError::Code(code));
-                self.queues[batch_ref.partition as usize].lose_leader(broker, None);
+                self.queues[batch_ref.partition as usize].forget_leader(broker, None);
             }
         }
     }
@@ -67,7 +67,7 @@ impl Producer {
             batch_ref,
             AttemptError::Code(ErrorCode::UNKNOWN_SERVER_ERROR),
         );
-        self.queues[batch_ref.partition as usize].lose_leader(broker, None);
+        self.queues[batch_ref.partition as usize].forget_leader(broker, None);
     }
 
     fn acked(&mut self, broker: NodeId, batch_ref: BatchRef, base_offset: Option<i64>) {
@@ -85,10 +85,15 @@ impl Producer {
         }));
     }
 
-    /// Closes a broken broker connection, and records a failed attempt with `error` for each batch that was sent on it.
-    /// `flight` identifies the connection, and `batch_refs` the batches.
-    pub fn lost(&mut self, flight: ConnectionId, batch_refs: &[BatchRef], error: &ClientError) {
-        let (broker, generation) = flight;
+    /// Closes a broken broker connection, and records a failed attempt with `error` for each batch in `batch_refs`,
+    /// which were sent on it.
+    pub fn handle_connection_loss(
+        &mut self,
+        connection_id: ConnectionId,
+        batch_refs: &[BatchRef],
+        error: &ClientError,
+    ) {
+        let (broker, generation) = connection_id;
         self.brokers.disconnect(broker, generation);
         for batch_ref in batch_refs {
             self.failed(*batch_ref, AttemptError::Client(error.clone()));
@@ -102,8 +107,8 @@ impl Producer {
             return;
         };
         let young = batch.due_at.elapsed() < self.settings.give_up_after;
-        let allowed = young && !queue.is_spent();
-        let again = allowed && is_retriable(&error, queue.is_head(batch_ref.first));
+        let allowed = young && !queue.producer_id_unusable();
+        let again = allowed && is_retriable(&error, queue.is_finished_before(batch_ref.first));
         let halves = (allowed && is_too_large(&error)).then(|| batch.halves());
         self.events.push_back(ProducerEvent::Failed(Failed {
             range: record_range(batch_ref.partition, &batch),
@@ -115,10 +120,10 @@ impl Producer {
             let half = batch.bytes.len() / 2;
             self.settings.max_batch = self.settings.max_batch.min(half);
             for half in halves {
-                queue.give_back(half);
+                queue.requeue(half);
             }
         } else if again {
-            queue.give_back(batch);
+            queue.requeue(batch);
         } else {
             self.give_up(batch_ref.partition, batch);
         }
@@ -126,26 +131,29 @@ impl Producer {
 
     /// Gives up a batch and all later ones that are not in flight.
     fn give_up(&mut self, partition: u32, batch: SealedBatch) {
-        let later = self.queues[partition as usize].give_up();
+        let later = self.queues[partition as usize].abandon_waiting_batches();
         for batch in std::iter::once(batch).chain(later) {
             self.gave_up(partition, &batch);
         }
     }
 
-    /// Handles `dialed`, the result of connecting to `broker` at `addr`. Stores the new connection, or reports the
-    /// broker as unreachable. `generation` is the number of the connection attempt.
-    pub fn dialed(
+    /// Handles the `result` of connecting to `broker` at `addr`: stores the new connection, or reports the broker as
+    /// unreachable. `generation` is the number of the connection attempt.
+    pub fn handle_connect_result(
         &mut self,
         (broker, generation): ConnectionId,
         addr: SocketAddr,
-        dialed: Result<Connection, ClientError>,
+        result: Result<Connection, ClientError>,
     ) {
-        match dialed {
-            Ok(connection) => self.brokers.dialed(broker, generation, Some(connection)),
+        match result {
+            Ok(connection) => {
+                self.brokers
+                    .record_connect_result(broker, generation, Some(connection))
+            }
             Err(error) => {
-                self.brokers.dialed(broker, generation, None);
+                self.brokers.record_connect_result(broker, generation, None);
                 self.leave(broker, &error);
-                self.unreachable(addr, error.into());
+                self.record_unreachable(addr, error.into());
             }
         }
     }
@@ -157,15 +165,15 @@ impl Producer {
             ClientError::Timeout { after, .. } => Some(now + *after),
             _ => None,
         };
-        self.brokers.suspect(broker, now);
+        self.brokers.record_failure(broker, now);
         for queue in &mut self.queues {
-            queue.lose_leader(broker, silent);
+            queue.forget_leader(broker, silent);
         }
     }
 
     /// Fails the batches that have waited too long for their partition to get a leader. The limit is the delivery
     /// timeout or the request timeout, whichever is longer.
-    pub fn expire(&mut self, now: Instant) {
+    pub fn expire_batches(&mut self, now: Instant) {
         // Even if `give_up_after` is zero, a batch may wait for a leader for `attempt_timeout`.
         let max_age = self
             .settings
@@ -174,9 +182,9 @@ impl Producer {
         let Some(due_at) = now.checked_sub(max_age) else {
             return;
         };
-        for partition in 0..self.partitions() {
+        for partition in 0..self.partition_count() {
             let queue = &mut self.queues[partition as usize];
-            if !queue.wants_leader() {
+            if !queue.is_leader_unknown() {
                 continue;
             }
             for batch in queue.expire(due_at) {
@@ -193,8 +201,8 @@ impl Producer {
 
     /// Marks the broker at `addr` as recently failed, and queues a `ProducerEvent::Unreachable` with `error` for the
     /// producer's caller.
-    pub fn unreachable(&mut self, addr: SocketAddr, error: CallError) {
-        self.brokers.suspect_addr(addr, Instant::now());
+    pub fn record_unreachable(&mut self, addr: SocketAddr, error: CallError) {
+        self.brokers.record_connect_failure(addr, Instant::now());
         self.events.push_back(ProducerEvent::Unreachable(error));
     }
 }

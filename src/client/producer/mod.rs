@@ -94,10 +94,10 @@ pub struct Producer {
 
 impl Producer {
     /// Creates a producer by asking the bootstrap brokers, one after another, for the topic's metadata and a producer
-    /// id. Fails if no broker provides them within `deadline`. Fails without retrying if `settings.bootstrap` is empty
+    /// id. Fails if no broker provides them within `timeout`. Fails without retrying if `settings.bootstrap` is empty
     /// or the topic does not exist.
-    pub async fn open(settings: ProducerSettings, deadline: Duration) -> Result<Self, OpenError> {
-        let give_up = Instant::now() + deadline;
+    pub async fn open(settings: ProducerSettings, timeout: Duration) -> Result<Self, OpenError> {
+        let give_up = Instant::now() + timeout;
         let mut brokers = Brokers::new(&settings.bootstrap);
         if settings.bootstrap.is_empty() {
             return Err(OpenError::NoBootstrap);
@@ -128,7 +128,12 @@ impl Producer {
         identity: Option<ProducerIdentity>,
     ) -> Result<Self, OpenError> {
         let topic = whole(view, &settings)?;
-        let queue = |_| identity.map_or_else(PartitionQueue::unnumbered, PartitionQueue::numbered);
+        let queue = |_| {
+            identity.map_or_else(
+                PartitionQueue::non_idempotent,
+                PartitionQueue::new_idempotent,
+            )
+        };
         let mut producer = Self {
             queues: topic.partitions.iter().map(queue).collect(),
             settings,
@@ -146,30 +151,30 @@ impl Producer {
     }
 
     /// The number of partitions of the topic.
-    pub fn partitions(&self) -> u32 {
+    pub fn partition_count(&self) -> u32 {
         self.queues.len() as u32
     }
 
     /// Queues a record for a partition and returns the record's number in this partition, from 0.
     ///
-    /// `at` is the time at which the record was due to be sent. [`Acked::due`] returns it, so that the caller
+    /// `due_at` is the time at which the record was due to be sent. [`Acked::due`] returns it, so that the caller
     /// can compute latencies. Fails if the partition does not exist or the buffer is full.
     pub fn push(
         &mut self,
         partition: u32,
         record: NewRecord<'_>,
-        at: Instant,
+        due_at: Instant,
     ) -> Result<u64, PushError> {
         let queue = self
             .queues
             .get_mut(partition as usize)
             .ok_or(PushError::NoPartition(partition))?;
-        let size = record.size();
+        let size = record.max_encoded_size();
         if self.unacked > 0 && self.unacked + size > self.settings.max_unacked {
             return Err(PushError::Full);
         }
         let number = queue
-            .push(record, at, self.settings.max_batch)
+            .push(record, due_at, self.settings.max_batch)
             .ok_or(PushError::Full)?;
         if self.settings.batching == BatchingMode::OnePerRequest {
             queue.seal();
@@ -184,7 +189,7 @@ impl Producer {
     }
 
     /// Whether any record of the partition is queued or in flight.
-    pub fn is_waiting_for(&self, partition: u32) -> bool {
+    pub fn has_pending_records(&self, partition: u32) -> bool {
         let queue = self.queues.get(partition as usize);
         queue.is_some_and(PartitionQueue::is_busy)
     }
@@ -239,10 +244,10 @@ impl Producer {
     }
 
     fn dial(&mut self, broker: NodeId) {
-        if let Some((addr, generation)) = self.brokers.start_dial(broker) {
+        if let Some((addr, generation)) = self.brokers.mark_connecting(broker) {
             let timeout = self.settings.attempt_timeout;
             self.work
-                .push(work::dialing((broker, generation), addr, timeout));
+                .push(work::connect((broker, generation), addr, timeout));
         }
     }
 
@@ -264,19 +269,19 @@ impl Producer {
         match connection.try_send(request) {
             Ok(response) => {
                 self.work
-                    .push(work::landing(flight, batch_refs, response, timeout));
+                    .push(work::await_response(flight, batch_refs, response, timeout));
                 true
             }
             Err(error) => {
-                self.lost(flight, &batch_refs, &error);
+                self.handle_connection_loss(flight, &batch_refs, &error);
                 false
             }
         }
     }
 
     fn start_refresh(&mut self, now: Instant) {
-        let wanted = |queue: &PartitionQueue| queue.wants_leader() && queue.is_busy();
-        self.expire(now);
+        let wanted = |queue: &PartitionQueue| queue.is_leader_unknown() && queue.is_busy();
+        self.expire_batches(now);
         if self.refreshing || !self.queues.iter().any(wanted) {
             return;
         }
@@ -284,18 +289,21 @@ impl Producer {
         let addr = self.brokers.next_to_ask(now);
         let topic = self.settings.topic.clone();
         let after = now + self.settings.retry_pause;
-        self.work.push(work::refreshing(addr, topic, after));
+        self.work.push(work::refresh_metadata(addr, topic, after));
     }
 
     fn start_identify(&mut self, now: Instant) {
-        let wanted = self.queues.iter_mut().any(PartitionQueue::wants_identity);
+        let wanted = self
+            .queues
+            .iter_mut()
+            .any(PartitionQueue::needs_producer_id);
         if self.identifying || !wanted {
             return;
         }
         self.identifying = true;
         let addr = self.brokers.next_to_ask(now);
         let after = now + self.settings.retry_pause;
-        self.work.push(work::identifying(addr, after));
+        self.work.push(work::request_producer_id(addr, after));
     }
 
     fn take_in(&mut self, done: WorkOutcome) {
@@ -306,19 +314,19 @@ impl Producer {
                 generation,
                 addr,
                 dialed,
-            } => self.dialed((broker, generation), addr, dialed),
+            } => self.handle_connect_result((broker, generation), addr, dialed),
             WorkOutcome::Refreshed { addr, view } => {
                 self.refreshing = false;
                 match view {
                     Ok(view) => self.update_leader(&view),
-                    Err(error) => self.unreachable(addr, error),
+                    Err(error) => self.record_unreachable(addr, error),
                 }
             }
             WorkOutcome::Identified { addr, identity } => {
                 self.identifying = false;
                 match identity {
                     Ok(identity) => self.identified(identity),
-                    Err(error) => self.unreachable(addr, error),
+                    Err(error) => self.record_unreachable(addr, error),
                 }
             }
         }
@@ -327,15 +335,15 @@ impl Producer {
     fn identified(&mut self, identity: ProducerIdentity) {
         // Sequence numbers are counted per partition, so all partitions can share the id.
         for queue in &mut self.queues {
-            if queue.wants_identity() {
-                queue.identify(identity);
+            if queue.needs_producer_id() {
+                queue.set_identity(identity);
             }
         }
     }
 
     /// Takes the leaders from a metadata response.
     fn update_leader(&mut self, view: &ClusterView) {
-        self.brokers.learn(view);
+        self.brokers.update_addresses(view);
         let at = Instant::now();
         let Some(topic) = view.topic(&self.settings.topic) else {
             return;
@@ -367,7 +375,7 @@ fn load(
         if queue.next_broker() != Some(broker) {
             continue;
         }
-        let Some(batch) = queue.take() else {
+        let Some(batch) = queue.take_next_batch() else {
             continue;
         };
         batch_refs.push(BatchRef {
@@ -403,7 +411,7 @@ async fn ask(
 ) -> Result<(ClusterView, Option<ProducerIdentity>), OpenError> {
     let timeout = settings.attempt_timeout;
     // A paused broker accepts the connection, and would use up the time.
-    let admin = match bootstrap::any(&brokers.in_turn(), timeout).await {
+    let admin = match bootstrap::connect_any(&brokers.rotated_addresses(), timeout).await {
         Ok((admin, _)) => admin,
         Err(BootstrapError::Unreachable(errors)) => {
             let errors = errors.into_iter().map(OpenError::Unreachable);
@@ -422,7 +430,7 @@ async fn ask(
     whole(&view, settings)?;
     let identity = match settings.idempotence {
         Idempotence::On => {
-            let identity = work::identity(addr, timeout).await;
+            let identity = work::init_producer_id(addr, timeout).await;
             Some(identity.map_err(OpenError::NoIdentity)?)
         }
         Idempotence::Off => None,

@@ -97,9 +97,9 @@ fn dense(count: i64) -> Vec<i64> {
 #[tokio::test]
 async fn queued_records_form_one_batch_per_partition() {
     let cluster = FakeCluster::start(3).await;
-    cluster.topic("t", 3);
+    cluster.create_topic("t", 3);
     let mut producer = open(&cluster, |_| ()).await;
-    assert_eq!(producer.partitions(), 3);
+    assert_eq!(producer.partition_count(), 3);
     for partition in 0..3 {
         push(&mut producer, partition, 10);
     }
@@ -107,26 +107,26 @@ async fn queued_records_form_one_batch_per_partition() {
     for partition in 0..3 {
         assert_eq!(outcome.offsets(partition), dense(10));
     }
-    assert_eq!(cluster.batches(), [10, 10, 10]);
+    assert_eq!(cluster.batch_record_counts(), [10, 10, 10]);
     assert!(outcome.failed.is_empty());
 }
 
 #[tokio::test]
 async fn the_producer_can_be_configured_to_send_each_record_in_its_own_batch() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 2);
+    cluster.create_topic("t", 2);
     let mut producer = open(&cluster, |s| s.batching = BatchingMode::OnePerRequest).await;
     push(&mut producer, 0, 12);
     push(&mut producer, 1, 3);
     let outcome = drain(&mut producer).await;
     assert_eq!(outcome.offsets(0), dense(12));
-    assert_eq!(cluster.batches(), [1; 15]);
+    assert_eq!(cluster.batch_record_counts(), [1; 15]);
 }
 
 #[tokio::test]
 async fn the_producer_delivers_a_100_kb_record() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
     let value = vec![b'x'; 100_000];
     let record = NewRecord {
@@ -143,18 +143,18 @@ async fn the_producer_delivers_a_100_kb_record() {
 #[tokio::test]
 async fn records_beyond_the_batch_size_start_a_new_batch() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
     push(&mut producer, 0, 20);
     let outcome = drain(&mut producer).await;
     assert_eq!(outcome.offsets(0), dense(20));
-    assert!(cluster.batches().len() > 1);
+    assert!(cluster.batch_record_counts().len() > 1);
 }
 
 #[tokio::test]
 async fn a_leader_change_neither_loses_nor_duplicates_records() {
     let cluster = FakeCluster::start(3).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
     cluster.move_leader("t", 0, 3);
     push(&mut producer, 0, 20);
@@ -172,7 +172,7 @@ async fn a_leader_change_neither_loses_nor_duplicates_records() {
 #[tokio::test]
 async fn a_batch_retried_after_the_broker_appended_it_keeps_its_original_offset() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
     cluster.append_and_refuse("t", 0, 20);
     push(&mut producer, 0, 4);
@@ -184,10 +184,10 @@ async fn a_batch_retried_after_the_broker_appended_it_keeps_its_original_offset(
 #[tokio::test]
 async fn the_producer_keeps_records_in_order_when_it_retries_a_rejected_batch() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
     // The first batch is rejected, so that the others have a gap before them.
-    cluster.refuse("t", 0, &[19]);
+    cluster.reject_next_produces("t", 0, &[19]);
     push(&mut producer, 0, 20);
     let outcome = drain(&mut producer).await;
     assert_eq!(outcome.offsets(0), dense(20));
@@ -202,7 +202,7 @@ async fn the_producer_keeps_records_in_order_when_it_retries_a_rejected_batch() 
 #[tokio::test]
 async fn the_producer_retries_and_loses_no_record_when_the_partition_leader_is_killed() {
     let mut cluster = FakeCluster::start(3).await;
-    cluster.topic("t", 3);
+    cluster.create_topic("t", 3);
     let mut producer = open(&cluster, |_| ()).await;
     push(&mut producer, 0, 5);
     let first = drain(&mut producer).await;
@@ -239,11 +239,11 @@ impl Outcome {
 #[tokio::test]
 async fn the_producer_switches_from_an_unresponsive_leader_to_the_new_one() {
     let cluster = FakeCluster::start(2).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.attempt_timeout = Duration::from_millis(60)).await;
     push(&mut producer, 0, 1);
     assert_eq!(drain(&mut producer).await.offsets(0), [0]);
-    cluster.mute(1);
+    cluster.hang(1);
     push(&mut producer, 0, 3);
     let failed = producer.next().await.unwrap();
     let ProducerEvent::Failed(Failed {
@@ -262,9 +262,9 @@ async fn the_producer_switches_from_an_unresponsive_leader_to_the_new_one() {
 #[tokio::test]
 async fn the_producer_gives_up_on_a_rejected_batch_if_retries_are_disabled() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.give_up_after = Duration::ZERO).await;
-    cluster.refuse("t", 0, &[19]);
+    cluster.reject_next_produces("t", 0, &[19]);
     push(&mut producer, 0, 3);
     let outcome = drain(&mut producer).await;
     assert_eq!(outcome.failed.len(), 1);
@@ -285,7 +285,7 @@ async fn the_producer_gives_up_on_a_rejected_batch_if_retries_are_disabled() {
 #[tokio::test]
 async fn the_producer_reports_out_of_order_sequence_if_the_broker_loses_its_producer_state() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
     push(&mut producer, 0, 3);
     drain(&mut producer).await;
@@ -299,7 +299,7 @@ async fn the_producer_reports_out_of_order_sequence_if_the_broker_loses_its_prod
 #[tokio::test]
 async fn the_producer_gives_up_on_records_for_a_partition_that_has_no_leader() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     cluster.move_leader("t", 0, -1);
     let mut producer = open(&cluster, |s| {
         (s.give_up_after, s.attempt_timeout) = (Duration::ZERO, Duration::from_millis(30));
@@ -321,7 +321,7 @@ async fn the_producer_gives_up_on_records_for_a_partition_that_has_no_leader() {
 #[tokio::test]
 async fn the_producer_rejects_a_record_that_would_exceed_its_limit_on_unacked_bytes() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
+    cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_unacked = 100).await;
     push(&mut producer, 0, 2);
     let record = NewRecord {
@@ -348,8 +348,8 @@ async fn opening_a_producer_for_an_unknown_topic_fails() {
 #[tokio::test]
 async fn a_producer_reports_why_it_could_not_get_a_producer_id() {
     let mut cluster = FakeCluster::start(2).await;
-    cluster.topic("t", 1);
-    cluster.withhold_identities();
+    cluster.create_topic("t", 1);
+    cluster.refuse_producer_ids();
     cluster.kill(2).await;
     let mut settings = ProducerSettings::new(cluster.addrs(), "t");
     settings.attempt_timeout = Duration::from_millis(20);
@@ -365,8 +365,8 @@ async fn a_producer_reports_why_it_could_not_get_a_producer_id() {
 async fn the_producer_splits_and_resends_a_batch_that_the_broker_rejects_as_too_large() {
     for idempotence in [Idempotence::On, Idempotence::Off] {
         let cluster = FakeCluster::start(1).await;
-        cluster.topic("t", 1);
-        cluster.limit("t", 200);
+        cluster.create_topic("t", 1);
+        cluster.limit_batch_size("t", 200);
         let mut producer = open(&cluster, |s| s.idempotence = idempotence).await;
         push(&mut producer, 0, 500);
         let outcome = drain(&mut producer).await;
@@ -388,8 +388,8 @@ async fn the_producer_splits_and_resends_a_batch_that_the_broker_rejects_as_too_
 #[tokio::test]
 async fn an_oversized_record_fails_without_failing_earlier_records() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
-    cluster.limit("t", 200);
+    cluster.create_topic("t", 1);
+    cluster.limit_batch_size("t", 200);
     let mut producer = open(&cluster, |_| ()).await;
     push(&mut producer, 0, 9);
     let record = NewRecord {
@@ -413,8 +413,8 @@ async fn an_oversized_record_fails_without_failing_earlier_records() {
 #[tokio::test]
 async fn without_retries_an_oversized_batch_is_not_split() {
     let cluster = FakeCluster::start(1).await;
-    cluster.topic("t", 1);
-    cluster.limit("t", 200);
+    cluster.create_topic("t", 1);
+    cluster.limit_batch_size("t", 200);
     let mut producer = open(&cluster, |s| s.give_up_after = Duration::ZERO).await;
     push(&mut producer, 0, 50);
     let outcome = drain(&mut producer).await;

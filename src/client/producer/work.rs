@@ -86,7 +86,7 @@ pub fn produce_request(
 
 /// Returns a future that waits up to `timeout` for a Produce response. The future's result identifies the request: its
 /// batches (`batch_refs`), its `broker`, and the number of the connection to that broker (`generation`).
-pub fn landing(
+pub fn await_response(
     (broker, generation): (NodeId, u64),
     batch_refs: Vec<BatchRef>,
     response: PendingResponse<ProduceRequest>,
@@ -97,14 +97,14 @@ pub fn landing(
             broker,
             generation,
             batch_refs,
-            answer: response.within(timeout).await,
+            answer: response.wait(timeout).await,
         })
     })
 }
 
 /// Returns a future that connects to the broker at `addr` and yields the connection or the error. The result also
 /// carries `broker` and `generation`, which identify this connection attempt.
-pub fn dialing(
+pub fn connect(
     (broker, generation): (NodeId, u64),
     addr: SocketAddr,
     timeout: Duration,
@@ -119,28 +119,31 @@ pub fn dialing(
     })
 }
 
-/// Returns a future that requests the metadata of `topic` from the broker at `addr`, and yields the metadata or the
-/// error. `after` is the earliest time at which to send the request.
-pub fn refreshing(addr: SocketAddr, topic: String, after: Instant) -> PendingWork {
+/// Returns a future that waits until `send_at`, then requests the metadata of `topic` from the broker at `addr`. It
+/// yields the metadata or the error.
+pub fn refresh_metadata(addr: SocketAddr, topic: String, send_at: Instant) -> PendingWork {
     Box::pin(async move {
-        tokio::time::sleep_until(after.into()).await;
+        tokio::time::sleep_until(send_at.into()).await;
         let view = admin::metadata(addr, Some(&[&topic]), ASK_TIMEOUT).await;
         WorkOutcome::Refreshed { addr, view }
     })
 }
 
-/// Returns a future that waits until `after`, then requests a new producer id from the broker at `addr`. The future
+/// Returns a future that waits until `start_at`, then requests a new producer id from the broker at `addr`. The future
 /// yields the id or the request's error.
-pub fn identifying(addr: SocketAddr, after: Instant) -> PendingWork {
+pub fn request_producer_id(addr: SocketAddr, start_at: Instant) -> PendingWork {
     Box::pin(async move {
-        tokio::time::sleep_until(after.into()).await;
-        let identity = identity(addr, ASK_TIMEOUT).await;
+        tokio::time::sleep_until(start_at.into()).await;
+        let identity = init_producer_id(addr, ASK_TIMEOUT).await;
         WorkOutcome::Identified { addr, identity }
     })
 }
 
 /// Gets a new producer id on a new connection. Fails if the broker is unreachable or returns an error code.
-pub async fn identity(addr: SocketAddr, timeout: Duration) -> Result<ProducerIdentity, CallError> {
+pub async fn init_producer_id(
+    addr: SocketAddr,
+    timeout: Duration,
+) -> Result<ProducerIdentity, CallError> {
     Admin::connect(addr, timeout)
         .await?
         .init_producer_id()

@@ -30,7 +30,13 @@ pub const BROKER: &[ConfigKey] = &[
     ),
     long(
         "connections.max.idle.ms",
-        Computed(|scope| scope.settings.connection_idle().as_millis().to_string()),
+        Computed(|scope| {
+            scope
+                .settings
+                .connection_idle_timeout()
+                .as_millis()
+                .to_string()
+        }),
         "An idle connection is closed after this time.",
     ),
     int(
@@ -214,7 +220,7 @@ pub const BROKER: &[ConfigKey] = &[
     ConfigKey::new(
         "storage.sync",
         (String, AllowedValues::OneOf(&["always", "os"])),
-        Computed(|scope| match scope.settings.sync() {
+        Computed(|scope| match scope.settings.sync_mode() {
             SyncMode::Always => "always".to_owned(),
             SyncMode::Os => "os".to_owned(),
         }),

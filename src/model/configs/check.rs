@@ -2,7 +2,7 @@
 
 use super::unapplied_table::{UNAPPLIED_BROKER, UNAPPLIED_TOPIC, UnappliedConfigs};
 use super::{ConfigKey, TOPIC, broker_key, broker_keys};
-use crate::model::similar;
+use crate::model::closest_match;
 
 /// What the broker does with a value that it accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,7 +10,7 @@ pub enum ConfigEffect {
     Applied,
     /// Applied up to this many bytes, which is less than the value.
     Capped(usize),
-    /// Has the reason.
+    /// Accepted without an effect. The text tells the user why.
     Ignored(&'static str),
 }
 
@@ -125,6 +125,6 @@ impl ConfigTable {
     fn nearest(&self, name: &str) -> Option<&'static str> {
         let others = self.unapplied.iter().flat_map(|row| row.names.split(' '));
         let names = self.described.iter().map(|key| key.name).chain(others);
-        similar(name, names)
+        closest_match(name, names)
     }
 }

@@ -98,7 +98,7 @@ impl AllowedValues {
                 .parse::<f64>()
                 .is_ok_and(|number| (0.0..=1.0).contains(&number)),
             #[cfg(feature = "planted-bugs")]
-            Self::PlantedBug => super::Bug::named(value).is_some(),
+            Self::PlantedBug => super::Bug::from_name(value).is_some(),
             Self::Plaintext => !(value.contains("SASL") || value.contains("SSL")),
             Self::Anything => true,
         }
@@ -237,15 +237,15 @@ impl ConfigKey {
         Some(own.dynamic())
     }
 
-    /// Returns this config's value for topics that do not set it. Some defaults are computed from `scope`: the
+    /// Returns this config's value for topics that do not set it. Some defaults are computed from `inputs`: the
     /// cluster's settings, its node count and the replication factor.
-    pub fn default_value(&self, scope: &DefaultValueInputs<'_>) -> String {
+    pub fn default_value(&self, inputs: &DefaultValueInputs<'_>) -> String {
         match self.default {
             DefaultValue::Text(text) => {
-                let set = scope.settings.get(self.broker_name.unwrap_or(self.name));
+                let set = inputs.settings.get(self.broker_name.unwrap_or(self.name));
                 set.map_or(text, String::as_str).to_owned()
             }
-            DefaultValue::Computed(compute) => compute(scope),
+            DefaultValue::Computed(compute) => compute(inputs),
         }
     }
 

@@ -127,7 +127,7 @@ fn unset_topic_configs_default_to_the_cluster_settings() {
     let none = BTreeMap::new();
     let configs = TopicConfigs::new(&none, DynamicConfigs::default(), &settings);
     assert_eq!(configs.max_message_bytes(), 4096);
-    assert!(configs.is_deleted());
+    assert!(configs.has_delete_policy());
     assert!(!configs.is_compacted());
     let set = BTreeMap::from([
         ("cleanup.policy".to_owned(), "compact".to_owned()),
@@ -136,7 +136,7 @@ fn unset_topic_configs_default_to_the_cluster_settings() {
     let configs = TopicConfigs::new(&set, DynamicConfigs::default(), &settings);
     assert_eq!(configs.max_message_bytes(), 10);
     assert!(configs.is_compacted());
-    assert!(!configs.is_deleted());
+    assert!(!configs.has_delete_policy());
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn broker_settings_are_the_defaults_of_topic_configs() {
     .unwrap();
     let none = BTreeMap::new();
     let configs = TopicConfigs::new(&none, DynamicConfigs::default(), &settings);
-    assert!(configs.is_compacted() && configs.is_deleted());
+    assert!(configs.is_compacted() && configs.has_delete_policy());
     assert_eq!(
         (configs.compression_type(), configs.segment_ms()),
         ("lz4", 3_600_000)

@@ -64,7 +64,7 @@ impl<'a> TopicConfigs<'a> {
     }
 
     /// Whether the cleanup policy includes `delete`, so that old records are deleted by time and size.
-    pub fn is_deleted(&self) -> bool {
+    pub fn has_delete_policy(&self) -> bool {
         self.value("cleanup.policy")
             .is_none_or(|policy| policy.split(',').any(|word| word.trim() == "delete"))
     }
@@ -125,10 +125,11 @@ impl<'a> TopicConfigs<'a> {
         self.number("retention.bytes", self.settings.retention_bytes())
     }
 
-    /// The topic's `min.insync.replicas`, capped at `replicas`. Defaults to the cluster's setting.
-    pub fn min_insync_replicas(&self, replicas: usize) -> usize {
-        let default = self.settings.min_insync_replicas(replicas);
-        self.number("min.insync.replicas", default).min(replicas)
+    /// The topic's `min.insync.replicas`, capped at `replica_count`. Defaults to the cluster's setting.
+    pub fn min_insync_replicas(&self, replica_count: usize) -> usize {
+        let default = self.settings.min_insync_replicas(replica_count);
+        self.number("min.insync.replicas", default)
+            .min(replica_count)
     }
 
     /// Returns the topic's `compression.type`. The value "producer" means that batches keep the codec that the producer

@@ -83,7 +83,7 @@ impl Engine {
     }
 
     /// Whether this is our own broker rather than an external one. To check for a feature, use [`Self::has`].
-    pub fn is_own(&self) -> bool {
+    pub fn is_built_in(&self) -> bool {
         matches!(self, Self::Own)
     }
 
@@ -112,7 +112,7 @@ impl Engine {
 
     /// How long a cluster of this broker implementation may stall while a majority of its nodes can communicate.
     /// Scenarios base their timeouts on this.
-    pub fn progress_within(&self) -> Duration {
+    pub fn max_stall(&self) -> Duration {
         self.file()
             .map_or(PROGRESS_TIMEOUT, |file| file.limits.progress)
     }
@@ -122,21 +122,23 @@ impl Engine {
         self.file().map_or(STOP_GRACE, |file| file.limits.down)
     }
 
-    /// Returns the timeout for client requests to this engine. `own` is the timeout that suits chronik-dev's brokers.
-    /// It is returned unless this is an external engine that defines a longer one.
-    pub fn request_timeout(&self, own: Duration) -> Duration {
-        self.file().map_or(own, |file| file.limits.request.max(own))
+    /// Returns the timeout for client requests to this engine: `default_timeout`, unless this is an external engine
+    /// that defines a longer one.
+    pub fn request_timeout(&self, default_timeout: Duration) -> Duration {
+        self.file().map_or(default_timeout, |file| {
+            file.limits.request.max(default_timeout)
+        })
     }
 
     /// The time that a node may take from its start until it is ready.
-    pub fn ready_within(&self) -> Duration {
-        READY_TIMEOUT.max(self.progress_within())
+    pub fn ready_timeout(&self) -> Duration {
+        READY_TIMEOUT.max(self.max_stall())
     }
 
-    /// Returns the longest outage that a test tolerates with this engine. `own` is the limit to return for the built-in
-    /// engine. Other engines define their limit in their TOML file.
-    pub fn outage(&self, own: Duration) -> Duration {
-        self.file().map_or(own, |file| file.limits.outage)
+    /// Returns the longest outage that a test tolerates with this engine: `builtin_limit` for the built-in engine, and
+    /// otherwise the limit in the engine's TOML file.
+    pub fn max_outage(&self, builtin_limit: Duration) -> Duration {
+        self.file().map_or(builtin_limit, |file| file.limits.outage)
     }
 
     /// Why the links between the nodes cannot pass through relays; `None` if they can.

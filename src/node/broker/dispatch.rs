@@ -156,7 +156,7 @@ impl RequestTask {
             } else {
                 produce::validate(cx, version, body)
             };
-            let guards = produce::verify(cx, version, &checked.request).await;
+            let guards = produce::verify_transaction(cx, version, &checked.request).await;
             let started = produce::start(cx, client_id.as_deref(), checked, guards);
             drop(turn);
             self.finish_produce(head, started).await

@@ -62,7 +62,7 @@ impl Limits {
             write_deadline: Duration::from_mins(1),
             // Longer than a garbage collection. A client that is disconnected repeats its request.
             stall_deadline: Duration::from_secs(2),
-            idle: settings.connection_idle(),
+            idle: settings.connection_idle_timeout(),
             // Half of STOP_GRACE, so that there is time left to flush and exit.
             drain: defaults::STOP_GRACE / 2,
             // Most clients have at most 5 requests in flight. librdkafka without idempotence allows
@@ -104,13 +104,13 @@ impl MemoryBudget {
 
     /// Returns the maximum number of bytes that one response should reserve: a quarter of the budget that is currently
     /// free.
-    pub fn share(&self) -> usize {
+    pub fn max_response_bytes(&self) -> usize {
         self.kilobytes.available_permits() / SHARES * 1024
     }
 
     /// Reserves `bytes` of the memory budget without waiting. Returns `None` if not enough is free, or if other
     /// requests are already waiting for memory.
-    pub fn try_take(&self, bytes: usize) -> Option<MemoryPermit> {
+    pub fn try_reserve(&self, bytes: usize) -> Option<MemoryPermit> {
         let kilobytes = Arc::clone(&self.kilobytes).try_acquire_many_owned(cost(bytes));
         Some(MemoryPermit {
             kilobytes: kilobytes.ok()?,
@@ -120,7 +120,7 @@ impl MemoryBudget {
 
     /// Waits until `bytes` of the budget are free, and reserves them until the returned permit is dropped. Never
     /// returns if `bytes` exceeds the whole budget.
-    pub async fn take(self, bytes: usize) -> MemoryPermit {
+    pub async fn reserve(self, bytes: usize) -> MemoryPermit {
         let kilobytes = self.kilobytes.acquire_many_owned(cost(bytes)).await;
         MemoryPermit {
             kilobytes: kilobytes.expect("the budget is never closed"),
@@ -137,14 +137,14 @@ impl MemoryBudget {
             return Some(permit);
         }
         drop(permit);
-        self.try_take(bytes)
+        self.try_reserve(bytes)
     }
 }
 
 impl MemoryPermit {
     /// Whether the shared memory budget that issued this permit is nearly used up. Always false for a permit that holds
     /// no memory.
-    pub fn is_scarce(&self) -> bool {
+    pub fn is_budget_low(&self) -> bool {
         let free = self.kilobytes.semaphore().available_permits();
         self.kilobytes.num_permits() > 0 && free * SCARCE_BELOW < self.total_kilobytes
     }

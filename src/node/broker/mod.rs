@@ -61,24 +61,29 @@ impl Broker {
         &self.stats
     }
 
-    /// Runs the broker. Once `open` is true, binds the Kafka port, sets `opened` and serves clients. Once `stopped` is
-    /// true, finishes the pending requests and returns. The returned text says why the broker ended: it was stopped, or
-    /// the port could not be bound.
+    /// Runs the broker. Once `should_open` is true, binds the Kafka port, sets `is_open` and serves clients. Once
+    /// `should_stop` is true, finishes the pending requests and returns. The returned text says why the broker ended:
+    /// it was stopped, or the port could not be bound.
     pub async fn run(
         self,
-        mut open: watch::Receiver<bool>,
-        opened: watch::Sender<bool>,
-        mut stopped: watch::Receiver<bool>,
+        mut should_open: watch::Receiver<bool>,
+        is_open: watch::Sender<bool>,
+        mut should_stop: watch::Receiver<bool>,
     ) -> String {
         let shutdown = CancellationToken::new();
         let serving = async {
             let port = self.cluster.spec().ports.kafka;
             // The value's read lock must not be held while serving: it would block the sender's thread.
-            let opening = async { open.wait_for(|open| *open).await.map(drop) };
+            let opening = async {
+                should_open
+                    .wait_for(|should_open| *should_open)
+                    .await
+                    .map(drop)
+            };
             match shutdown.run_until_cancelled(opening).await {
                 Some(Ok(())) => match ports::bind_loopback(port) {
                     Ok(listeners) => {
-                        opened.send_replace(true);
+                        is_open.send_replace(true);
                         self.serve(listeners, shutdown.clone()).await
                     }
                     Err(error) => error.to_string(),
@@ -88,7 +93,7 @@ impl Broker {
         };
         let stopping = async {
             // A dropped sender also stops the broker.
-            drop(stopped.wait_for(|stopped| *stopped).await);
+            drop(should_stop.wait_for(|should_stop| *should_stop).await);
             shutdown.cancel();
             tokio::join!(self.groups.hosted.close(), self.transactions.hosted.close());
         };

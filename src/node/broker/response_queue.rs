@@ -45,7 +45,7 @@ impl ResponseQueue {
     }
 
     /// The number of queued bytes that have not been sent yet.
-    pub fn bytes(&self) -> usize {
+    pub fn unsent_bytes(&self) -> usize {
         self.bytes
     }
 
@@ -54,7 +54,7 @@ impl ResponseQueue {
     }
 
     /// The memory that is reserved for the unsent responses.
-    pub fn memory(&self) -> impl Iterator<Item = &MemoryPermit> {
+    pub fn memory_permits(&self) -> impl Iterator<Item = &MemoryPermit> {
         let responses = self.responses.iter();
         responses.filter_map(|response| response.memory.as_ref())
     }
@@ -104,7 +104,7 @@ mod tests {
             queue.push(response(bytes));
         }
         queue.advance(1);
-        assert_eq!(queue.bytes(), 5);
+        assert_eq!(queue.unsent_bytes(), 5);
         queue.advance(4);
         assert_eq!(queue.responses.len(), 1);
         assert_eq!(queue.responses[0].bytes, b"f".as_slice());

@@ -37,10 +37,10 @@ pub struct ApiStats {
 
 impl ApiStats {
     /// Counts one request and its latency.
-    pub fn record(&self, took: Duration) {
-        let bucket = BrokerStats::LATENCY_BOUNDS.partition_point(|bound| *bound < took);
+    pub fn record(&self, latency: Duration) {
+        let bucket = BrokerStats::LATENCY_BOUNDS.partition_point(|bound| *bound < latency);
         self.requests.add(1);
-        self.micros.add(took.as_micros() as u64);
+        self.micros.add(latency.as_micros() as u64);
         self.buckets[bucket].add(1);
     }
 }

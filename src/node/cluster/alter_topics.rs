@@ -7,7 +7,7 @@ use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
-use super::changes::{CreateMode, no_answer, too_many_partitions, unexpected};
+use super::changes::{CreateMode, leader_timeout_error, too_many_partitions, unexpected_response};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster};
 use crate::model::{MetadataOutcome, NodeId, TopicId};
@@ -36,7 +36,11 @@ impl Cluster {
     ) -> Result<(), ApiError> {
         let deadline = Instant::now() + ALTER_TIMEOUT;
         let command = Command::AlterConfigs { topic, change };
-        match self.propose(&command, deadline).await.map_err(no_answer)? {
+        match self
+            .propose(&command, deadline)
+            .await
+            .map_err(leader_timeout_error)?
+        {
             MetadataOutcome::ConfigsAltered { index } => {
                 let update = TopicUpdate {
                     topic,
@@ -48,7 +52,7 @@ impl Cluster {
                 Ok(())
             }
             MetadataOutcome::NoSuchTopic => Err(deleted()),
-            _ => Err(unexpected()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -62,7 +66,7 @@ impl Cluster {
         let deadline = Instant::now() + ALTER_TIMEOUT;
         let command = Command::AlterBrokerConfigs { broker, change };
         let altered = self.propose(&command, deadline).await;
-        altered.map(drop).map_err(no_answer)
+        altered.map(drop).map_err(leader_timeout_error)
     }
 
     /// Adds partitions to topics, and waits until every live node knows their leaders. With `CreateMode::ValidateOnly`,
@@ -99,7 +103,10 @@ impl Cluster {
             let mut image = (*self.image()).clone();
             return check_added(count, &command.apply(&mut image, 0));
         }
-        let outcome = self.propose(&command, deadline).await.map_err(no_answer)?;
+        let outcome = self
+            .propose(&command, deadline)
+            .await
+            .map_err(leader_timeout_error)?;
         check_added(count, &outcome)?;
         let first = first as u32;
         let update = TopicUpdate {
@@ -117,7 +124,7 @@ impl Cluster {
         } else {
             let existing = new.topic.partitions.first();
             let factor = existing.map(|partition| partition.replicas.len());
-            self.place(Some(new.count), factor, live.clone())?
+            self.assign_replicas(Some(new.count), factor, live.clone())?
         };
         self.partition_images(replicas, &live)
     }
@@ -134,7 +141,7 @@ fn check_added(count: u32, outcome: &MetadataOutcome) -> Result<(), ApiError> {
             let message = format!("the topic has {have} partitions already");
             Err(ApiError::new(ResponseError::InvalidPartitions, message))
         }
-        _ => Err(unexpected()),
+        _ => Err(unexpected_response()),
     }
 }
 

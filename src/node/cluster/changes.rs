@@ -28,7 +28,7 @@ use crate::node::raft::{ApplyResult, WriteError};
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// Creates topics, and waits until every live node knows their partition leaders. If `check` is `ValidateOnly`,
+    /// Creates topics, and waits until every live node knows their partition leaders. If `mode` is `ValidateOnly`,
     /// only validates the topics. Returns each topic's metadata or error. The error is `RequestTimedOut` if the
     /// creation takes longer than `timeout`.
     ///
@@ -38,7 +38,7 @@ impl Cluster {
         &self,
         topics: Vec<NewTopic>,
         timeout: Duration,
-        check: CreateMode,
+        mode: CreateMode,
     ) -> Vec<Result<Arc<TopicImage>, ApiError>> {
         // Without a metadata leader, the proposals below wait for one.
         let _is_current = self.confirm_metadata().await;
@@ -46,7 +46,7 @@ impl Cluster {
             .await;
         let deadline = Instant::now() + timeout;
         let topics = topics.into_iter();
-        join_all(topics.map(|topic| self.create_topic(topic, deadline, check))).await
+        join_all(topics.map(|topic| self.create_topic(topic, deadline, mode))).await
     }
 
     async fn create_topic(
@@ -64,7 +64,10 @@ impl Cluster {
             let mut image = (*self.image()).clone();
             check_created(&topic, &command.apply(&mut image, 0))?;
         } else {
-            let outcome = self.propose(&command, deadline).await.map_err(no_answer)?;
+            let outcome = self
+                .propose(&command, deadline)
+                .await
+                .map_err(leader_timeout_error)?;
             check_created(&topic, &outcome)?;
             let update = TopicUpdate {
                 topic: topic.id,
@@ -88,7 +91,7 @@ impl Cluster {
 
     async fn delete_topic(&self, id: TopicId, deadline: Instant) -> Result<(), ApiError> {
         let outcome = self.propose(&Command::DeleteTopic { id }, deadline).await;
-        let result = match outcome.map_err(no_answer)? {
+        let result = match outcome.map_err(leader_timeout_error)? {
             MetadataOutcome::Done => Ok(()),
             _ => Err(ApiError::new(
                 ResponseError::UnknownTopicId,
@@ -256,7 +259,9 @@ impl Cluster {
         let live = self.live_nodes();
         let replicas = match topic.assignments {
             Some(assignments) => assignments,
-            None => self.place(topic.partitions, topic.replication_factor, live.clone())?,
+            None => {
+                self.assign_replicas(topic.partitions, topic.replication_factor, live.clone())?
+            }
         };
         Ok(TopicImage {
             name: topic.name,
@@ -269,21 +274,21 @@ impl Cluster {
     }
 
     /// Builds the metadata of new partitions; `replicas` has one list of nodes per partition. Picks a node from each
-    /// list to initialize the partition's Raft group, preferring one in `live`. Fails if a list is empty.
+    /// list to initialize the partition's Raft group, preferring one in `live_nodes`. Fails if a list is empty.
     pub fn partition_images(
         &self,
         replicas: Vec<Vec<NodeId>>,
-        live: &[NodeId],
+        live_nodes: &[NodeId],
     ) -> Result<Vec<PartitionImage>, ApiError> {
         let image = |replicas: Vec<NodeId>| {
-            let alive = replicas.iter().find(|node| live.contains(node));
+            let alive = replicas.iter().find(|node| live_nodes.contains(node));
             let initializer = alive.or(replicas.first()).copied();
             let initializer = initializer.ok_or_else(|| {
                 let code = ResponseError::InvalidReplicaAssignment;
                 ApiError::new(code, "each partition needs a replica")
             })?;
             Ok(PartitionImage {
-                extra_voter: extra_voter(&self.spec.node_ids(), live, &replicas),
+                extra_voter: extra_voter(&self.spec.node_ids(), live_nodes, &replicas),
                 replicas,
                 initializer,
                 added_at: 0,
@@ -294,14 +299,14 @@ impl Cluster {
         replicas.into_iter().map(image).collect()
     }
 
-    /// Chooses the replicas for each partition of a new topic, preferring the nodes in `live`. If `partitions` or
+    /// Chooses the replicas for each partition of a new topic, preferring the nodes in `live_nodes`. If `partitions` or
     /// `replication_factor` is `None`, the cluster's default applies. Fails if the replication factor is 0 or exceeds
     /// the number of nodes.
-    pub fn place(
+    pub fn assign_replicas(
         &self,
         partitions: Option<u32>,
         replication_factor: Option<usize>,
-        live: Vec<NodeId>,
+        live_nodes: Vec<NodeId>,
     ) -> Result<Vec<Vec<NodeId>>, ApiError> {
         let nodes = self.spec.node_ids();
         let settings = &self.spec.settings;
@@ -322,8 +327,12 @@ impl Cluster {
         for first in partitions.filter_map(|partition| partition.replicas.first()) {
             *led.entry(*first).or_default() += 1;
         }
-        let mut placer = ReplicaPlacer { nodes, live, led };
-        Ok((0..count).map(|_| placer.next(factor)).collect())
+        let mut placer = ReplicaPlacer {
+            nodes,
+            live: live_nodes,
+            led,
+        };
+        Ok((0..count).map(|_| placer.next_replicas(factor)).collect())
     }
 }
 
@@ -352,7 +361,7 @@ impl ApiError {
 }
 
 /// Builds an error with `code` whose message says that the metadata leader did not answer in time.
-pub fn no_answer(code: ResponseError) -> ApiError {
+pub fn leader_timeout_error(code: ResponseError) -> ApiError {
     let message = "the metadata leader did not answer in time; try again";
     ApiError::new(code, message)
 }
@@ -367,22 +376,26 @@ fn check_created(topic: &TopicImage, outcome: &MetadataOutcome) -> Result<(), Ap
         MetadataOutcome::TooManyPartitions { have, max } => {
             Err(too_many_partitions(topic.partitions.len(), *have, *max))
         }
-        _ => Err(unexpected()),
+        _ => Err(unexpected_response()),
     }
 }
 
-/// Builds the `InvalidPartitions` error for a request that exceeds the cluster's partition limit. `requested` is the
-/// number of partitions to add, `have` is the current number, and `max` is the limit.
-pub fn too_many_partitions(requested: usize, have: usize, max: usize) -> ApiError {
+/// Builds the `InvalidPartitions` error for a request whose additional partitions would exceed the cluster's partition
+/// `limit`.
+pub fn too_many_partitions(
+    additional_count: usize,
+    current_count: usize,
+    limit: usize,
+) -> ApiError {
     let message = format!(
-        "the cluster has {have} partitions and allows {max}; {requested} more are too many \
+        "the cluster has {current_count} partitions and allows {limit}; {additional_count} more are too many \
          (start it with --set max.partitions=N for more)"
     );
     ApiError::new(ResponseError::InvalidPartitions, message)
 }
 
 /// Builds the `UnknownServerError` to return when a response from the metadata Raft group does not match the request.
-pub fn unexpected() -> ApiError {
+pub fn unexpected_response() -> ApiError {
     let message = "unexpected response from the metadata group";
     ApiError::new(ResponseError::UnknownServerError, message)
 }

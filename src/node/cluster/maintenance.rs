@@ -97,7 +97,7 @@ impl Cluster {
 
     fn replace_initializers(&self, replacer: &mut InitializerReplacer) {
         let (image, live) = (self.image(), self.live_nodes());
-        for command in replacer.replace(&image, self.leaders(), &live) {
+        for command in replacer.replacement_commands(&image, self.leaders(), &live) {
             self.tasks.spawn(propose(self.clone(), command));
         }
     }

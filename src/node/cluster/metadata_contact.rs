@@ -14,7 +14,7 @@ use super::requests::ForwardReadIndex;
 use super::space::hand_over_partitions;
 use super::topic_update::TopicUpdate;
 use crate::model::{GroupId, NodeId, defaults};
-use crate::node::leadership::{move_partition, next_candidate};
+use crate::node::leadership::{next_candidate, transfer_partition_leadership};
 use crate::node::link::PeerTable;
 use crate::node::metadata::{DeletedTopic, PartitionImage, TopicImage};
 use crate::node::raft::ReplicaNodes;
@@ -69,11 +69,11 @@ async fn hand_over(cluster: &Cluster) {
             continue;
         };
         let peers = cluster.context.peers.borrow().clone();
-        let better = next_candidate(&group, &peers, &reach_no_more(group.me(), &peers));
+        let better = next_candidate(&group, &peers, &reach_no_more(group.node_id(), &peers));
         let better = better.filter(|_| group.status().leads);
         with_better_leader = better.map_or(0, |_| with_better_leader + 1);
         if let Some(node) = better.filter(|_| with_better_leader >= TRANSFER_AFTER_TICKS) {
-            move_partition(&group, node, defaults::HANDOVER_BUDGET).await;
+            transfer_partition_leadership(&group, node, defaults::HANDOVER_BUDGET).await;
         }
     }
 }
@@ -88,15 +88,15 @@ fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
 }
 
 impl Cluster {
-    /// Waits until the recently deleted topics that `is_wanted` selects have stopped accepting records. A partition can
-    /// still commit records until a majority of its replicas has applied the deletion.
+    /// Waits until the recently deleted topics that `topic_filter` selects have stopped accepting records. A partition
+    /// can still commit records until a majority of its replicas has applied the deletion.
     ///
     /// Waits at most [`defaults::FENCING_TIMEOUT`], because by then any node that missed the deletion has stopped
     /// serving.
-    pub async fn wait_until_closed(&self, is_wanted: impl Fn(&TopicImage) -> bool) {
+    pub async fn wait_until_closed(&self, topic_filter: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
         for deleted in &image.recently_deleted {
-            if is_wanted(&deleted.topic) && deleted.closed_by > Instant::now() {
+            if topic_filter(&deleted.topic) && deleted.closed_by > Instant::now() {
                 let known = self.wait_until_known(deleted);
                 let _known_or_fenced = timeout_at(deleted.closed_by.into(), known).await;
             }
@@ -147,8 +147,8 @@ impl Cluster {
         *self.context.is_metadata_current.borrow()
     }
 
-    /// Waits until this node has applied all committed metadata. Returns `false` if that fails or times out, and at
-    /// once if the metadata leader is unknown or out of reach.
+    /// Waits until this node has applied all committed metadata. Returns `false` if the wait fails or times out, or if
+    /// the metadata leader is unknown or unreachable.
     pub async fn confirm_metadata(&self) -> bool {
         let Some(leader) = self.controller() else {
             return false;

@@ -48,7 +48,7 @@ pub use reassignments::{NewReplicas, run_reassignments};
 pub use recovery::run_recovery;
 pub use replicas::reconcile_replicas;
 pub use requests::handle_request;
-pub use space::run_space;
+pub use space::monitor_disk_space;
 
 /// The leader of a partition, from the announcements that leaders send to all nodes. The
 /// announcement with the highest term wins.
@@ -166,7 +166,7 @@ impl Cluster {
         let peers = self.context.peers.borrow();
         let group = self.groups.get(group);
         group.is_some_and(|group| peers.reaches_majority(me, &group.voters()))
-            || planted_bugs::leads_alone()
+            || planted_bugs::appends_without_majority()
     }
 
     /// The nodes that have failed within the last [`defaults::FAILED_BROKER_LISTED_FOR`].
@@ -190,11 +190,11 @@ impl Cluster {
     /// another broker.
     fn is_advertised(&self, node: NodeId) -> bool {
         let is_up = self.context.peers.borrow().is_up(node);
-        node == self.spec().node || is_up || !self.reaches_most_nodes()
+        node == self.spec().node || is_up || !self.reaches_node_majority()
     }
 
     /// Whether this node reaches a majority of all nodes, which a change of metadata requires.
-    pub fn reaches_most_nodes(&self) -> bool {
+    pub fn reaches_node_majority(&self) -> bool {
         let (me, nodes) = (self.spec().node, self.spec().node_ids());
         let peers = self.context.peers.borrow();
         peers.reaches_majority(me, &Voters::uniform(&nodes))
@@ -213,7 +213,7 @@ impl Cluster {
     /// clients ask another broker, whose metadata is up to date.
     pub fn advertised_controller(&self) -> Option<NodeId> {
         let leader = self.advertised_leadership(GroupId::METADATA).leader;
-        leader.filter(|_| self.reaches_most_nodes())
+        leader.filter(|_| self.reaches_node_majority())
     }
 
     /// The partition leader to report to clients. Differs from [`Self::leadership`] in two cases:
@@ -228,7 +228,7 @@ impl Cluster {
             drop(peers);
             is_silent && self.is_advertised(*leader)
         };
-        let is_fenced = !self.is_metadata_current() && !planted_bugs::leads_alone();
+        let is_fenced = !self.is_metadata_current() && !planted_bugs::appends_without_majority();
         let serves = |leader: &NodeId| *leader != self.spec.node || !is_fenced;
         let leader = known.leader.filter(serves).or(last.filter(is_cut_off));
         Leadership { leader, ..known }
@@ -303,7 +303,7 @@ impl Cluster {
     }
 
     /// The partition replicas that run on this node.
-    pub fn hosted(&self) -> Vec<Arc<Partition>> {
+    pub fn local_replicas(&self) -> Vec<Arc<Partition>> {
         let partitions = self.partitions.read().expect("no holder panics");
         partitions.values().cloned().collect()
     }

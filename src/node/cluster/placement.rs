@@ -21,9 +21,9 @@ pub struct ReplicaPlacer {
 }
 
 impl ReplicaPlacer {
-    /// Chooses the replicas of the next partition, with the preferred leader first: `factor` nodes, or all nodes if the
-    /// cluster has fewer. Prefers live nodes.
-    pub fn next(&mut self, factor: usize) -> Vec<NodeId> {
+    /// Chooses the replicas of the next partition, with the preferred leader first: `replication_factor` nodes, or all
+    /// nodes if the cluster has fewer. Prefers live nodes.
+    pub fn next_replicas(&mut self, replication_factor: usize) -> Vec<NodeId> {
         let first = self.first();
         let at = self.nodes.iter().position(|node| *node == first);
         let at = at.expect("the first node is one of all nodes");
@@ -31,7 +31,11 @@ impl ReplicaPlacer {
         let (living, dead): (Vec<NodeId>, Vec<NodeId>) =
             ring.partition(|node| self.live.contains(node));
         *self.led.entry(first).or_default() += 1;
-        living.into_iter().chain(dead).take(factor).collect()
+        living
+            .into_iter()
+            .chain(dead)
+            .take(replication_factor)
+            .collect()
     }
 
     fn first(&self) -> NodeId {
@@ -43,13 +47,14 @@ impl ReplicaPlacer {
 }
 
 /// Picks a third Raft voter from `nodes` for a partition with two `replicas`, so that a majority survives the loss of
-/// one node. Prefers a `live` node. Returns `None` if there are not exactly two replicas, or there is no third node.
-pub fn extra_voter(nodes: &[NodeId], live: &[NodeId], replicas: &[NodeId]) -> Option<NodeId> {
+/// one node. Prefers one of `live_nodes`. Returns `None` if there are not exactly two replicas, or there is no third
+/// node.
+pub fn extra_voter(nodes: &[NodeId], live_nodes: &[NodeId], replicas: &[NodeId]) -> Option<NodeId> {
     let [_, second] = replicas else { return None };
     let at = nodes.iter().position(|node| node == second).unwrap_or(0);
     let ring = nodes.iter().copied().cycle().skip(at).take(nodes.len());
     let free: Vec<NodeId> = ring.filter(|node| !replicas.contains(node)).collect();
-    let is_live = |node: &&NodeId| live.contains(node);
+    let is_live = |node: &&NodeId| live_nodes.contains(node);
     free.iter().find(is_live).or(free.first()).copied()
 }
 
@@ -70,7 +75,7 @@ mod tests {
     }
 
     fn placed(placer: &mut ReplicaPlacer, count: usize, factor: usize) -> Vec<Vec<NodeId>> {
-        (0..count).map(|_| placer.next(factor)).collect()
+        (0..count).map(|_| placer.next_replicas(factor)).collect()
     }
 
     #[test]
@@ -78,7 +83,7 @@ mod tests {
         let mut three = placer(&[1, 2, 3], &[1, 2, 3]);
         let expected = [ids(&[1, 2, 3]), ids(&[2, 3, 1]), ids(&[3, 1, 2])];
         assert_eq!(placed(&mut three, 3, 3), expected);
-        assert_eq!(three.next(2), ids(&[1, 2]));
+        assert_eq!(three.next_replicas(2), ids(&[1, 2]));
     }
 
     #[test]
@@ -93,7 +98,7 @@ mod tests {
         let mut three = placer(&[1, 2, 3], &[1, 3]);
         assert_eq!(placed(&mut three, 2, 3), [ids(&[1, 3, 2]), ids(&[3, 1, 2])]);
         let mut nobody = placer(&[1, 2], &[]);
-        assert_eq!(nobody.next(2), ids(&[1, 2]));
+        assert_eq!(nobody.next_replicas(2), ids(&[1, 2]));
     }
 
     #[test]
@@ -112,7 +117,7 @@ mod tests {
     fn the_first_replica_of_a_new_partition_goes_to_the_node_with_the_fewest_leaderships() {
         let mut three = placer(&[1, 2, 3], &[1, 2, 3]);
         three.led = BTreeMap::from([(NodeId(1), 2), (NodeId(2), 1)]);
-        let firsts: Vec<NodeId> = (0..4).map(|_| three.next(1)[0]).collect();
+        let firsts: Vec<NodeId> = (0..4).map(|_| three.next_replicas(1)[0]).collect();
         assert_eq!(firsts, ids(&[3, 2, 3, 1]));
     }
 }

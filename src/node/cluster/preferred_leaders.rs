@@ -17,7 +17,7 @@ use super::requests::ElectPreferred;
 use super::space::can_lead;
 use super::{ApiError, Cluster};
 use crate::model::{BootId, GroupId, NodeId};
-use crate::node::leadership::{LeaderInfo, Leaders, move_partition, next_candidate};
+use crate::node::leadership::{LeaderInfo, Leaders, next_candidate, transfer_partition_leadership};
 use crate::node::link::{LinkError, PeerTable};
 use crate::node::raft::RaftGroup;
 
@@ -32,8 +32,8 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Once per second, tries to hand the partitions that this node leads back to their preferred leaders. Runs until the
-/// node shuts down; `leaving` signals that the shutdown has begun.
-pub async fn run_preferred_leaders(cluster: Cluster, leaving: watch::Receiver<bool>) {
+/// node shuts down; `shutdown` signals that the shutdown has begun.
+pub async fn run_preferred_leaders(cluster: Cluster, shutdown: watch::Receiver<bool>) {
     let mut ticks = cluster.context.ticks.clone();
     let mut returner = PartitionReturner {
         cluster,
@@ -43,7 +43,7 @@ pub async fn run_preferred_leaders(cluster: Cluster, leaving: watch::Receiver<bo
     while ticks.changed().await.is_ok() {
         returner.update_up_since();
         for group in returner.cluster.groups.all() {
-            if *leaving.borrow() {
+            if *shutdown.borrow() {
                 return;
             }
             returner.return_partition(&group).await;
@@ -77,7 +77,7 @@ impl PartitionReturner {
 
     async fn return_partition(&mut self, group: &RaftGroup) {
         let id = group.id();
-        let is_preferred = group.replicas().first() == Some(&group.me());
+        let is_preferred = group.replicas().first() == Some(&group.node_id());
         if !group.status().leads
             || is_preferred
             || id.is_metadata()
@@ -90,7 +90,7 @@ impl PartitionReturner {
         while let Some(to) = next_candidate(group, &peers, &excluded) {
             if can_lead(&self.cluster, to).await {
                 self.transferred.insert(id, Instant::now());
-                move_partition(group, to, TRANSFER_TIMEOUT).await;
+                transfer_partition_leadership(group, to, TRANSFER_TIMEOUT).await;
                 return;
             }
             excluded.push(to);
@@ -100,7 +100,7 @@ impl PartitionReturner {
     /// The voters to which this node must not transfer a partition. It may transfer the partition
     /// to the preferred leader, or to any in-sync replica if this node is only the extra voter.
     fn excluded(&self, group: &RaftGroup, peers: &PeerTable) -> Vec<NodeId> {
-        let (me, replicas) = (group.me(), group.replicas());
+        let (me, replicas) = (group.node_id(), group.replicas());
         let is_extra = !replicas.contains(&me);
         let returns = self.cluster.spec.settings.auto_leader_rebalance();
         let is_better = |node: &NodeId| {
@@ -120,24 +120,23 @@ impl PartitionReturner {
 }
 
 impl Cluster {
-    /// Moves the leadership of a partition to its preferred leader, the node `preferred`. `group` is the partition's
-    /// Raft group. Waits until this node sees the new leader. Fails if the transfer is rejected or takes longer than
-    /// `timeout`.
+    /// Transfers the leadership of a partition's Raft `group` to `preferred_leader`, and waits until this node sees the
+    /// new leader. Fails if the transfer is rejected or takes longer than `timeout`.
     pub async fn elect_preferred_leader(
         &self,
         group: GroupId,
-        preferred: NodeId,
+        preferred_leader: NodeId,
         timeout: Duration,
     ) -> Result<(), ApiError> {
         let elected = async {
             self.request_handover(group, timeout).await?;
-            let leads = |info: &LeaderInfo| info.leader == Some(preferred);
+            let leads = |info: &LeaderInfo| info.leader == Some(preferred_leader);
             let leads = |leaders: &Leaders| leaders.get(&group).is_some_and(leads);
             drop(self.watch_leaders().wait_for(leads).await);
             Ok(())
         };
         let late = |_elapsed| {
-            let what = format!("{preferred} does not lead the partition yet");
+            let what = format!("{preferred_leader} does not lead the partition yet");
             Err(ApiError::new(ResponseError::RequestTimedOut, what))
         };
         let elected = tokio::time::timeout(timeout, elected).await;
@@ -149,7 +148,7 @@ impl Cluster {
         let leader = self.leadership(group).leader;
         let leader = leader.ok_or_else(|| refused("the partition has no leader".to_owned()))?;
         let handed = if leader == self.spec.node {
-            self.hand_to_preferred(group).await
+            self.transfer_to_preferred(group).await
         } else {
             match self
                 .links
@@ -167,11 +166,11 @@ impl Cluster {
 
     /// Transfers a partition's leadership from this node to its preferred leader. Fails if this node does not lead, or
     /// if the preferred leader is behind, declines or is not elected in time.
-    pub async fn hand_to_preferred(&self, id: GroupId) -> Result<(), HandoverError> {
+    pub async fn transfer_to_preferred(&self, id: GroupId) -> Result<(), HandoverError> {
         let group = self.groups.get(id).filter(|group| group.status().leads);
         let group = group.ok_or(HandoverError::NotLeader)?;
         let preferred = group.replicas()[0];
-        if preferred == group.me() {
+        if preferred == group.node_id() {
             return Ok(());
         }
         let peers = self.context.peers.borrow().clone();
@@ -190,7 +189,8 @@ impl Cluster {
         let (ended, outcome) = oneshot::channel();
         let led = Arc::clone(&group);
         group.spawn(async move {
-            let _ = ended.send(move_partition(&led, preferred, TRANSFER_TIMEOUT).await);
+            let _ =
+                ended.send(transfer_partition_leadership(&led, preferred, TRANSFER_TIMEOUT).await);
         });
         match outcome.await {
             Ok(true) => Ok(()),
@@ -200,7 +200,7 @@ impl Cluster {
 
     /// Whether another replica is in sync and reaches all voters that this node reaches.
     fn can_take_over(&self, group: &RaftGroup, node: NodeId, peers: &PeerTable) -> bool {
-        let me = group.me();
+        let me = group.node_id();
         let voters = group.voters();
         let mut reached = voters.iter().filter(|voter| peers.reaches(me, *voter));
         let peer = peers.peers.get(&node);

@@ -55,8 +55,8 @@ impl Cluster {
         }
         let end = |last: u64| last as i64 + 1;
         let last = group.log().state().last.map_or(0, |last| last.index);
-        let mut matched = group.matched();
-        matched.insert(group.me(), last);
+        let mut matched = group.match_indexes();
+        matched.insert(group.node_id(), last);
         let (now, silences) = (now_ms(), self.links.peers_and_silence());
         let last_ping_ms = |voter| match silences.iter().find(|(peer, ..)| *peer == voter) {
             Some((_, _, silence)) => silence.map_or(-1, |silence| now - silence as i64),
@@ -69,7 +69,7 @@ impl Cluster {
             last_ping_ms: last_ping_ms(voter),
         });
         Some(QuorumState {
-            leader: group.me(),
+            leader: group.node_id(),
             term: status.term,
             high_watermark: end(group.committed()),
             log_end: end(last),

@@ -79,7 +79,7 @@ pub async fn run_readiness(
     let mut last_report = LastReport::default();
     loop {
         last_report.update(&cluster);
-        if !cluster.reaches_most_nodes() {
+        if !cluster.reaches_node_majority() {
             cluster.set_metadata_outdated();
         }
         if !cluster.is_metadata_current() && cluster.waits_for().is_none() {
@@ -151,7 +151,7 @@ impl LastReport {
     /// Reports the links, the metadata leader and the applied index to the parent process, each
     /// only if it has changed.
     fn update(&mut self, cluster: &Cluster) {
-        let linked = cluster.linked();
+        let linked = cluster.connected_peers();
         if self.linked.as_ref() != Some(&linked) {
             let peers = linked.clone();
             report(&NodeReport::Linked { peers });
@@ -174,7 +174,7 @@ impl LastReport {
 
 impl Cluster {
     /// The peers that this node is connected to in both directions, sorted by node id.
-    pub fn linked(&self) -> Vec<NodeId> {
+    pub fn connected_peers(&self) -> Vec<NodeId> {
         let peers = self.context.peers.borrow();
         let linked = peers.peers.iter().filter(|(_, peer)| peer.linked);
         linked.map(|(id, _)| *id).collect()
@@ -186,7 +186,7 @@ impl Cluster {
     /// A peer counts as reached only if pings arrive in both directions: an open connection may
     /// carry no data, or data in one direction only.
     fn waits_for(&self) -> Option<Readiness> {
-        let (me, linked) = (self.spec.node, self.linked());
+        let (me, linked) = (self.spec.node, self.connected_peers());
         let table = self.context.peers.borrow().clone();
         let peers = self.spec.peers.iter().map(|peer| peer.id);
         let is_missing = |id: &NodeId| !linked.contains(id) || !table.reaches(me, *id);
@@ -222,7 +222,8 @@ impl Cluster {
         let (mut down, live) = (self.spec.node_ids(), self.live_nodes());
         down.retain(|node| !live.contains(node));
         let metadata = self.groups.get(GroupId::METADATA);
-        if metadata.is_some_and(|group| group.recovery().needs_reports()) && !down.is_empty() {
+        if metadata.is_some_and(|group| group.recovery_state().needs_log_ends()) && !down.is_empty()
+        {
             return format!(
                 "{}: a node that lost entries needs a report from every other node",
                 names(&down)
@@ -260,11 +261,11 @@ impl Cluster {
             .map(|(topic, index, partition)| LeaderlessPartition {
                 name: format!("{}/{index}", topic.name),
                 running: partition
-                    .original()
+                    .original_assignment()
                     .nodes()
                     .filter(|node| live.contains(node))
                     .count(),
-                voters: partition.original().nodes().count(),
+                voters: partition.original_assignment().nodes().count(),
             })
             .collect()
     }

@@ -74,7 +74,7 @@ impl Cluster {
                 self.initialize(partition.raft(), topic, *index);
                 // Check a recovering replica again later: if its group turns out to be new, this
                 // node may have to initialize it.
-                complete &= partition.raft().recovery() == RecoveryState::Complete;
+                complete &= partition.raft().recovery_state() == RecoveryState::Complete;
                 continue;
             }
             if let Err(error) = self.start_replica(*group, topic, *index).await {
@@ -89,7 +89,7 @@ impl Cluster {
 
     /// Stops the replicas that were deleted or have moved, also if they have moved back since.
     async fn stop_unwanted(&self, wanted: &WantedReplicas) {
-        for partition in self.hosted() {
+        for partition in self.local_replicas() {
             let (id, member) = (partition.group(), partition.raft().member());
             if wanted
                 .get(&id)
@@ -197,7 +197,7 @@ impl Cluster {
         index: u32,
     ) -> io::Result<()> {
         logging::name_partition(id, &topic.name);
-        let log = self.storage.group(id, LogKind::Records);
+        let log = self.storage.open_log(id, LogKind::Records);
         let log = log.map_err(io::Error::other)?;
         let (machine, applied) = PartitionApplier::new(log.clone());
         let partition = &topic.partitions[index as usize];
@@ -249,7 +249,7 @@ impl Cluster {
         // A partition whose replicas have moved was initialized before.
         let named = partition.initializer == me && partition.reassignment.since.is_empty();
         let is_new = group.log().state().last.is_none()
-            && group.recovery() == RecoveryState::Complete
+            && group.recovery_state() == RecoveryState::Complete
             && self.image().loss(group.id()).is_none()
             && self.leadership(group.id()).epoch < 0;
         if named && is_new {
@@ -262,7 +262,7 @@ impl Cluster {
     /// the metadata log itself has to recover, the answer is yes for every partition.
     fn may_have_hosted(&self, topic: &TopicImage, index: u32) -> bool {
         let metadata = self.groups.get(GroupId::METADATA);
-        let knows = metadata.is_some_and(|group| !group.recovery().needs_reports());
+        let knows = metadata.is_some_and(|group| !group.recovery_state().needs_log_ends());
         let moved = &topic.partitions[index as usize].reassignment.since;
         let since = moved.get(&self.spec.node).copied();
         let since = since.unwrap_or_else(|| topic.partition_created_at(index));

@@ -134,7 +134,7 @@ pub async fn handle_request(
         }
         PeerMethod::Elect => {
             let ElectPreferred(group) = decode(&payload)?;
-            response::<ElectPreferred>(&cluster.hand_to_preferred(group).await)
+            response::<ElectPreferred>(&cluster.transfer_to_preferred(group).await)
         }
         _ => return Err(PeerError::malformed("not a request to the node")),
     })
@@ -150,8 +150,10 @@ fn can_lead(cluster: &Cluster) -> bool {
     let groups = cluster.groups.all();
     let is_complete = groups
         .iter()
-        .all(|group| group.recovery() == RecoveryState::Complete);
-    is_complete && cluster.is_metadata_current() && cluster.storage.space() == SpaceLevel::Enough
+        .all(|group| group.recovery_state() == RecoveryState::Complete);
+    is_complete
+        && cluster.is_metadata_current()
+        && cluster.storage.space_level() == SpaceLevel::Enough
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks the free disk space once per second, until shutdown. While space is low, transfers this node's partition
 /// leaderships to other nodes.
-pub async fn run_space(cluster: Cluster) {
+pub async fn monitor_disk_space(cluster: Cluster) {
     let mut ticks = cluster.context.ticks.clone();
     let mut before = SpaceLevel::Enough;
     while ticks.changed().await.is_ok() {
@@ -25,7 +25,7 @@ pub async fn run_space(cluster: Cluster) {
         if let Ok(Err(error)) = measured {
             tracing::warn!(%error, "cannot read the disk quota; the last value stays");
         }
-        let now = cluster.storage.space();
+        let now = cluster.storage.space_level();
         match (before, now) {
             (SpaceLevel::Enough, SpaceLevel::Low | SpaceLevel::Reserve) => {
                 tracing::warn!("the disk or its quota is nearly full; new records are rejected");

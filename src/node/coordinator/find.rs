@@ -23,7 +23,7 @@ pub fn coordinator(node: NodeId, port: u16) -> Coordinator {
 }
 
 /// Builds the FindCoordinator response entry that reports the error `code` instead of a coordinator's address.
-pub fn missing(code: ResponseError, message: impl Into<String>) -> Coordinator {
+pub fn error_entry(code: ResponseError, message: impl Into<String>) -> Coordinator {
     Coordinator::default()
         .with_node_id(BrokerId(-1))
         .with_port(-1)

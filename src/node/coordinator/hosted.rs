@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::find::{coordinator, missing};
+use super::find::{coordinator, error_entry};
 use super::internal_topic::partition_of;
 use super::{CoordinatorShard, InternalTopic, StateMachine, limits};
 use crate::model::NodeId;
@@ -71,7 +71,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
 
     /// Waits until the state of a coordinator on this node may have changed, that is, until one has loaded its log or
     /// completed an append. Each change wakes only one waiter, so call this from a single task.
-    pub async fn applied(&self) {
+    pub async fn wait_for_change(&self) {
         self.applied.notified().await;
     }
 
@@ -131,7 +131,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
     ///
     /// As a side effect, starts a coordinator for each new replica, and stops coordinators whose replica is gone.
     pub fn all(&self) -> Vec<LocalCoordinator<M>> {
-        let mut hosted = self.cluster.hosted();
+        let mut hosted = self.cluster.local_replicas();
         hosted.retain(|replica| replica.topic() == self.topic.name);
         self.shards().retain(|_, shard| {
             let stays = hosted
@@ -158,7 +158,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
         let topic = match self.topic.get_or_create(&self.cluster).await {
             Ok(topic) => topic,
             Err(error) => {
-                let error = missing(ResponseError::CoordinatorNotAvailable, error.message);
+                let error = error_entry(ResponseError::CoordinatorNotAvailable, error.message);
                 return vec![error; keys.len()];
             }
         };
@@ -185,7 +185,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
         let leader = cluster.advertised_leadership(topic.group(partition)).leader;
         match leader.and_then(|node| Some((node, cluster.spec().kafka_port(node)?))) {
             Some((node, port)) => coordinator(node, port),
-            None => missing(
+            None => error_entry(
                 ResponseError::CoordinatorNotAvailable,
                 "the coordinator's partition has no leader",
             ),

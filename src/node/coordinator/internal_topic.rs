@@ -45,7 +45,7 @@ impl InternalTopic {
         if let Some(topic) = cluster.image().topic(self.name) {
             return Ok(Arc::clone(topic));
         }
-        if !cluster.reaches_most_nodes() {
+        if !cluster.reaches_node_majority() {
             // Without a majority, this node cannot create the topic. Fail at once, so that the
             // client asks another broker.
             return Err(missing(self.name));
@@ -120,13 +120,13 @@ fn missing(name: &str) -> ApiError {
     )
 }
 
-/// The partition that holds a key, out of `count`: `Utils.abs(key.hashCode) % count`, as in Kafka, so
-/// that tools which read the topic look in the right partition.
-pub fn partition_of(key: &str, count: u32) -> u32 {
-    assert!(count > 0, "a topic has partitions");
+/// The partition that holds `key`. Uses Kafka's formula, `Utils.abs(key.hashCode) % partition_count`, so that tools
+/// which read the topic look in the right partition.
+pub fn partition_of(key: &str, partition_count: u32) -> u32 {
+    assert!(partition_count > 0, "a topic has partitions");
     let hash = java_hash(key);
     let positive = if hash == i32::MIN { 0 } else { hash.abs() };
-    positive.cast_unsigned() % count
+    positive.cast_unsigned() % partition_count
 }
 
 /// Java's `String.hashCode`: over UTF-16 units, wrapping.

@@ -13,19 +13,19 @@ pub struct Timers {
 
 impl Timers {
     /// The earliest deadline; `None` if no timer is set.
-    pub fn next(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         self.queue.first().map(|(at, _)| *at)
     }
 
     /// Returns the keys (consumer group ids or transactional ids) of the timers that have expired at `now`, earliest
     /// first. Does not remove the timers.
-    pub fn due(&self, now: Instant) -> Vec<String> {
+    pub fn expired_keys(&self, now: Instant) -> Vec<String> {
         let due = self.queue.iter().take_while(|(at, _)| *at <= now);
         due.map(|(_, key)| key.clone()).collect()
     }
 
     /// Sets the deadline of the timer that `key` names, replacing any previous deadline. `None` cancels the timer.
-    pub fn arm(&mut self, key: &str, deadline: Option<Instant>) {
+    pub fn set_deadline(&mut self, key: &str, deadline: Option<Instant>) {
         if self.armed.get(key).copied() == deadline {
             return;
         }

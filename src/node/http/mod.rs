@@ -76,9 +76,9 @@ async fn status(State(sources): State<StatusSources>) -> Response {
 }
 
 async fn metrics(State(sources): State<StatusSources>, headers: HeaderMap) -> Response {
-    let format = Format::accepted(&headers);
+    let format = Format::from_accept_header(&headers);
     let varies = (header::VARY, "accept");
-    match metrics::text(&sources, format) {
+    match metrics::render(&sources, format) {
         Ok(text) => {
             let content_type = (header::CONTENT_TYPE, format.content_type());
             ([content_type, varies], text).into_response()

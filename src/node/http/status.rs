@@ -18,7 +18,7 @@ impl StatusSources {
         let cluster = &self.cluster;
         let spec = cluster.spec();
         let readiness = self.ready.borrow().clone();
-        let hosted = cluster.hosted();
+        let hosted = cluster.local_replicas();
         let partitions = hosted
             .iter()
             .map(|replica| partition_status(cluster, replica));
@@ -31,13 +31,13 @@ impl StatusSources {
             uptime_ms: self.started.elapsed().as_millis() as u64,
             ready: readiness == Readiness::Ready,
             not_ready_reason: readiness.reason().map(str::to_owned),
-            disk_full: cluster.storage.space() != SpaceLevel::Enough,
+            disk_full: cluster.storage.space_level() != SpaceLevel::Enough,
             leaving: *self.leaving.borrow(),
             metadata: metadata(cluster),
             links: links(cluster),
             partitions,
             stuck: stuck(cluster),
-            retries: retry::lasting(spec.node, |group| cluster.image().name_of(group)),
+            retries: retry::lasting_failures(spec.node, |group| cluster.image().name_of(group)),
             losses: losses(cluster),
         }
     }
@@ -89,8 +89,8 @@ fn partition_status(cluster: &Cluster, partition: &Partition) -> PartitionStatus
     let group = partition.group();
     let leadership = cluster.leadership(group);
     let offsets = partition.offsets();
-    let role = match partition.serving() {
-        _ if partition.raft().recovery() != RecoveryState::Complete => ReplicaRole::Repairing,
+    let role = match partition.serving_role() {
+        _ if partition.raft().recovery_state() != RecoveryState::Complete => ReplicaRole::Repairing,
         ServingRole::Leader { .. } => ReplicaRole::Leader,
         ServingRole::Follower { .. } => ReplicaRole::Follower,
     };

@@ -37,7 +37,7 @@ impl Announcer {
 
     /// Announces to the peers that this node leads the Raft group in `term`, with the in-sync replicas `isr`. Does
     /// nothing if the last announcement said the same.
-    pub fn lead(&mut self, term: u64, isr: Vec<NodeId>) {
+    pub fn announce_leadership(&mut self, term: u64, isr: Vec<NodeId>) {
         let last = self.last.as_ref();
         if last.is_some_and(|last| last.term == term && last.isr == isr) {
             return;
@@ -88,6 +88,6 @@ impl Announcer {
         }
         let is_up = |node: &NodeId| peers.peers.get(node).is_none_or(|peer| peer.alive);
         let voters = self.group.voters();
-        self.lead(status.term, voters.iter().filter(is_up).collect());
+        self.announce_leadership(status.term, voters.iter().filter(is_up).collect());
     }
 }

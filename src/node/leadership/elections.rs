@@ -150,7 +150,8 @@ impl ElectionTask {
         drop(peers);
         self.gossip.send([from], &GossipMessage::Leaders(valid));
         for (group, end) in ends {
-            self.campaign(group, Instant::now()).record(from, end);
+            self.campaign(group, Instant::now())
+                .record_log_end(from, end);
         }
     }
 
@@ -174,7 +175,11 @@ impl ElectionTask {
             if status.leads || !group.can_campaign() || !view.may_campaign() {
                 // Log ends from other voters are kept for a short time: these voters may have
                 // noticed the loss of the leader before this node does.
-                if self.campaigns.get(&id).is_some_and(|one| one.is_over(now)) {
+                if self
+                    .campaigns
+                    .get(&id)
+                    .is_some_and(|one| one.may_discard(now))
+                {
                     self.campaigns.remove(&id);
                 }
                 continue;
@@ -186,12 +191,12 @@ impl ElectionTask {
                 self.delay
             });
             let campaign = self.campaign(id, now);
-            campaign.delay(now, &view, delay);
+            campaign.delay_election(now, &view, delay);
             campaign.start_exchange(now, &view);
             campaign.observe_voters(now, &view);
             campaign.back_off(status.term, confirmed_term, now, rand::random());
             campaign.decide(now, &view, end, rand::random());
-            if campaign.due(now) {
+            if campaign.is_due(now) {
                 if id.is_metadata() || free > 0 {
                     let pause = campaign.count_attempt(status.term + 1, now, rand::random());
                     free = free.saturating_sub(1);
@@ -278,6 +283,6 @@ impl ElectionTask {
     /// before the start of this process.
     fn confirmed_term(&self, group: &RaftGroup) -> u64 {
         let announced = self.gossip.leaders.term(group.id());
-        announced.max(group.first_term())
+        announced.max(group.term_at_startup())
     }
 }

@@ -36,7 +36,9 @@ impl GossipSender {
 
     /// Resends this node's announcements of which Raft groups it leads or has stopped leading, in one message per peer.
     pub fn announce_all(&self) {
-        self.send_to_all(&GossipMessage::Leaders(self.leaders.own(self.boot)));
+        self.send_to_all(&GossipMessage::Leaders(
+            self.leaders.own_announcements(self.boot),
+        ));
     }
 
     /// Relays leader announcements around broken links: if peer A receives no pings from peer B, sends B's
@@ -49,14 +51,20 @@ impl GossipSender {
                 .clone()
                 .filter(|(other, _)| *other != node && !peer.receives_from.contains(other));
             for boot in cut_off.filter_map(|(_, other)| other.boot) {
-                self.send([*node], &GossipMessage::Leaders(self.leaders.own(boot)));
+                self.send(
+                    [*node],
+                    &GossipMessage::Leaders(self.leaders.own_announcements(boot)),
+                );
             }
         }
     }
 
     /// Resends this node's leader announcements to `peer`, which may have missed them while it was disconnected.
     pub fn announce_all_to(&self, peer: NodeId) {
-        self.send([peer], &GossipMessage::Leaders(self.leaders.own(self.boot)));
+        self.send(
+            [peer],
+            &GossipMessage::Leaders(self.leaders.own_announcements(self.boot)),
+        );
     }
 
     fn send_to_all(&self, message: &GossipMessage) {

@@ -53,7 +53,7 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
             continue;
         };
         tried.push(next);
-        group.transfer(next).await;
+        group.transfer_leadership(next).await;
         if lost_leadership(&group, defaults::NEXT_HANDOVER).await {
             tracing::info!(group = %group.id(), to = %next, "leadership handed over");
         }
@@ -66,33 +66,37 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
     }
 }
 
-/// Transfers the leadership of each partition that this node leads to a follower. The nodes in `unfit` are never
-/// chosen, and a partition without an available follower keeps its leader. If a transfer times out, this node steps
-/// down, and the replicas elect a leader.
-pub async fn move_partitions(groups: &RaftGroups, links: &Links, unfit: &[NodeId]) {
+/// Transfers the leadership of each partition that this node leads to a follower that is not in `excluded_nodes`. A
+/// partition without an available follower keeps its leader. If a transfer times out, this node steps down, and the
+/// replicas elect a leader.
+pub async fn move_partitions(groups: &RaftGroups, links: &Links, excluded_nodes: &[NodeId]) {
     let led = groups.all().into_iter();
     let led = led.filter(|group| group.status().leads && !group.id().is_metadata());
     join_all(led.map(async |group| {
-        let next = next_candidate(&group, &links.peers().borrow(), unfit);
+        let next = next_candidate(&group, &links.peers().borrow(), excluded_nodes);
         if let Some(next) = next {
-            move_partition(&group, next, defaults::HANDOVER_BUDGET).await;
+            transfer_partition_leadership(&group, next, defaults::HANDOVER_BUDGET).await;
         }
     }))
     .await;
 }
 
-/// Transfers the leadership of a partition's Raft group from this node to another; `to` is the intended leader. Returns
-/// whether this node stopped leading within `timeout`. If not, it steps down, so that the voters elect a leader.
+/// Transfers the leadership of a partition's Raft group from this node to `successor`. Returns whether this node
+/// stopped leading within `timeout`. If not, it steps down, so that the voters elect a leader.
 ///
 /// Do not cancel this future: the partition rejects records until the transfer ends.
-pub async fn move_partition(group: &RaftGroup, to: NodeId, timeout: Duration) -> bool {
-    group.transfer(to).await;
+pub async fn transfer_partition_leadership(
+    group: &RaftGroup,
+    successor: NodeId,
+    timeout: Duration,
+) -> bool {
+    group.transfer_leadership(successor).await;
     let is_transferred = lost_leadership(group, timeout).await;
     if is_transferred {
-        tracing::info!(group = %group.id(), %to, "transferred leadership");
+        tracing::info!(group = %group.id(), %successor, "transferred leadership");
     } else {
-        tracing::warn!(group = %group.id(), %to, "cannot transfer leadership");
-        group.step_down(to).await;
+        tracing::warn!(group = %group.id(), %successor, "cannot transfer leadership");
+        group.step_down(successor).await;
     }
     is_transferred
 }
@@ -121,15 +125,20 @@ async fn lost_leadership(group: &RaftGroup, timeout: Duration) -> bool {
 }
 
 /// Chooses the Raft voter to which this node should transfer leadership; `None` if no voter qualifies. The voter must
-/// be connected, not shutting down, not in `tried`, and at most [`MAX_LAG`] entries behind. Voters that Kafka clients
-/// see as the partition's replicas rank first, and the longest log breaks ties.
-pub fn next_candidate(group: &RaftGroup, peers: &PeerTable, tried: &[NodeId]) -> Option<NodeId> {
+/// be connected, not shutting down, not in `excluded_nodes`, and at most [`MAX_LAG`] entries behind. Voters that Kafka
+/// clients see as the partition's replicas rank first, and the longest log breaks ties.
+pub fn next_candidate(
+    group: &RaftGroup,
+    peers: &PeerTable,
+    excluded_nodes: &[NodeId],
+) -> Option<NodeId> {
     let end = group.log().state().last.map_or(0, |last| last.index);
     let fit = |node: &NodeId| {
         let peer = peers.peers.get(node);
-        !tried.contains(node) && peer.is_some_and(|peer| peer.linked && peer.alive && !peer.leaving)
+        !excluded_nodes.contains(node)
+            && peer.is_some_and(|peer| peer.linked && peer.alive && !peer.leaving)
     };
-    let (voters, matched) = (group.voters(), group.matched().into_iter());
+    let (voters, matched) = (group.voters(), group.match_indexes().into_iter());
     matched
         .filter(|(node, at)| voters.contains(*node) && fit(node) && at + MAX_LAG >= end)
         .max_by_key(|(node, at)| (group.replicas().contains(node), *at))

@@ -25,15 +25,14 @@ pub struct InitializerReplacer {
 
 impl InitializerReplacer {
     /// Finds new partitions whose first leader election has timed out. For each, returns a metadata command that makes
-    /// a different replica initialize the partition's Raft group. That replica is chosen from `live`, the nodes that
-    /// are up.
+    /// a different replica, one of `live_nodes`, initialize the partition's Raft group.
     ///
     /// A partition's timeout starts at 500 ms and doubles each time it expires, up to `MAX_TIMEOUT`.
-    pub fn replace(
+    pub fn replacement_commands(
         &mut self,
         image: &MetadataImage,
         leaders: &LeaderTable,
-        live: &[NodeId],
+        live_nodes: &[NodeId],
     ) -> Vec<Command> {
         let now = Instant::now();
         let before = std::mem::take(&mut self.leaderless);
@@ -53,7 +52,7 @@ impl InitializerReplacer {
                 let timeout = (timeout * 2).min(MAX_TIMEOUT);
                 self.leaderless.insert(group, (now + timeout, timeout));
                 let is_other =
-                    |node: &&NodeId| live.contains(node) && **node != partition.initializer;
+                    |node: &&NodeId| live_nodes.contains(node) && **node != partition.initializer;
                 if let Some(node) = partition.replicas.iter().find(is_other) {
                     commands.push(Command::SetInitializer {
                         topic: topic.id,

@@ -29,21 +29,21 @@ pub struct LeaderInfo {
 }
 
 impl LeaderInfo {
-    /// Whether the leader is up and has not restarted since its election. `me` identifies this node.
-    pub fn is_valid(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
+    /// Whether the leader is up and has not restarted since its election.
+    pub fn is_valid(&self, this_node: (NodeId, BootId), peers: &PeerTable) -> bool {
         let is_up = |leader| peers.peers.get(&leader).is_none_or(|peer| peer.alive);
-        self.is_same_process(me, peers) && self.leader.is_some_and(is_up)
+        self.is_same_process(this_node, peers) && self.leader.is_some_and(is_up)
     }
 
     /// Whether the leader has run without a restart since its election, judging by its boot id, which changes with each
-    /// process start. The current boot ids come from `me` for this node, and from `peers` for the others. False if
-    /// there is no leader or its current boot id is unknown.
-    pub fn is_same_process(&self, me: (NodeId, BootId), peers: &PeerTable) -> bool {
+    /// process start. The current boot ids come from `this_node` for this node, and from `peers` for the others. False
+    /// if there is no leader or its current boot id is unknown.
+    pub fn is_same_process(&self, this_node: (NodeId, BootId), peers: &PeerTable) -> bool {
         let Some(leader) = self.leader else {
             return false;
         };
-        if leader == me.0 {
-            return self.boot == me.1;
+        if leader == this_node.0 {
+            return self.boot == this_node.1;
         }
         let peer = peers.peers.get(&leader);
         peer.is_some_and(|peer| peer.boot == Some(self.boot))
@@ -64,19 +64,24 @@ pub type Leaders = HashMap<GroupId, LeaderInfo>;
 pub struct LeaderTable(watch::Sender<Leaders>);
 
 impl LeaderTable {
-    /// Stores `new` as the leader information of its Raft group, unless newer information is known. Notifies the
-    /// table's watchers if the leader, the term or the ISR changed, or the leader's process restarted.
-    pub fn record(&self, new: LeaderInfo) {
+    /// Stores `leader_info` for its Raft group, unless newer information is known. Notifies the table's watchers if the
+    /// leader, the term or the ISR changed, or the leader's process restarted.
+    pub fn record(&self, leader_info: LeaderInfo) {
         self.0.send_if_modified(|leaders| {
-            let old = leaders.get(&new.group);
-            if old.is_some_and(|old| !new.supersedes(old)) {
+            let old = leaders.get(&leader_info.group);
+            if old.is_some_and(|old| !leader_info.supersedes(old)) {
                 return false;
             }
             let changed = old.is_none_or(|old| {
                 (old.leader, old.term, &old.isr, old.boot)
-                    != (new.leader, new.term, &new.isr, new.boot)
+                    != (
+                        leader_info.leader,
+                        leader_info.term,
+                        &leader_info.isr,
+                        leader_info.boot,
+                    )
             });
-            leaders.insert(new.group, new);
+            leaders.insert(leader_info.group, leader_info);
             changed
         });
     }
@@ -91,14 +96,14 @@ impl LeaderTable {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
-    /// Returns this node's current leader announcements, for resending to its peers. `boot` identifies this node's
+    /// Returns this node's current leader announcements, for resending to its peers. `boot_id` identifies this node's
     /// process.
     ///
     /// Step-down announcements are included, because a peer that missed one would keep treating this node as the
     /// leader.
-    pub fn own(&self, boot: BootId) -> Vec<LeaderInfo> {
+    pub fn own_announcements(&self, boot_id: BootId) -> Vec<LeaderInfo> {
         let leaders = self.0.borrow();
-        let own = leaders.values().filter(|info| info.boot == boot);
+        let own = leaders.values().filter(|info| info.boot == boot_id);
         own.cloned().collect()
     }
 
@@ -163,12 +168,12 @@ mod tests {
         let leaders = LeaderTable::default();
         leaders.record(info(1, 5));
         leaders.record(info(0, 5));
-        assert_eq!(leaders.own(BootId(9)), [info(0, 5)]);
+        assert_eq!(leaders.own_announcements(BootId(9)), [info(0, 5)]);
         leaders.record(LeaderInfo {
             boot: BootId(8),
             ..info(2, 6)
         });
-        assert_eq!(leaders.own(BootId(9)), []);
+        assert_eq!(leaders.own_announcements(BootId(9)), []);
     }
 
     #[test]

@@ -25,6 +25,6 @@ pub use announcer::Announcer;
 
 pub use elections::{ElectionTriggers, run_elections};
 pub use gossip::{GossipReceiver, GossipSender, LogEnds};
-pub use handover::{hand_over, move_partition, move_partitions, next_candidate};
+pub use handover::{hand_over, move_partitions, next_candidate, transfer_partition_leadership};
 pub use initializer_replacer::InitializerReplacer;
 pub use leader_table::{LeaderInfo, LeaderTable, Leaders};

@@ -125,7 +125,7 @@ impl IncomingConnection {
             here: self.state.identity.node,
             there: hello.node,
         })?;
-        peer.replace_accepted(hello, self.tasks.cancel.clone())?;
+        peer.replace_incoming_stream(hello, self.tasks.cancel.clone())?;
         if hello.channel == Channel::Control {
             let boot = hello.boot;
             self.state.apply(hello.node, PeerEvent::Accepted { boot });
@@ -142,7 +142,7 @@ impl IncomingConnection {
             return;
         };
         if let Some(peer) = self.state.links.get(&hello.node) {
-            peer.remove_accepted(hello);
+            peer.remove_incoming_stream(hello);
         }
         if hello.channel == Channel::Control {
             self.state.apply(hello.node, PeerEvent::AcceptedLost);

@@ -62,13 +62,13 @@ pub async fn maintain_control_stream(state: Arc<SharedLinks>, peer: NodeId) {
             Ok(stream) => {
                 since = Instant::now();
                 use_control(&state, link, stream).await;
-                backoff.after(since.elapsed())
+                backoff.reconnect_delay(since.elapsed())
             }
             Err(error) => {
                 report(&state, peer, since, &error);
                 match error {
                     DialError::Rejected(_) => tuning::REJECTED_PAUSE,
-                    DialError::Ended(_) => backoff.after(since.elapsed()),
+                    DialError::Ended(_) => backoff.reconnect_delay(since.elapsed()),
                     DialError::Timeout(_) => backoff.next(),
                 }
             }
@@ -115,7 +115,7 @@ pub async fn maintain_bulk_stream(state: Arc<SharedLinks>, peer: NodeId) {
             Ok(stream) => use_bulk(link, stream).await,
             Err(error) => {
                 tracing::debug!(%peer, %error, "cannot open the bulk connection");
-                link.bulk_failed();
+                link.record_bulk_failure();
             }
         }
     }
@@ -201,7 +201,7 @@ async fn connect(
     socket.set_nodelay(true).map_err(|e| ended(&e))?;
     let tasks = state.tasks.child();
     let close_on_drop = tasks.cancel.clone().drop_guard();
-    let (sender, http) = tuning::client(tasks.clone())
+    let (sender, http) = tuning::client_builder(tasks.clone())
         .handshake::<_, Body>(TokioIo::new(socket))
         .await
         .map_err(|e| ended(&e))?;
@@ -283,11 +283,11 @@ impl Backoff {
         pause.mul_f64(rand::random_range(0.5..1.0))
     }
 
-    /// Returns how long to wait before reconnecting. `lasted` is the duration of the last connection or failed attempt.
-    /// If that was at least 100 ms ([`tuning::NO_PAUSE_AFTER`]), resets the backoff and returns zero, because only
-    /// rapid retries need to be slowed down.
-    pub fn after(&mut self, lasted: Duration) -> Duration {
-        if lasted < tuning::NO_PAUSE_AFTER {
+    /// Returns how long to wait before reconnecting. `last_duration` is the duration of the last connection or failed
+    /// attempt. If that was at least 100 ms ([`tuning::NO_PAUSE_AFTER`]), resets the backoff and returns zero, because
+    /// only rapid retries need to be slowed down.
+    pub fn reconnect_delay(&mut self, last_duration: Duration) -> Duration {
+        if last_duration < tuning::NO_PAUSE_AFTER {
             return self.next();
         }
         *self = Self::default();
@@ -307,7 +307,10 @@ mod tests {
             assert!(pause.next() <= tuning::LONGEST_PAUSE);
         }
         assert!(pause.next() >= tuning::LONGEST_PAUSE / 2);
-        assert_eq!(pause.after(tuning::NO_PAUSE_AFTER), Duration::ZERO);
-        assert!(pause.after(Duration::ZERO) <= tuning::FIRST_PAUSE);
+        assert_eq!(
+            pause.reconnect_delay(tuning::NO_PAUSE_AFTER),
+            Duration::ZERO
+        );
+        assert!(pause.reconnect_delay(Duration::ZERO) <= tuning::FIRST_PAUSE);
     }
 }

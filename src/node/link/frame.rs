@@ -30,13 +30,19 @@ pub fn target(frame: &Frame) -> Result<(PeerMethod, GroupId), &'static str> {
     Ok((method, group))
 }
 
-/// Builds the frame of a request or a one-way message to a peer. `call` numbers the request, so that its response can
-/// be matched to it. `group` is the Raft group that the message concerns.
-pub fn message(kind: Kind, call: u64, method: PeerMethod, group: GroupId, payload: Bytes) -> Frame {
+/// Builds the frame of a request or a one-way message to a peer. `call_id` numbers the request, so that its response
+/// can be matched to it. `group` is the Raft group that the message concerns.
+pub fn message(
+    kind: Kind,
+    call_id: u64,
+    method: PeerMethod,
+    group: GroupId,
+    payload: Bytes,
+) -> Frame {
     let (topic_high, topic_low) = group.topic.0.as_u64_pair();
     Frame {
         kind: kind as i32,
-        call,
+        call: call_id,
         method: method as i32,
         topic_high,
         topic_low,
@@ -45,14 +51,14 @@ pub fn message(kind: Kind, call: u64, method: PeerMethod, group: GroupId, payloa
     }
 }
 
-/// Builds the successful response to the request with the number `call`.
-pub fn reply(call: u64, payload: Bytes) -> Frame {
-    bare(Kind::Reply, call, payload)
+/// Builds the successful response to the request `call_id`.
+pub fn reply(call_id: u64, payload: Bytes) -> Frame {
+    bare(Kind::Reply, call_id, payload)
 }
 
-/// Builds the frame that responds to a peer's request with `error`. `call` is the id of that request.
-pub fn failure(call: u64, error: &PeerError) -> Frame {
-    bare(Kind::Failure, call, super::encode(error))
+/// Builds the frame that responds to the peer's request `call_id` with `error`.
+pub fn error_frame(call_id: u64, error: &PeerError) -> Frame {
+    bare(Kind::Failure, call_id, super::encode(error))
 }
 
 fn bare(kind: Kind, call: u64, payload: Bytes) -> Frame {
@@ -65,7 +71,7 @@ fn bare(kind: Kind, call: u64, payload: Bytes) -> Frame {
 }
 
 /// The size of a frame in bytes, with overhead, as counted for the limits of queues, batches and concurrent requests.
-pub fn weight(frame: &Frame) -> usize {
+pub fn size_with_overhead(frame: &Frame) -> usize {
     frame.payload.len() + FRAME_OVERHEAD
 }
 

@@ -95,7 +95,7 @@ impl LocalIdentity {
 
     /// Encodes this node's handshake message (HELLO) for the peer `to`. `channel` says what the connection is used for.
     /// `attempt` counts the connection attempts, so that the peer can tell which of two connections is newer.
-    pub fn hello(&self, to: NodeId, channel: Channel, attempt: u64) -> Vec<u8> {
+    pub fn encode_hello(&self, to: NodeId, channel: Channel, attempt: u64) -> Vec<u8> {
         let hello = Hello {
             node: self.node.0,
             to: to.0,
@@ -118,7 +118,7 @@ impl LocalIdentity {
         attempt: u64,
         metadata: &mut MetadataMap,
     ) {
-        let hello = self.hello(to, channel, attempt);
+        let hello = self.encode_hello(to, channel, attempt);
         let mut value = BinaryMetadataValue::from_bytes(&hello);
         value.set_sensitive(true);
         metadata.insert_bin(METADATA_KEY, value);
@@ -139,20 +139,19 @@ impl LocalIdentity {
         Ok(hello)
     }
 
-    /// Validates the handshake response in `metadata`, and returns the peer's identity. `dialed` is the node that this
-    /// node meant to connect to. Fails if the response is missing or malformed, has the wrong cluster id or secret, or
-    /// comes from another node.
+    /// Validates the handshake response in `metadata`, and returns the peer's identity. Fails if the response is
+    /// missing or malformed, has the wrong cluster id or secret, or does not come from `expected_peer`.
     pub fn check_response(
         &self,
-        dialed: NodeId,
+        expected_peer: NodeId,
         metadata: &MetadataMap,
     ) -> Result<PeerHello, HelloError> {
         let (hello, _) = self.check(&from_metadata(metadata)?)?;
-        if hello.node != dialed {
+        if hello.node != expected_peer {
             return Err(HelloError::Response {
                 here: self.node,
                 there: hello.node,
-                wanted: dialed,
+                wanted: expected_peer,
             });
         }
         Ok(hello)
@@ -214,7 +213,7 @@ mod tests {
     }
 
     fn hello(from: &LocalIdentity, to: u64) -> Vec<u8> {
-        from.hello(NodeId(to), Channel::Bulk, 7)
+        from.encode_hello(NodeId(to), Channel::Bulk, 7)
     }
 
     fn metadata(from: &LocalIdentity, to: u64) -> MetadataMap {

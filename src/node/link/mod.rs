@@ -134,34 +134,34 @@ impl Links {
         })
     }
 
-    /// Sends a request for the Raft group `group` to the peer `to`, and returns the payload of the response. `channel`
-    /// selects which connection to use. Fails if that connection is down or breaks, the peer returns an error, or
-    /// `timeout` passes.
+    /// Sends a request for the Raft group `group` to the peer `peer_id`, and returns the payload of the response.
+    /// `channel` selects which connection to use. Fails if that connection is down or breaks, the peer returns an
+    /// error, or `timeout` passes.
     pub async fn call(
         &self,
-        to: NodeId,
+        peer_id: NodeId,
         channel: Channel,
         method: PeerMethod,
         group: GroupId,
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, LinkError> {
-        let link = self.state.links.get(&to);
-        let link = link.ok_or(LinkError::Down(to))?;
+        let link = self.state.links.get(&peer_id);
+        let link = link.ok_or(LinkError::Down(peer_id))?;
         let response = async {
             let stream = link.stream(channel).await?;
             stream.call(method, group, payload).await
         };
         tokio::time::timeout(timeout, response)
             .await
-            .unwrap_or(Err(LinkError::Timeout(to)))
+            .unwrap_or(Err(LinkError::Timeout(peer_id)))
     }
 
     /// Sends a peer a message about a Raft group, and expects no response. `method` selects the handler that receives
     /// `payload` on the peer. The message is dropped if the peer is not connected.
     pub fn send_one_way(&self, to: NodeId, method: PeerMethod, group: GroupId, payload: Bytes) {
         let link = self.state.links.get(&to);
-        if let Some(stream) = link.and_then(PeerLink::control) {
+        if let Some(stream) = link.and_then(PeerLink::control_stream) {
             stream.send_one_way(method, group, payload);
         }
     }
@@ -187,8 +187,8 @@ impl Links {
     }
 
     /// Announces in every ping from now on that this node is shutting down.
-    pub fn leave(&self) {
-        self.state.leave();
+    pub fn announce_shutdown(&self) {
+        self.state.announce_shutdown();
     }
 
     /// Closes every connection and waits for the tasks to end, for at most [`CLOSE_DEADLINE`].

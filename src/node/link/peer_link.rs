@@ -56,7 +56,7 @@ impl PeerLink {
     }
 
     /// The stream for ordinary requests to this peer, such as Raft votes. `None` while it is not connected.
-    pub fn control(&self) -> Option<Arc<RpcStream>> {
+    pub fn control_stream(&self) -> Option<Arc<RpcStream>> {
         lock(&self.control).clone()
     }
 
@@ -64,7 +64,7 @@ impl PeerLink {
     /// which is opened on first use. Fails if the peer is not connected, or the bulk stream cannot be opened.
     pub async fn stream(&self, channel: Channel) -> Result<Arc<RpcStream>, LinkError> {
         let down = LinkError::Down(self.peer.id);
-        let control = self.control().ok_or(down.clone())?;
+        let control = self.control_stream().ok_or(down.clone())?;
         match channel {
             Channel::Control => Ok(control),
             Channel::Bulk => self.bulk().await.ok_or(down),
@@ -95,18 +95,18 @@ impl PeerLink {
 
     /// Records a failed attempt to open the stream for bulk data to this peer. Wakes the RPCs that are waiting for that
     /// stream.
-    pub fn bulk_failed(&self) {
+    pub fn record_bulk_failure(&self) {
         self.bulk.send_modify(|bulk| bulk.failures += 1);
     }
 
     /// Registers a new incoming stream from the peer, and closes the stream that it replaces. `hello` is the new
-    /// stream's handshake, and `close` is the token that closes it.
+    /// stream's handshake, and `close_token` is the token that closes it.
     ///
     /// Fails if the same peer process has already opened a newer stream.
-    pub fn replace_accepted(
+    pub fn replace_incoming_stream(
         &self,
         hello: PeerHello,
-        close: CancellationToken,
+        close_token: CancellationToken,
     ) -> Result<(), HelloError> {
         let mut accepted = self.accepted(hello.channel);
         if let Some(old) = &*accepted {
@@ -118,13 +118,16 @@ impl PeerLink {
             }
             old.close.cancel();
         }
-        *accepted = Some(AcceptedStream { hello, close });
+        *accepted = Some(AcceptedStream {
+            hello,
+            close: close_token,
+        });
         Ok(())
     }
 
     /// Forgets the incoming stream that the peer opened with the handshake `hello`. Does nothing if a newer stream has
     /// replaced it.
-    pub fn remove_accepted(&self, hello: PeerHello) {
+    pub fn remove_incoming_stream(&self, hello: PeerHello) {
         self.accepted(hello.channel)
             .take_if(|accepted| accepted.hello == hello);
     }

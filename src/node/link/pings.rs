@@ -62,7 +62,7 @@ pub async fn send(state: Arc<SharedLinks>, peer: NodeId) {
         let since = Instant::now();
         let Err(error) = send_until_closed(&state, peer).await;
         tracing::debug!(%peer, %error, "lost the ping connection to the peer");
-        tokio::time::sleep(backoff.after(since.elapsed())).await;
+        tokio::time::sleep(backoff.reconnect_delay(since.elapsed())).await;
     }
 }
 
@@ -74,7 +74,7 @@ async fn send_until_closed(
     stream.set_nodelay(true)?;
     let (mut reader, writer) = stream.split();
     let mut messages = FramedWrite::new(writer, LengthDelimitedCodec::new());
-    let hello = state.identity.hello(peer, Channel::Control, 0);
+    let hello = state.identity.encode_hello(peer, Channel::Control, 0);
     messages.feed(Bytes::from(hello)).await?;
     let mut pings = state.ping.subscribe();
     loop {

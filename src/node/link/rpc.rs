@@ -41,10 +41,10 @@ impl Drop for CallGuard<'_> {
 }
 
 impl RpcStream {
-    /// Creates a stream for requests to the peer `to`. Its outgoing frames are pushed onto `queue`.
-    pub fn new(to: NodeId, queue: SendQueue) -> Self {
+    /// Creates a stream for requests to `peer`. Its outgoing frames are pushed onto `queue`.
+    pub fn new(peer: NodeId, queue: SendQueue) -> Self {
         Self {
-            to,
+            to: peer,
             queue,
             calls: Mutex::new(PendingCalls {
                 last: 0,
@@ -103,10 +103,10 @@ impl RpcStream {
         calls.waiting.clear();
     }
 
-    /// Whether no call is waiting for a response and the last call began at least `since` ago.
-    pub fn is_idle(&self, since: Duration) -> bool {
+    /// Whether no call is waiting for a response and the last call began at least `min_idle_time` ago.
+    pub fn is_idle(&self, min_idle_time: Duration) -> bool {
         let calls = self.calls();
-        calls.waiting.is_empty() && calls.last_use.elapsed() >= since
+        calls.waiting.is_empty() && calls.last_use.elapsed() >= min_idle_time
     }
 
     fn begin(&self, sender: oneshot::Sender<Response>) -> Result<CallGuard<'_>, LinkError> {
@@ -169,7 +169,7 @@ mod tests {
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
         let requests = sent.next().now_or_never().unwrap().unwrap().frames;
-        let failure = frame::failure(requests[1].call, &PeerError::Busy);
+        let failure = frame::error_frame(requests[1].call, &PeerError::Busy);
         let reply = frame::reply(requests[0].call, Bytes::from_static(b"yes"));
         stream.deliver(responses(vec![failure, reply])).unwrap();
         assert_eq!(first.now_or_never(), Some(Ok(Bytes::from_static(b"yes"))));

@@ -53,7 +53,7 @@ impl SendQueue {
 
     /// Queues a frame for sending. Fails if the queue is closed or full. An empty queue accepts a frame of any size.
     pub fn push(&self, frame: Frame) -> Result<(), SendError> {
-        let weight = frame::weight(&frame);
+        let weight = frame::size_with_overhead(&frame);
         let mut queue = lock(&self.queue);
         if queue.closed {
             return Err(SendError::Closed);
@@ -97,7 +97,7 @@ impl Queue {
         while bytes < frame::BATCH_BYTES
             && let Some(next) = self.frames.front()
         {
-            let weight = frame::weight(next);
+            let weight = frame::size_with_overhead(next);
             if bytes > 0 && bytes + weight > frame::BATCH_BYTES {
                 break;
             }

@@ -90,11 +90,11 @@ impl Session {
 
     fn request(&mut self, frame: Frame) -> Result<(), &'static str> {
         let (method, group) = frame::target(&frame)?;
-        let (call, bytes) = (frame.call, frame::weight(&frame));
+        let (call, bytes) = (frame.call, frame::size_with_overhead(&frame));
         if self.running.len() >= tuning::MAX_IN_FLIGHT
             || self.running_bytes + bytes > tuning::MAX_IN_FLIGHT_BYTES
         {
-            return self.send(frame::failure(call, &PeerError::Busy));
+            return self.send(frame::error_frame(call, &PeerError::Busy));
         }
         let from = self.peer.node;
         let response = self.handler.request(from, method, group, frame.payload);
@@ -113,8 +113,8 @@ impl Session {
         let call = handled.call;
         self.send(match handled.result {
             Ok(payload) if payload.len() <= frame::MAX_PAYLOAD_BYTES => frame::reply(call, payload),
-            Ok(payload) => frame::failure(call, &PeerError::TooLarge(payload.len())),
-            Err(error) => frame::failure(call, &error),
+            Ok(payload) => frame::error_frame(call, &PeerError::TooLarge(payload.len())),
+            Err(error) => frame::error_frame(call, &error),
         })
     }
 

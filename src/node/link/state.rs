@@ -99,11 +99,11 @@ where
 }
 
 impl SharedLinks {
-    /// Creates the state that all peer connections share, and starts the ping thread. `boot` identifies this run of the
-    /// node process, so that peers can detect a restart.
+    /// Creates the state that all peer connections share, and starts the ping thread. `boot_id` identifies this run of
+    /// the node process, so that peers can detect a restart.
     ///
     /// Must be called within a tokio runtime. Fails if the ping thread cannot be started.
-    pub fn start(spec: &NodeSpec, boot: BootId) -> io::Result<Self> {
+    pub fn start(spec: &NodeSpec, boot_id: BootId) -> io::Result<Self> {
         let tasks = TaskSpawner::new();
         let ping_tasks = tasks.on(pings::start_thread(tasks.cancel.clone())?);
         let peers = spec.peers.iter().cloned();
@@ -111,7 +111,7 @@ impl SharedLinks {
             peers.map(|peer| (peer.id, PeerLink::new(peer))).collect();
         let detector = Detector::new(spec.node, links.keys().copied(), Instant::now());
         Ok(Self {
-            identity: LocalIdentity::new(spec, boot),
+            identity: LocalIdentity::new(spec, boot_id),
             links,
             tasks,
             ping_tasks,
@@ -125,7 +125,7 @@ impl SharedLinks {
     }
 
     /// Announces in every ping from now on that this node is shutting down.
-    pub fn leave(&self) {
+    pub fn announce_shutdown(&self) {
         self.leaving.store(true, Ordering::Relaxed);
         self.ping_all(&self.detector());
     }
@@ -134,7 +134,7 @@ impl SharedLinks {
     /// Returns whether the event caused an update of this node's table of peer states.
     pub fn apply(&self, peer: NodeId, event: PeerEvent) -> bool {
         let mut detector = self.detector();
-        let effects = detector.on(peer, Instant::now(), event);
+        let effects = detector.handle_event(peer, Instant::now(), event);
         if effects.publish {
             self.publish(&detector);
         }
@@ -191,7 +191,7 @@ impl SharedLinks {
 
     fn wake(&self) -> TimerEffects {
         let mut detector = self.detector();
-        let wake = detector.wake(Instant::now());
+        let wake = detector.on_tick(Instant::now());
         if wake.publish {
             self.publish(&detector);
         }
@@ -224,9 +224,9 @@ impl SharedLinks {
         let ping = Ping {
             boot: self.identity.boot.0,
             leaving: self.leaving.load(Ordering::Relaxed),
-            heard: self.and_self(detector.heard()),
-            reached: self.and_self(detector.reached()),
-            lateness_ms: detector.worst_lateness().as_millis() as u64,
+            heard: self.and_self(detector.ping_senders()),
+            reached: self.and_self(detector.reachable_peers()),
+            lateness_ms: detector.max_timer_delay().as_millis() as u64,
         };
         self.ping.send_replace(Bytes::from(ping.encode_to_vec()));
     }

@@ -50,7 +50,7 @@ const SEND_BYTES: usize = 1 << 20;
 const HEADER_BYTES: u32 = 16 << 10;
 
 /// Returns the HTTP/2 client builder for outgoing peer connections. `tasks` runs their background tasks.
-pub fn client(tasks: TaskSpawner) -> client::conn::http2::Builder<TaskSpawner> {
+pub fn client_builder(tasks: TaskSpawner) -> client::conn::http2::Builder<TaskSpawner> {
     let mut builder = client::conn::http2::Builder::new(tasks);
     builder
         .initial_stream_window_size(STREAM_WINDOW)

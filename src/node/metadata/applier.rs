@@ -37,7 +37,7 @@ impl MetadataApplier {
     }
 
     fn replace(&self, mut image: MetadataImage) {
-        image.note_deletions(&self.image.borrow(), Instant::now());
+        image.record_deletions(&self.image.borrow(), Instant::now());
         self.image.send_replace(Arc::new(image));
     }
 }
@@ -51,7 +51,7 @@ impl Applier for MetadataApplier {
     fn data(&mut self, at: LogPosition, data: &Bytes) -> ApplyResult {
         let outcome = match serde_json::from_slice::<Command>(data) {
             Ok(Command::CreateTopic { topic, .. })
-                if planted_bugs::forgets_topic(at.index) && !topic.is_internal() =>
+                if planted_bugs::skips_topic_creation(at.index) && !topic.is_internal() =>
             {
                 self.publish(at, |_| MetadataOutcome::Done)
             }

@@ -137,13 +137,12 @@ pub struct DeletedTopic {
 }
 
 impl MetadataImage {
-    /// Adds the topics that were just deleted to [`Self::recently_deleted`]. `before` is the previous metadata image,
-    /// which still has them. They stay listed until `now + FENCING_TIMEOUT`, because a node that missed the deletion
-    /// may commit records to them until then.
-    pub fn note_deletions(&mut self, before: &Self, now: Instant) {
+    /// Adds the topics that were deleted since `previous_image` to [`Self::recently_deleted`]. They stay listed until
+    /// `now + FENCING_TIMEOUT`, because a node that missed the deletion may commit records to them until then.
+    pub fn record_deletions(&mut self, previous_image: &Self, now: Instant) {
         let is_gone =
             |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);
-        let new = before
+        let new = previous_image
             .topics
             .values()
             .filter(is_gone)
@@ -152,7 +151,7 @@ impl MetadataImage {
                 index: self.applied,
                 closed_by: now + defaults::FENCING_TIMEOUT,
             });
-        let recent = before
+        let recent = previous_image
             .recently_deleted
             .iter()
             .filter(|deleted| deleted.closed_by > now);

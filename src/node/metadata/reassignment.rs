@@ -81,7 +81,7 @@ impl PartitionImage {
     }
 
     /// Returns the replicas that the partition will have once its ongoing reassignment completes.
-    pub fn target(&self) -> Assignment {
+    pub fn target_assignment(&self) -> Assignment {
         Assignment {
             replicas: without(&self.replicas, &self.reassignment.removing),
             extra_voter: self.extra_voter,
@@ -89,7 +89,7 @@ impl PartitionImage {
     }
 
     /// Returns the replica assignment that the partition had before its ongoing reassignment.
-    pub fn original(&self) -> Assignment {
+    pub fn original_assignment(&self) -> Assignment {
         self.reassignment.original.clone().unwrap_or_else(|| {
             let replicas = without(&self.replicas, &self.reassignment.adding);
             let extra_voter = self.extra_voter;
@@ -104,22 +104,22 @@ impl PartitionImage {
     /// Returns whether the ongoing reassignment was canceled, which means that its target is the original replica list
     /// again.
     pub fn is_move_cancelled(&self) -> bool {
-        self.reassignment.original == Some(self.target())
+        self.reassignment.original == Some(self.target_assignment())
     }
 
     /// Starts reassigning the partition to the replicas in `target`, or replaces the target of an ongoing reassignment.
-    /// `at` is the index of the metadata log entry that requests this.
-    pub fn move_to(&mut self, target: &Assignment, at: u64) {
-        let (original, before) = (self.original(), self.nodes().collect::<Vec<_>>());
+    /// `log_index` is the index of the metadata log entry that requests this.
+    pub fn start_reassignment(&mut self, target: &Assignment, log_index: u64) {
+        let (original, before) = (self.original_assignment(), self.nodes().collect::<Vec<_>>());
         let moves = &mut self.reassignment;
         for node in target.nodes().filter(|node| !before.contains(node)) {
-            moves.since.insert(node, at);
+            moves.since.insert(node, log_index);
             if !planted(Bug::ReturningReplicaVotes) {
-                moves.members.insert(node, MemberId::new(node, at));
+                moves.members.insert(node, MemberId::new(node, log_index));
             }
         }
         let was_active = moves.is_active();
-        moves.version = at;
+        moves.version = log_index;
         moves.adding = without(&target.replicas, &original.replicas);
         moves.removing = without(&self.replicas, &target.replicas);
         moves.former_extra_voters.extend(self.extra_voter);
@@ -134,12 +134,12 @@ impl PartitionImage {
         self.extra_voter = target.extra_voter;
     }
 
-    /// Like [`Self::move_to`], but assigns no new Raft member ids. Replays metadata entries that older versions wrote,
+    /// Like [`Self::start_reassignment`], but assigns no new Raft member ids. Replays metadata entries that older versions wrote,
     /// so that the result matches the snapshots of other nodes.
     pub(super) fn move_without_member_ids(&mut self, target: &Assignment, at: u64) {
         let (before, staying): (Vec<_>, Vec<_>) =
             (self.nodes().collect(), target.nodes().collect());
-        let original = self.original();
+        let original = self.original_assignment();
         let moves = &mut self.reassignment;
         moves.since.extend(
             without(&staying, &before)
@@ -154,8 +154,8 @@ impl PartitionImage {
 
     /// Completes the partition's reassignment: the target replicas become its replicas. Called once the Raft group's
     /// membership matches the target.
-    pub fn end_move(&mut self) {
-        let target = self.target();
+    pub fn complete_reassignment(&mut self) {
+        let target = self.target_assignment();
         let stays = |node: &NodeId| target.nodes().any(|other| other == *node);
         let ended = std::mem::take(&mut self.reassignment);
         self.reassignment
@@ -182,10 +182,10 @@ impl From<&PartitionImage> for ReplicaNodes {
                 .map(|node| partition.member(node))
                 .collect(),
             replication_factor: partition
-                .original()
+                .original_assignment()
                 .replicas
                 .len()
-                .min(partition.target().replicas.len()),
+                .min(partition.target_assignment().replicas.len()),
             are_changing: partition.reassignment.is_active(),
         }
     }
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn a_partition_lists_both_old_and_new_replicas_during_a_reassignment() {
         let mut partition = partition(&assignment(&[1, 2], Some(3)));
-        partition.move_to(&assignment(&[4, 5], Some(1)), 7);
+        partition.start_reassignment(&assignment(&[4, 5], Some(1)), 7);
         assert_eq!(partition.replicas, ids(&[4, 5, 1, 2]));
         assert_eq!(partition.reassignment.adding, ids(&[4, 5]));
         assert_eq!(partition.reassignment.removing, ids(&[1, 2]));
@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn reordering_replicas_starts_no_reassignment() {
         let mut partition = partition(&assignment(&[1, 2, 3], None));
-        partition.move_to(&assignment(&[3, 1, 2], None), 7);
+        partition.start_reassignment(&assignment(&[3, 1, 2], None), 7);
         assert!(!partition.reassignment.is_active());
         assert_eq!(partition.replicas, ids(&[3, 1, 2]));
     }
@@ -249,8 +249,8 @@ mod tests {
     fn a_replica_reassigned_back_to_its_former_node_joins_raft_under_a_new_identity() {
         let mut partition = partition(&assignment(&[1], None));
         for (node, at) in [(2, 7), (1, 9)] {
-            partition.move_to(&assignment(&[node], None), at);
-            partition.end_move();
+            partition.start_reassignment(&assignment(&[node], None), at);
+            partition.complete_reassignment();
         }
         let member = partition.member(NodeId(1));
         assert_eq!((member.node(), member.joined_at()), (NodeId(1), 9));
@@ -281,15 +281,15 @@ mod tests {
             };
             for (at, target) in (1..).zip(targets) {
                 let before = members(&partition);
-                partition.move_to(&target, at);
+                partition.start_reassignment(&target, at);
                 prop_assume!(partition.reassignment.is_active());
                 let after = members(&partition);
                 prop_assert!(before.iter().all(|member| after.contains(member)));
                 prop_assert_eq!(after.len(), std::collections::BTreeSet::from_iter(&after).len());
-                prop_assert_eq!(partition.target(), target);
+                prop_assert_eq!(partition.target_assignment(), target);
             }
-            partition.move_to(&partition.original(), 9);
-            partition.end_move();
+            partition.start_reassignment(&partition.original_assignment(), 9);
+            partition.complete_reassignment();
             prop_assert_eq!(partition, self::partition(&original));
         }
     }

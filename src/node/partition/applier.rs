@@ -59,10 +59,10 @@ impl PartitionApplier {
             .producers
             .read()
             .expect("no holder panics")
-            .first_unstable();
+            .first_unstable_offset();
         let offsets = Offsets {
             log_start: self.log.log_start(),
-            last_stable: planted_bugs::first_unstable(unstable).unwrap_or(high_watermark),
+            last_stable: planted_bugs::first_unstable_offset(unstable).unwrap_or(high_watermark),
             high_watermark,
             log_end: self.log.log_end(),
             tombstones_upto: self.log.compaction_plan().tombstones_upto,
@@ -86,15 +86,15 @@ impl PartitionApplier {
             let batch = rest.split_to(header.size().min(rest.len()));
             if header.is_control() {
                 self.end_transaction(&mut producers, &batch, header.base_offset);
-                producers.note_timestamp(&header);
+                producers.record_timestamp(&header);
                 continue;
             }
-            match BatchKey::of(&header) {
-                Some(key) => producers.note(&key, header.base_offset),
-                None if header.is_idempotent() => producers.note_without_sequence(&header),
+            match BatchKey::from_header(&header) {
+                Some(key) => producers.record_batch(&key, header.base_offset),
+                None if header.is_idempotent() => producers.mark_active(&header),
                 None => {}
             }
-            producers.note_timestamp(&header);
+            producers.record_timestamp(&header);
             if header.is_transactional() {
                 producers.open_transaction(header.producer_id, header.base_offset);
             }
@@ -209,7 +209,7 @@ mod tests {
         };
         let (storage, _) = Storage::open(dir.path(), options).unwrap();
         let group = GroupId::partition(TopicId::random(), 0);
-        PartitionApplier::new(storage.group(group, LogKind::Records).unwrap())
+        PartitionApplier::new(storage.open_log(group, LogKind::Records).unwrap())
     }
 
     fn log_start_and_high_watermark(applied: &AppliedState) -> (i64, i64) {

@@ -43,7 +43,7 @@ impl Partition {
         } else {
             // An earlier request may have moved the log start and timed out before all replicas had
             // stored it.
-            self.group.applied()
+            self.group.applied_index()
         };
         let mut appending = self.appending.clone();
         tokio::select! {
@@ -67,7 +67,7 @@ impl Partition {
     }
 
     async fn stored_by_live_replicas(&self, index: u64, mut peers: watch::Receiver<PeerTable>) {
-        let (me, replicas) = (self.group.me(), self.group.replicas());
+        let (me, replicas) = (self.group.node_id(), self.group.replicas());
         loop {
             let live = {
                 let peers = peers.borrow_and_update();
@@ -75,7 +75,7 @@ impl Partition {
                 live.count()
             };
             tokio::select! {
-                _ = self.group.wait_matched(index, live) => return,
+                _ = self.group.wait_replicated(index, live) => return,
                 changed = peers.changed() => if changed.is_err() { return },
             }
         }

@@ -16,7 +16,7 @@ impl LastRejection {
     ///
     /// The producer's later batches may arrive before it resends the rejected one. A gap in sequence numbers therefore
     /// gets a retriable error for the duration of `RETRY_WINDOW`.
-    pub fn note(&self) {
+    pub fn record(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 

@@ -10,6 +10,7 @@ mod last_rejection;
 mod producers;
 mod proposer;
 mod replica;
+mod timestamps;
 mod transactions;
 
 use std::io;
@@ -105,7 +106,7 @@ pub enum Isolation {
 
 impl Isolation {
     /// Reads the `isolation_level` of a request.
-    pub fn of(level: i8) -> Self {
+    pub fn from_level(level: i8) -> Self {
         match level {
             1 => Self::ReadCommitted,
             _ => Self::ReadUncommitted,
@@ -149,18 +150,21 @@ pub struct Partition {
 
 impl Partition {
     /// Starts the background task of this node's replica of a partition, and returns the handle for appends and reads.
-    /// `group` is the partition's Raft group, which must already be running. `applied` has the offsets and producer
-    /// state that the group's state machine maintains.
+    /// `group` is the partition's Raft group, which must already be running. `applied_state` has the offsets and
+    /// producer state that the group's state machine maintains.
     pub fn start(
         topic: Arc<TopicImage>,
         group: Arc<RaftGroup>,
-        applied: AppliedState,
+        applied_state: AppliedState,
         context: NodeContext,
     ) -> Arc<Self> {
         let (queue, appends) = mpsc::channel(QUEUE);
         let last_rejection = LastRejection::default();
         let intake = (appends, last_rejection.clone());
-        let (producers, offsets) = (Arc::clone(&applied.producers), applied.offsets.clone());
+        let (producers, offsets) = (
+            Arc::clone(&applied_state.producers),
+            applied_state.offsets.clone(),
+        );
         let proposer = Proposer::new(
             Arc::clone(&topic),
             Arc::clone(&group),
@@ -168,8 +172,13 @@ impl Partition {
             intake,
         );
         let (leaders, images) = (context.leaders.clone(), context.images.clone());
-        let replica = Replica::new(Arc::clone(&group), Arc::clone(&topic), applied, context);
-        let (leading, appending) = (replica.watch_leading(), replica.watch_appending());
+        let replica = Replica::new(
+            Arc::clone(&group),
+            Arc::clone(&topic),
+            applied_state,
+            context,
+        );
+        let (leading, appending) = (replica.watch_leader_epoch(), replica.watch_appending());
         group.spawn(replica.run(proposer));
         let index = group.id().partition as i32;
         Arc::new(Self {
@@ -206,12 +215,12 @@ impl Partition {
 
     /// Returns this partition's most recent data loss, as recorded in the cluster metadata. A data loss means that
     /// committed records may be gone. All fields are zero if there was none.
-    pub fn loss(&self) -> RecordLoss {
+    pub fn last_data_loss(&self) -> RecordLoss {
         self.images.borrow().loss(self.group())
     }
 
     /// Whether this replica serves clients as leader or as follower, and in which leader epoch.
-    pub fn serving(&self) -> ServingRole {
+    pub fn serving_role(&self) -> ServingRole {
         if let Some(epoch) = *self.leading.borrow() {
             return ServingRole::Leader { epoch };
         }
@@ -223,7 +232,7 @@ impl Partition {
     }
 
     /// Whether this replica can accept new records: it is the leader and can reach a majority of its Raft group.
-    pub fn takes_appends(&self) -> bool {
+    pub fn accepts_appends(&self) -> bool {
         self.appending.borrow().is_some()
     }
 
@@ -323,15 +332,15 @@ impl Partition {
         })
     }
 
-    /// Reads whole record batches below the high watermark, starting with the one that contains offset `from`. Stays
-    /// within `max_bytes`, unless the first batch alone is larger (KIP-74). The result is empty if `from` is the high
-    /// watermark.
+    /// Reads whole record batches below the high watermark, starting with the one that contains offset `start_offset`.
+    /// Stays within `max_bytes`, unless the first batch alone is larger (KIP-74). The result is empty if `start_offset`
+    /// is the high watermark.
     ///
-    /// Fails with `OffsetOutOfRange` if `from` is outside the leader's log, and otherwise with `OffsetNotAvailable` if
-    /// it is above the high watermark. A leader that may have been replaced answers an offset past its log end with
-    /// `NotLeaderOrFollower`, because the new leader may have it.
-    pub async fn read(&self, from: i64, max_bytes: usize) -> Result<Bytes, ResponseError> {
-        self.read_isolated(from, max_bytes, Isolation::ReadUncommitted)
+    /// Fails with `OffsetOutOfRange` if `start_offset` is outside the leader's log, and otherwise with
+    /// `OffsetNotAvailable` if it is above the high watermark. A leader that may have been replaced answers an offset
+    /// past its log end with `NotLeaderOrFollower`, because the new leader may have it.
+    pub async fn read(&self, start_offset: i64, max_bytes: usize) -> Result<Bytes, ResponseError> {
+        self.read_isolated(start_offset, max_bytes, Isolation::ReadUncommitted)
             .await
     }
 
@@ -350,7 +359,7 @@ impl Partition {
         if from < offsets.log_start {
             return Err(ResponseError::OffsetOutOfRange);
         }
-        let end = planted_bugs::readable(offsets.high_watermark, offsets.log_end);
+        let end = planted_bugs::readable_end(offsets.high_watermark, offsets.log_end);
         if from > end {
             return Err(self.beyond(from, offsets).await);
         }
@@ -368,7 +377,7 @@ impl Partition {
     /// The error for an offset above the high watermark. Only the leader knows whether the log has
     /// that offset: a follower may not have the record yet.
     async fn beyond(&self, from: i64, offsets: Offsets) -> ResponseError {
-        match self.serving() {
+        match self.serving_role() {
             ServingRole::Leader { .. } if from > offsets.log_end => {
                 let replaced = self.confirm_leader().await.err();
                 replaced.unwrap_or(ResponseError::OffsetOutOfRange)
@@ -395,81 +404,6 @@ impl Partition {
     pub fn epoch_at(&self, offset: i64) -> i32 {
         self.group.log().epoch_at(offset)
     }
-
-    /// Finds the first record whose timestamp is at least `timestamp`, among the offsets less than `below`. Blocks
-    /// while it reads files. `None` if there is no such record. Fails if the log cannot be read.
-    pub fn find_timestamp(
-        &self,
-        timestamp: i64,
-        below: i64,
-    ) -> Result<Option<TimestampHit>, ResponseError> {
-        let mut from = self.offsets().log_start;
-        loop {
-            let range = from..below;
-            let base = self.group.log().batch_with_timestamp(timestamp, range);
-            let records = self.records_at(base)?;
-            let mut kept = records
-                .iter()
-                .filter(|record| (from..below).contains(&record.offset));
-            if let Some(record) = kept.find(|record| record.timestamp >= timestamp) {
-                return Ok(Some(self.hit(record)));
-            }
-            // In the batch at the log start, the record with this timestamp may be deleted.
-            match records.last() {
-                Some(last) if last.offset >= from => from = last.offset + 1,
-                _ => return Ok(None),
-            }
-        }
-    }
-
-    /// Finds the record with the largest timestamp (KIP-734), among those whose offset is less than `below`. Returns
-    /// `None` if there are no such records. Blocks while it reads files, and fails if the log cannot be read.
-    pub fn max_timestamp(&self, below: i64) -> Result<Option<TimestampHit>, ResponseError> {
-        let log_start = self.offsets().log_start;
-        if log_start >= below {
-            return Ok(None);
-        }
-        // In the batch at the log start, the record with the largest timestamp may be deleted.
-        let first = self.records_at(Ok(Some(log_start)))?;
-        let next = first.last().map_or(log_start, |record| record.offset + 1);
-        let base = self.group.log().batch_with_max_timestamp(next..below);
-        let others = self.records_at(base)?;
-        let kept = |record: &&records::Record| (log_start..below).contains(&record.offset);
-        let kept = first.iter().filter(kept);
-        // If several records have the largest timestamp, the first one counts. `max_by_key` returns
-        // the last one, so the order is reversed.
-        let kept = kept.chain(&others).rev();
-        let newest = kept.max_by_key(|record| record.timestamp);
-        Ok(newest.map(|record| self.hit(record)))
-    }
-
-    /// The records of the batch at `base`; none if no batch was found.
-    fn records_at(
-        &self,
-        base: io::Result<Option<i64>>,
-    ) -> Result<Vec<records::Record>, ResponseError> {
-        let Some(base) = base.map_err(|error| self.unreadable(&error))? else {
-            return Ok(Vec::new());
-        };
-        // The batch may begin before the log start, where nothing can be read.
-        let offsets = self.offsets();
-        let from = base.max(offsets.log_start);
-        let batches = self
-            .group
-            .log()
-            .read_batches(from, offsets.high_watermark, 1);
-        let batches = batches.map_err(|error| self.unreadable(&error))?;
-        records::records(&batches).map_err(|error| error.code())
-    }
-
-    fn hit(&self, record: &records::Record) -> TimestampHit {
-        let (offset, timestamp) = (record.offset, record.timestamp);
-        TimestampHit {
-            offset,
-            timestamp,
-            epoch: self.epoch_at(offset),
-        }
-    }
 }
 
 /// Puts a batch into the proposer's queue, and waits while the queue is full.
@@ -490,7 +424,7 @@ async fn enqueue(
         }
         Ok(Err(_gone)) => Err(ResponseError::NotLeaderOrFollower),
         Err(_elapsed) => {
-            last_rejection.note();
+            last_rejection.record();
             Err(ResponseError::RequestTimedOut)
         }
     }

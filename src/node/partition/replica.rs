@@ -65,23 +65,27 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates this node's replica of one partition of `topic`. `group` is the partition's Raft group. `applied` gives
-    /// access to the offsets and producer state that result from its applied Raft entries.
+    /// Creates this node's replica of one partition of `topic`. `group` is the partition's Raft group. `applied_state`
+    /// gives access to the offsets and producer state that result from its applied Raft entries.
     pub fn new(
         group: Arc<RaftGroup>,
         topic: Arc<TopicImage>,
-        applied: AppliedState,
+        applied_state: AppliedState,
         context: NodeContext,
     ) -> Self {
         let thread = context.compaction.clone();
         Self {
             announcer: Announcer::new(Arc::clone(&group), context.gossip.clone()),
-            compaction: Compaction::new(Arc::clone(&group), Arc::clone(&applied.producers), thread),
-            producers: applied.producers,
+            compaction: Compaction::new(
+                Arc::clone(&group),
+                Arc::clone(&applied_state.producers),
+                thread,
+            ),
+            producers: applied_state.producers,
             group,
             topic,
-            noop_term: applied.noop_term,
-            offsets: applied.offsets,
+            noop_term: applied_state.noop_term,
+            offsets: applied_state.offsets,
             leading: watch::Sender::new(None),
             appending: watch::Sender::new(None),
             context,
@@ -93,7 +97,7 @@ impl Replica {
     }
 
     /// Watches the leader epoch; `None` while this replica does not lead.
-    pub fn watch_leading(&self) -> watch::Receiver<Option<i32>> {
+    pub fn watch_leader_epoch(&self) -> watch::Receiver<Option<i32>> {
         self.leading.subscribe()
     }
 
@@ -121,7 +125,7 @@ impl Replica {
                     if let Some(permission) = &mut append_permission {
                         permission.min_isr = self.min_isr();
                     }
-                    proposer.work(work, append_permission).await;
+                    proposer.handle_event(work, append_permission).await;
                     self.publish(append_permission, &proposer);
                     continue;
                 }
@@ -178,14 +182,15 @@ impl Replica {
     /// Permits appends while this replica leads and reaches a majority.
     fn append_permission(&self) -> Option<AppendPermission> {
         let term = self.serving_term()?;
-        let is_current = *self.context.is_metadata_current.borrow() || planted_bugs::leads_alone();
-        if !is_current || planted_bugs::is_late(self.group.id(), term) {
+        let is_current =
+            *self.context.is_metadata_current.borrow() || planted_bugs::appends_without_majority();
+        if !is_current || planted_bugs::is_leader_delayed(self.group.id(), term) {
             return None;
         }
         let voters = self.group.voters();
         let peers = self.context.peers.borrow();
-        let reaches =
-            peers.reaches_majority(self.group.me(), &voters) || planted_bugs::leads_alone();
+        let reaches = peers.reaches_majority(self.group.node_id(), &voters)
+            || planted_bugs::appends_without_majority();
         let isr = self.announcer.isr().len();
         (reaches && isr > 0).then(|| AppendPermission {
             term,
@@ -197,7 +202,7 @@ impl Replica {
 
     fn min_isr(&self) -> usize {
         let (image, topic) = self.current();
-        let broker = (self.group.me(), &*self.context.settings);
+        let broker = (self.group.node_id(), &*self.context.settings);
         let configs = image.topic_configs(&topic, broker);
         configs.min_insync_replicas(self.group.nodes().replication_factor)
     }
@@ -221,7 +226,7 @@ impl Replica {
         }
         let isr = self.current_isr();
         self.leading.send_replace(Some(term as i32));
-        self.announcer.lead(term, isr);
+        self.announcer.announce_leadership(term, isr);
     }
 
     fn step_down(&mut self) {
@@ -237,10 +242,10 @@ impl Replica {
     /// committed.
     fn current_isr(&self) -> Vec<NodeId> {
         let peers = self.context.peers.borrow();
-        let matched = self.group.matched();
+        let matched = self.group.match_indexes();
         let committed = self.group.committed();
         let in_sync = |voter: &NodeId| {
-            if *voter == self.group.me() {
+            if *voter == self.group.node_id() {
                 return true;
             }
             let at = matched.get(voter).copied().unwrap_or(0);
@@ -249,7 +254,7 @@ impl Replica {
             } else {
                 committed
             };
-            peers.reaches(self.group.me(), *voter) && at >= enough
+            peers.reaches(self.group.node_id(), *voter) && at >= enough
         };
         let replicas = self.group.replicas().into_iter();
         replicas.filter(in_sync).collect()
@@ -263,7 +268,7 @@ impl Replica {
         self.tick_log_ends = [log_end, self.tick_log_ends[0]];
         let (image, topic) = self.current();
         let settings = Arc::clone(&self.context.settings);
-        let configs = image.topic_configs(&topic, (self.group.me(), &settings));
+        let configs = image.topic_configs(&topic, (self.group.node_id(), &settings));
         let term = self.append_permission().map(|permission| permission.term);
         let stable = self.offsets.borrow().last_stable;
         if let Some(term) = term
@@ -271,7 +276,7 @@ impl Replica {
                 .producers
                 .read()
                 .expect("no holder panics")
-                .needs_time(now_ms())
+                .needs_time_entry(now_ms())
         {
             self.group.propose_in_task(encode_clock(now_ms()), term);
         }
@@ -294,14 +299,15 @@ impl Replica {
     }
 
     fn retention_limits(&self, configs: &TopicConfigs<'_>) -> RetentionLimits {
-        let (retention_ms, retention_bytes) = if self.is_retention_due && configs.is_deleted() {
-            (
-                configs.retention_ms(),
-                planted_bugs::kept_bytes(configs.retention_bytes()),
-            )
-        } else {
-            (-1, -1)
-        };
+        let (retention_ms, retention_bytes) =
+            if self.is_retention_due && configs.has_delete_policy() {
+                (
+                    configs.retention_ms(),
+                    planted_bugs::kept_bytes(configs.retention_bytes()),
+                )
+            } else {
+                (-1, -1)
+            };
         RetentionLimits {
             now_ms: now_ms(),
             retention_ms,
@@ -312,13 +318,13 @@ impl Replica {
     /// `term` is set while this replica accepts appends.
     fn purge(&self, limits: RetentionLimits, term: Option<u64>) -> io::Result<()> {
         let (log, high_watermark) = (self.group.log(), self.offsets.borrow().high_watermark);
-        log.date_segments(limits.now_ms);
+        log.assign_missing_timestamps(limits.now_ms);
         let expired = log.expired_end(limits).filter(|end| *end <= high_watermark);
         if let (Some(end), Some(term)) = (expired, term) {
             self.group.propose_in_task(encode_log_start(end), term);
         }
         log.expire_compacted(limits)?;
-        if let Some(upto) = log.retention_point(limits, self.group.applied()) {
+        if let Some(upto) = log.retention_point(limits, self.group.applied_index()) {
             let group = Arc::clone(&self.group);
             self.group.spawn(async move { group.purge(upto).await });
         }

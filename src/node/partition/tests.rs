@@ -174,7 +174,7 @@ impl SingleReplica {
         let mut values = Vec::new();
         for batch in batches {
             let header = BatchHeader::parse(&batch).unwrap();
-            if header.is_control() || aborted.iter().any(|aborted| aborted.has(&header)) {
+            if header.is_control() || aborted.iter().any(|aborted| aborted.contains(&header)) {
                 continue;
             }
             let found = records(&batch).unwrap().into_iter();
@@ -196,7 +196,7 @@ async fn start_partition(storage: &Storage, context: NodeContext) -> Arc<Partiti
         next_producer_id: 0,
         configs: BTreeMap::new(),
     });
-    let log = storage.group(id, LogKind::Records).unwrap();
+    let log = storage.open_log(id, LogKind::Records).unwrap();
     let is_new = log.state().last.is_none();
     let (machine, applied) = PartitionApplier::new(log.clone());
     let members = GroupMembership {
@@ -403,14 +403,14 @@ async fn an_in_flight_append_still_commits_after_its_producer_got_a_not_leader_e
     });
     let (reply, response) = oneshot::channel();
     let arrived = ProposerEvent::Arrived(AppendRequest { reply, ..append() });
-    proposer.work(arrived, permission).await;
+    proposer.handle_event(arrived, permission).await;
     assert!(!proposer.is_draining());
     proposer.fail_waiters();
     assert!(proposer.is_draining());
     let unknown = response.await.unwrap();
     assert_eq!(unknown, Err(ResponseError::NotLeaderOrFollower));
     let completed = proposer.next(permission).await.unwrap();
-    proposer.work(completed, permission).await;
+    proposer.handle_event(completed, permission).await;
     assert!(!proposer.is_draining());
     assert_eq!(partition.offsets().high_watermark, 1);
     node.stop().await;

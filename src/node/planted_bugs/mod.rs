@@ -87,9 +87,9 @@ impl TriggerCounter {
         Self(AtomicU64::new(0))
     }
 
-    /// Counts one event. Returns true for every `nth` event.
-    pub fn is_nth(&self, nth: u64) -> bool {
-        self.crosses(1, nth)
+    /// Counts one event. Returns true once every `period` events.
+    pub fn count_event(&self, period: u64) -> bool {
+        self.crosses(1, period)
     }
 
     /// Counts `more` events. Returns true if the total reaches or passes a multiple of `nth`.
@@ -113,9 +113,9 @@ pub fn acks_as_follower() -> bool {
 
 /// Whether the planted bug `ack-before-sync` should keep the next log append in memory instead of writing it to disk.
 /// Always false without that bug. With it, true for 999 of every 1,000 calls; the occasional write bounds memory use.
-pub fn leaves_in_memory() -> bool {
+pub fn skips_disk_write() -> bool {
     static APPENDS: TriggerCounter = TriggerCounter::new();
-    planted(Bug::AckBeforeSync) && !APPENDS.is_nth(1000)
+    planted(Bug::AckBeforeSync) && !APPENDS.count_event(1000)
 }
 
 static LEAVING: AtomicBool = AtomicBool::new(false);
@@ -139,14 +139,13 @@ pub async fn delay_leader_transfer() {
     }
 }
 
-/// Whether a planted bug makes the leader ack a new batch without storing it. `isr` and `replicas` are the partition's
-/// numbers of in-sync replicas and of all replicas.
+/// Whether a planted bug makes the leader ack a new batch without storing it.
 ///
 /// Three bugs do this: `ack-while-leaving` during shutdown, `ack-without-majority` if at most half of the replicas are
 /// in sync, and `ack-when-full` while a disk quota is set.
-pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
+pub fn acks_without_storing(isr_count: usize, replica_count: usize) -> bool {
     let is_leaving = planted(Bug::AckWhileLeaving) && LEAVING.load(Ordering::Relaxed);
-    let is_alone = planted(Bug::AckWithoutMajority) && isr <= replicas / 2;
+    let is_alone = planted(Bug::AckWithoutMajority) && isr_count <= replica_count / 2;
     let is_full = planted(Bug::AckWhenFull) && has_quota();
     let drops = is_leaving || is_alone || is_full;
     DROPPED.fetch_add(u64::from(drops), Ordering::Relaxed);
@@ -156,15 +155,15 @@ pub fn drops_what_it_acks(isr: usize, replicas: usize) -> bool {
 /// Whether the leader may have an unlimited number of uncommitted Raft entries. True only with the planted bugs
 /// `ack-at-append`, `ack-without-majority` and `index-ahead-of-log`. These bugs show only if the leader gets ahead of
 /// its followers, which a limit could prevent.
-pub fn takes_without_bound() -> bool {
-    acks_at_append() || leads_alone()
+pub fn allows_unlimited_uncommitted() -> bool {
+    acks_at_append() || appends_without_majority()
 }
 
 /// Delays applying the Raft entry `data` until its records are three seconds old, if the planted bug
 /// `serve-before-own-commit` is enabled. A follower then has stale state when it becomes the leader.
 ///
 /// A restarted node is not delayed, so that it can catch up.
-pub async fn before_apply(data: &[u8]) {
+pub async fn delay_apply(data: &[u8]) {
     const AGE: Duration = Duration::from_secs(3);
     if planted(Bug::ServeBeforeOwnCommit)
         && !is_restarted()
@@ -177,7 +176,7 @@ pub async fn before_apply(data: &[u8]) {
 /// Whether the leader of `group` must reject records because of the planted bug `late-leader`, which simulates a slow
 /// failover. With that bug enabled, this is true for two seconds from the first call in each `term`. Term 1 is exempt,
 /// so that topic creation is not delayed.
-pub fn is_late(group: GroupId, term: u64) -> bool {
+pub fn is_leader_delayed(group: GroupId, term: u64) -> bool {
     planted(Bug::LateLeader) && is_newly_elected(group, term)
 }
 
@@ -222,13 +221,13 @@ pub fn trusts_own_leadership() -> bool {
     planted(Bug::DeposedLeaderListsOffsets)
 }
 
-/// Returns how long replicas wait to campaign after their leader fails. This is normally `configured`, but 24 hours if
-/// the planted bug `passive-followers` is enabled.
-pub fn election_delay(configured: Duration) -> Duration {
+/// Returns how long replicas wait to campaign after their leader fails. This is normally `configured_delay`, but 24
+/// hours if the planted bug `passive-followers` is enabled.
+pub fn election_delay(configured_delay: Duration) -> Duration {
     if planted(Bug::PassiveFollowers) {
         return Duration::from_hours(24);
     }
-    configured
+    configured_delay
 }
 
 /// Whether the planted bug `no-id-after-restart` makes this node reject InitProducerId. The bug takes effect once the
@@ -240,21 +239,21 @@ pub fn withholds_producer_ids() -> bool {
 /// With the bug `unknown-id-after-restart`, leaders reject the producer ids from this one on.
 pub const FIRST_UNKNOWN_ID: i64 = 1 << 60;
 
-/// Returns the id to give to a new producer, normally `allocated`. On a restarted node, the planted bugs
+/// Returns the id to give to a new producer, normally `allocated_id`. On a restarted node, the planted bugs
 /// `id-repeats-after-restart` and `unknown-id-after-restart` return a wrong id instead.
-pub fn producer_id(allocated: i64) -> i64 {
+pub fn producer_id(allocated_id: i64) -> i64 {
     if planted(Bug::IdRepeatsAfterRestart) && is_restarted() {
         0
     } else if planted(Bug::UnknownIdAfterRestart) && is_restarted() {
-        FIRST_UNKNOWN_ID + allocated
+        FIRST_UNKNOWN_ID + allocated_id
     } else {
-        allocated
+        allocated_id
     }
 }
 
 /// Returns the offset that OffsetFetch reports for a partition without a committed offset, normally -1. With the
 /// planted bug `new-group-has-offsets`, a restarted node returns 0.
-pub fn no_offset() -> i64 {
+pub fn reported_missing_offset() -> i64 {
     if planted(Bug::NewGroupHasOffsets) && is_restarted() {
         return 0;
     }
@@ -271,16 +270,16 @@ pub fn committed_epoch(epoch: i32) -> i32 {
     }
 }
 
-/// Whether a consumer group with `members` members rejects a new one. True only if the planted bug
+/// Whether a consumer group with `member_count` members rejects a new one. True only if the planted bug
 /// `group-takes-no-new-member` is active and the group has at least two members.
-pub fn is_group_full(members: usize) -> bool {
-    planted(Bug::GroupTakesNoNewMember) && members >= 2
+pub fn is_group_full(member_count: usize) -> bool {
+    planted(Bug::GroupTakesNoNewMember) && member_count >= 2
 }
 
 /// Whether Heartbeat responses should hide an ongoing rebalance. True only if the planted bug
 /// `heartbeat-hides-rebalance` is enabled and the group has at least 3 members.
-pub fn hides_rebalance(members: usize) -> bool {
-    planted(Bug::HeartbeatHidesRebalance) && members >= 3
+pub fn hides_rebalance(member_count: usize) -> bool {
+    planted(Bug::HeartbeatHidesRebalance) && member_count >= 3
 }
 
 /// Whether the planted bug `rebalance-never-ends` makes a stable consumer group of this size falsely report a
@@ -290,19 +289,19 @@ pub fn invents_rebalance(members: usize) -> bool {
 }
 
 /// Whether the deliberately planted bug `brokers-vanish` empties the broker list of a Metadata response. If enabled, it
-/// does so while any node is down. `live` is the number of nodes that are up.
-pub fn hides_brokers(spec: &NodeSpec, live: usize) -> bool {
-    planted(Bug::BrokersVanish) && live <= spec.peers.len()
+/// does so while any node is down.
+pub fn hides_brokers(spec: &NodeSpec, live_node_count: usize) -> bool {
+    planted(Bug::BrokersVanish) && live_node_count <= spec.peers.len()
 }
 
-/// Returns the broker port to report in a Metadata response, normally `port`. `named_topics` is the number of topics
+/// Returns the broker port to report in a Metadata response, normally `port`. `topic_count` is the number of topics
 /// that the request names.
 ///
 /// Two planted bugs change the result to `port + 1`: `wrong-port-after-restart` on a restarted node, and
-/// `wrong-port-by-name` if `named_topics` is above 0.
-pub fn reported_port(port: i32, named_topics: usize) -> i32 {
+/// `wrong-port-by-name` if `topic_count` is above 0.
+pub fn reported_port(port: i32, topic_count: usize) -> i32 {
     let after_restart = planted(Bug::WrongPortAfterRestart) && is_restarted();
-    port + i32::from(after_restart || planted(Bug::WrongPortByName) && named_topics > 0)
+    port + i32::from(after_restart || planted(Bug::WrongPortByName) && topic_count > 0)
 }
 
 /// Whether this node's group coordinators must reject all requests to simulate a bug. True after a restart if the test
@@ -316,7 +315,7 @@ pub fn is_coordinator_dead() -> bool {
 /// short for a request to time out.
 ///
 /// A leader calls this before it applies committed entries that it proposed.
-pub async fn before_own_apply() {
+pub async fn maybe_delay_acks() {
     if planted(Bug::DedupeLostOnFailover) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -334,7 +333,7 @@ pub fn kept_bytes(limit: i64) -> i64 {
 
 /// Returns the offset up to which consumers may read: normally `high_watermark`. With the deliberately planted bug
 /// `fetch-past-high-watermark`, returns `log_end`.
-pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
+pub fn readable_end(high_watermark: i64, log_end: i64) -> i64 {
     if planted(Bug::FetchPastHighWatermark) {
         log_end
     } else {
@@ -344,7 +343,7 @@ pub fn readable(high_watermark: i64, log_end: i64) -> i64 {
 
 /// Returns the offset up to which records are indexed for search, normally `last_stable`. The planted bug
 /// `index-ahead-of-log` raises it to `log_end`, and `index-behind` lowers it by 10.
-pub fn searchable(last_stable: i64, log_end: i64) -> i64 {
+pub fn searchable_end_offset(last_stable: i64, log_end: i64) -> i64 {
     const MISSING: i64 = 10;
     if planted(Bug::IndexAheadOfLog) {
         log_end
@@ -357,21 +356,21 @@ pub fn searchable(last_stable: i64, log_end: i64) -> i64 {
 
 /// Whether a deliberately planted bug (`index-ahead-of-log` or `ack-without-majority`) lets a leader keep appending
 /// when it cannot reach a majority. Clients then see records that no other replica has.
-pub fn leads_alone() -> bool {
+pub fn appends_without_majority() -> bool {
     planted(Bug::IndexAheadOfLog) || planted(Bug::AckWithoutMajority)
 }
 
 /// Returns whether to discard a newly built segment of the search index, to simulate the bug `split-dropped`.
 pub fn loses_split() -> bool {
     static SPLITS: TriggerCounter = TriggerCounter::new();
-    planted(Bug::SplitDropped) && SPLITS.is_nth(3)
+    planted(Bug::SplitDropped) && SPLITS.count_event(3)
 }
 
 /// Returns the high watermark to put in a fetch response. If the planted bug `high-watermark-regresses` is active,
 /// every 50th call lowers the value by up to 10.
 pub fn reported_high_watermark(high_watermark: i64) -> i64 {
     static RESPONSES: TriggerCounter = TriggerCounter::new();
-    if planted(Bug::HighWatermarkRegresses) && RESPONSES.is_nth(50) {
+    if planted(Bug::HighWatermarkRegresses) && RESPONSES.count_event(50) {
         return (high_watermark - 10).max(0);
     }
     high_watermark
@@ -388,13 +387,13 @@ pub fn loaded_offset(offset: i64) -> i64 {
 
 /// Returns the start offset to store on disk for an open transaction. This is normally `first_offset` unchanged. With
 /// the planted bug `open-transaction-forgotten` it is `None`, which means that no transaction is open.
-pub fn stored_transaction(first_offset: Option<i64>) -> Option<i64> {
+pub fn stored_transaction_start(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::OpenTransactionForgotten))
 }
 
 /// Normally returns `first_offset`, the first offset of the oldest open transaction, unchanged. If the planted bug
 /// `last-stable-offset-ignored` is enabled, returns `None`, as if no transaction were open.
-pub fn first_unstable(first_offset: Option<i64>) -> Option<i64> {
+pub fn first_unstable_offset(first_offset: Option<i64>) -> Option<i64> {
     first_offset.filter(|_| !planted(Bug::LastStableOffsetIgnored))
 }
 
@@ -407,10 +406,10 @@ pub fn accepts_old_epochs() -> bool {
 /// The last index of the metadata log when this process started; 0 on a node's first start.
 static HISTORY: AtomicU64 = AtomicU64::new(0);
 
-/// Stores `last`, the last index of the metadata log at process start (`None` if the log is empty). Planted bugs use it
-/// to tell whether the node has restarted.
-pub fn found_metadata(last: Option<u64>) {
-    HISTORY.store(last.unwrap_or(0), Ordering::Relaxed);
+/// Records the last index of the metadata log at process start (`None` if the log is empty). Planted bugs use it to
+/// tell whether the node has restarted.
+pub fn record_startup_index(last_index: Option<u64>) {
+    HISTORY.store(last_index.unwrap_or(0), Ordering::Relaxed);
 }
 
 /// Whether this node has run before, judged by whether its metadata log already went beyond its first entry when the
@@ -421,7 +420,7 @@ pub fn is_restarted() -> bool {
 
 /// Whether the planted bug `topic-lost-on-restart` makes this node skip a topic creation. `index` is the creation's
 /// index in the metadata log. The bug affects only topics that were created before the node restarted.
-pub fn forgets_topic(index: u64) -> bool {
+pub fn skips_topic_creation(index: u64) -> bool {
     planted(Bug::TopicLostOnRestart) && index <= HISTORY.load(Ordering::Relaxed)
 }
 
@@ -458,26 +457,26 @@ impl OffsetPredictor {
     const IS_NEEDED: bool = cfg!(feature = "planted-bugs");
 
     /// Predicts the base offset of a newly proposed Raft entry, so that a planted bug can ack the entry before it is
-    /// committed. `log_end` is the log end offset before the proposal, and `records` is the entry's record count.
-    pub fn predict(&mut self, log_end: i64, records: i64) -> i64 {
-        let base = self.predict_dropped(log_end, records);
+    /// committed. `log_end` is the log end offset before the proposal, and `record_count` is the entry's record count.
+    pub fn predict(&mut self, log_end: i64, record_count: i64) -> i64 {
+        let base = self.predict_dropped(log_end, record_count);
         if Self::IS_NEEDED {
             self.bases.push_back(base);
         }
         base
     }
 
-    /// Invents a base offset for a batch that a planted bug acks but never writes. `records` is the batch's record
-    /// count. The result is `log_end` or the offset after the previously predicted batch, whichever is higher.
-    pub fn predict_dropped(&mut self, log_end: i64, records: i64) -> i64 {
+    /// Invents a base offset for a batch that a planted bug acks but never writes. The result is `log_end` or the
+    /// offset after the previously predicted batch, whichever is higher.
+    pub fn predict_dropped(&mut self, log_end: i64, record_count: i64) -> i64 {
         let base = self.next.max(log_end);
-        self.next = base + records;
+        self.next = base + record_count;
         base
     }
 
     /// Removes and returns the base offset that [`Self::predict`] predicted for the oldest pending Raft entry. Call
     /// this when that entry commits or fails. Returns `None` if no prediction is stored.
-    pub fn complete(&mut self) -> Option<i64> {
+    pub fn pop_prediction(&mut self) -> Option<i64> {
         self.bases.pop_front()
     }
 
@@ -489,7 +488,7 @@ impl OffsetPredictor {
 
     /// Returns the predicted base offset of each uncommitted log entry, oldest first. Only planted bugs need
     /// these offsets, so the result is empty in a normal build.
-    pub fn bases(&self) -> impl Iterator<Item = i64> {
+    pub fn base_offsets(&self) -> impl Iterator<Item = i64> {
         self.bases.iter().copied()
     }
 }

@@ -25,7 +25,7 @@ pub fn age(batch: &[u8]) -> Option<Duration> {
 
 /// Whether a deliberately planted bug should corrupt `batch`. Returns true about once per [`EACH`] records, counted
 /// across all calls.
-pub fn is_due(batch: &[u8]) -> bool {
+pub fn should_corrupt(batch: &[u8]) -> bool {
     static RECORDS: TriggerCounter = TriggerCounter::new();
     let count = BatchHeader::parse(batch).map_or(0, |header| header.count);
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
@@ -33,14 +33,16 @@ pub fn is_due(batch: &[u8]) -> bool {
 
 /// Implements the planted bug `replica-diverges`. On a follower, returns `batches` with about one in 100 record values
 /// corrupted. On the leader, returns them unchanged.
-pub fn diverged(batches: Bytes) -> Bytes {
+pub fn corrupt_on_follower(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
     let is_stamped = |batch: &Bytes| batch.get(EPOCH).is_some_and(|epoch| epoch != [0xff; 4]);
     if !split.first().is_some_and(is_stamped) {
         return batches;
     }
     let stored = split.into_iter().map(|batch| {
-        let wrong = is_due(&batch).then(|| with_wrong_value(&batch)).flatten();
+        let wrong = should_corrupt(&batch)
+            .then(|| with_wrong_value(&batch))
+            .flatten();
         wrong.unwrap_or(batch)
     });
     stored.collect::<Vec<_>>().concat().into()
@@ -60,7 +62,7 @@ pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
         .rposition(|window| window == value)?;
     let mut wrong = BytesMut::from(&batch[..]);
     wrong[starts + value.len() - 1] ^= 1;
-    records::seal(&mut wrong);
+    records::write_checksum(&mut wrong);
     Some(wrong.freeze())
 }
 
@@ -84,7 +86,7 @@ pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     let length = (cut.len() - LENGTH.end) as i32;
     cut[LENGTH].copy_from_slice(&length.to_be_bytes());
     cut[COUNT].copy_from_slice(&(kept.len() as i32).to_be_bytes());
-    records::seal(&mut cut);
+    records::write_checksum(&mut cut);
     let cut = cut.freeze();
     records::records(&cut).ok().map(|_| cut)
 }
@@ -94,7 +96,7 @@ pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
 pub fn without_producer(batch: &Bytes) -> Bytes {
     let mut free = BytesMut::from(&batch[..]);
     free[PRODUCER].fill(0xff);
-    records::seal(&mut free);
+    records::write_checksum(&mut free);
     free.freeze()
 }
 

@@ -16,22 +16,22 @@ pub struct ElectionStats {
 impl ElectionStats {
     /// Number of leaders that this node has learned of, counted once per group and term. The first
     /// leader of a group counts too.
-    pub fn leaders(&self) -> u64 {
+    pub fn leader_count(&self) -> u64 {
         self.leaders.load(Ordering::Relaxed)
     }
 
     /// Number of elections that this node started. Elections that a leader requested by a
     /// leadership transfer do not count.
-    pub fn candidacies(&self) -> u64 {
+    pub fn elections_started(&self) -> u64 {
         self.candidacies.load(Ordering::Relaxed)
     }
 
     /// Number of times that this node became the leader of a Raft group.
-    pub fn won(&self) -> u64 {
+    pub fn elections_won(&self) -> u64 {
         self.won.load(Ordering::Relaxed)
     }
 
-    /// Counts one Raft election campaign of this node in [`Self::candidacies`].
+    /// Counts one Raft election campaign of this node in [`Self::elections_started`].
     pub fn count_campaign(&self) {
         self.candidacies.fetch_add(1, Ordering::Relaxed);
     }
@@ -50,12 +50,12 @@ impl ElectionStats {
 pub struct LastCountedLeader(Option<(u64, NodeId)>);
 
 impl LastCountedLeader {
-    /// Counts a leader change in `stats` if the Raft group has a leader, and that leader or its term differs from the
-    /// last one counted. `now` is the group's current status, and `me` is the id of this node.
-    pub fn see(&mut self, now: RaftStatus, me: NodeId, stats: &ElectionStats) {
-        let Some(leader) = now.leader else { return };
-        if self.0.replace((now.term, leader)) != Some((now.term, leader)) {
-            stats.led_by(leader, me);
+    /// Counts a leader change in `stats` if `status` names a leader, and that leader or its term differs from the last
+    /// one counted.
+    pub fn count_change(&mut self, status: RaftStatus, this_node: NodeId, stats: &ElectionStats) {
+        let Some(leader) = status.leader else { return };
+        if self.0.replace((status.term, leader)) != Some((status.term, leader)) {
+            stats.led_by(leader, this_node);
         }
     }
 }
@@ -85,10 +85,10 @@ mod tests {
             status(2, Some(2)),
             status(3, Some(2)),
         ] {
-            last.see(now, NodeId(1), &stats);
+            last.count_change(now, NodeId(1), &stats);
         }
-        assert_eq!(stats.leaders(), 3);
-        assert_eq!(stats.won(), 1);
-        assert_eq!(stats.candidacies(), 0);
+        assert_eq!(stats.leader_count(), 3);
+        assert_eq!(stats.elections_won(), 1);
+        assert_eq!(stats.elections_started(), 0);
     }
 }

@@ -41,7 +41,7 @@ impl RaftGroups {
     ///
     /// Nodes start a new partition a few milliseconds apart, so the first vote request may arrive before the group
     /// exists.
-    pub async fn wait(
+    pub async fn wait_for_group(
         &self,
         id: GroupId,
         member: Option<MemberId>,

@@ -30,7 +30,7 @@ pub async fn handle_request(
         PeerMethod::Compacted | PeerMethod::ReadIndex => None,
         _ => Some(codec::take_member(&mut payload)?),
     };
-    let group = groups.wait(id, to, GROUP_WAIT).await;
+    let group = groups.wait_for_group(id, to, GROUP_WAIT).await;
     let group = group.ok_or(PeerError::NoReplica(id))?;
     if method == PeerMethod::Snapshot {
         return install_snapshot(&group, payload).await;
@@ -77,7 +77,7 @@ async fn handle(
         }
         PeerMethod::Transfer => {
             let request = codec::decode(payload)?;
-            if group.recovery() != RecoveryState::Complete {
+            if group.recovery_state() != RecoveryState::Complete {
                 return Err(PeerError::Recovering(group.id()));
             }
             let handled = raft.handle_transfer_leader(request).await;
@@ -88,7 +88,7 @@ async fn handle(
         }
         PeerMethod::Compacted => Ok(group.handle_compacted_request(payload).await?),
         PeerMethod::ReadIndex => {
-            let index = group.read_index_for(guard).await;
+            let index = group.read_index_locked(guard).await;
             Ok(codec::encode(&index.map_err(PeerError::failed)?))
         }
         _ => Err(PeerError::malformed("not a request to a group")),
@@ -117,7 +117,7 @@ fn check_space(
 
 /// Returns an error while the replica may not acknowledge entries.
 fn check_takes_part(group: &RaftGroup) -> Result<(), PeerError> {
-    match group.recovery() {
+    match group.recovery_state() {
         RecoveryState::Complete | RecoveryState::CatchesUp { .. } => Ok(()),
         RecoveryState::Empty | RecoveryState::Damaged => Err(PeerError::Recovering(group.id())),
     }
@@ -125,7 +125,7 @@ fn check_takes_part(group: &RaftGroup) -> Result<(), PeerError> {
 
 /// The response of a replica that may not vote: no vote granted.
 fn vote_denied(group: &RaftGroup, requested: &Vote) -> VoteResponse<TypeConfig> {
-    let own = group.log().state().vote.map(types::vote);
+    let own = group.log().state().vote.map(types::to_raft_vote);
     VoteResponse::new(
         own.unwrap_or_else(|| Vote::new(requested.leader_id.term.saturating_sub(1), 0)),
         None,

@@ -13,7 +13,7 @@ use openraft::{EntryPayload, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{malformed, put_bytes, take_bytes};
-use super::store::synced;
+use super::store::write_and_sync;
 use super::types::{self, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::model::{MemberId, MetadataOutcome, NodeId};
 use crate::node::planted_bugs;
@@ -138,9 +138,9 @@ impl RaftStateMachine<TypeConfig> for GroupStateMachine {
         let mut is_first = true;
         while let Some((entry, responder)) = entries.try_next().await? {
             match (&responder, &entry.payload) {
-                (Some(_), _) if is_first => planted_bugs::before_own_apply().await,
+                (Some(_), _) if is_first => planted_bugs::maybe_delay_acks().await,
                 (None, EntryPayload::Normal(types::EntryData { bytes: data })) => {
-                    planted_bugs::before_apply(data).await;
+                    planted_bugs::delay_apply(data).await;
                 }
                 _ => {}
             }
@@ -172,7 +172,7 @@ impl RaftStateMachine<TypeConfig> for GroupStateMachine {
         let at = at.ok_or_else(|| malformed("a snapshot without a log position"))?;
         self.save(at, pack(meta, &data)).await?;
         let next_offset = self.applier.next_offset(&data)?;
-        synced(|done| self.log.reset(at, next_offset, done)).await?;
+        write_and_sync(|done| self.log.reset(at, next_offset, done)).await?;
         self.restore(at, meta.clone(), data)
     }
 
@@ -218,12 +218,12 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
     Ok(Some(Snapshot { meta, snapshot }))
 }
 
-/// Whether the replica on `node` is the only voter in `stored`, its saved Raft membership.
+/// Whether the replica on `node` is the only voter in its saved Raft `membership`.
 ///
 /// A sole voter votes for itself, so the replica's saved `vote` must name that voter too. Comparing node ids is not
-/// enough: after a partition has moved away and back, `stored` may still list the node's former replica.
-pub fn is_only_voter(node: NodeId, vote: SavedVote, stored: StoredMembers) -> bool {
-    let voters = match stored {
+/// enough: after a partition has moved away and back, `membership` may still list the node's former replica.
+pub fn is_only_voter(node: NodeId, vote: SavedVote, membership: StoredMembers) -> bool {
+    let voters = match membership {
         StoredMembers::Entry(entry) => types::decode_voters(&entry),
         StoredMembers::Snapshot(bytes) => unpack(bytes)
             .ok()

@@ -91,8 +91,8 @@ pub fn raft_config() -> Arc<Config> {
 }
 
 /// Converts a term and index to openraft's log id.
-pub fn log_id(at: LogPosition) -> LogId {
-    LogId::new(CommittedLeaderId::new(at.term), at.index)
+pub fn log_id(position: LogPosition) -> LogId {
+    LogId::new(CommittedLeaderId::new(position.term), position.index)
 }
 
 /// The term and index of openraft's log id.
@@ -104,9 +104,9 @@ pub fn position(id: &LogId) -> LogPosition {
 }
 
 /// Converts a stored vote to openraft's form.
-pub fn vote(saved: SavedVote) -> Vote {
-    let mut vote = Vote::new(saved.term, saved.voted_for);
-    vote.committed = saved.committed;
+pub fn to_raft_vote(stored_vote: SavedVote) -> Vote {
+    let mut vote = Vote::new(stored_vote.term, stored_vote.voted_for);
+    vote.committed = stored_vote.committed;
     vote
 }
 
@@ -208,6 +208,6 @@ mod tests {
             voted_for: 2,
             committed: true,
         };
-        assert_eq!(saved_vote(&vote(saved)), saved);
+        assert_eq!(saved_vote(&to_raft_vote(saved)), saved);
     }
 }

@@ -19,46 +19,46 @@ const MAX_RECORDS: usize = 10_000;
 /// caller sends another request for the rest.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Reads the records at `wanted.offsets` as search documents, in that order. Skips deleted records, records of aborted
-/// transactions, and offsets at or after `below`. Stops after about 1 MiB; the caller must then request the rest.
+/// Reads the records at `request.offsets` as search documents, in that order. Skips deleted records, records of aborted
+/// transactions, and offsets at or after `end_offset`. Stops after about 1 MiB; the caller must then request the rest.
 ///
 /// Fails on more than 10,000 offsets, a highlight pattern that does not compile, or an unreadable log.
 pub fn fetch(
     log: &GroupLog,
-    aborted: &AbortedTransactions,
-    below: i64,
-    wanted: &DocumentsRequest,
+    aborted_transactions: &AbortedTransactions,
+    end_offset: i64,
+    request: &DocumentsRequest,
 ) -> Result<Vec<Document>, SearchError> {
-    if wanted.offsets.len() > MAX_RECORDS {
+    if request.offsets.len() > MAX_RECORDS {
         let what = format!("a request can fetch at most {MAX_RECORDS} records");
         return Err(SearchError::TooMuch(what));
     }
-    let highlighter = wanted
+    let highlighter = request
         .highlight
         .as_ref()
         .map(Highlighter::new)
         .transpose()?;
-    let mut documents = Vec::with_capacity(wanted.offsets.len());
+    let mut documents = Vec::with_capacity(request.offsets.len());
     // Keeps the records of the last batch, because adjacent records are often requested together.
     let (mut batch, mut bytes) = (HashMap::new(), 0);
-    for offset in &wanted.offsets {
+    for offset in &request.offsets {
         if bytes > MAX_BYTES {
             break;
         }
-        if *offset < log.log_start() || *offset >= below {
+        if *offset < log.log_start() || *offset >= end_offset {
             continue;
         }
         if !batch.contains_key(offset) {
-            batch = match log.read_batches(*offset, below, 1) {
-                Ok(batches) => open(batches, &aborted.between(*offset, offset + 1))?,
+            batch = match log.read_batches(*offset, end_offset, 1) {
+                Ok(batches) => open(batches, &aborted_transactions.between(*offset, offset + 1))?,
                 // Retention deleted the record meanwhile.
                 Err(_) if *offset < log.log_start() => continue,
                 Err(error) => return Err(SearchError::Failed(format!("cannot read log: {error}"))),
             };
         }
         if let Some(record) = batch.get(offset) {
-            let document = document(record, wanted.source, highlighter.as_ref());
-            bytes += document.weight();
+            let document = document(record, request.source, highlighter.as_ref());
+            bytes += document.estimated_bytes();
             documents.push(document);
         }
     }
@@ -75,7 +75,7 @@ fn open(
     for batch in Batches::new(batches) {
         let batch = batch.map_err(failed)?;
         let header = BatchHeader::parse(&batch).map_err(failed)?;
-        if header.is_control() || aborted.iter().any(|aborted| aborted.has(&header)) {
+        if header.is_control() || aborted.iter().any(|aborted| aborted.contains(&header)) {
             continue;
         }
         let records = Records::of(&batch).map_err(failed)?;
@@ -94,7 +94,7 @@ fn document(
     let value = record.value.as_deref().filter(|_| is_read);
     let (value, written) = value.map_or((Value::Null, String::from("null")), source);
     let highlight = highlighter
-        .map(|highlighter| highlighter.mark(&value))
+        .map(|highlighter| highlighter.highlight(&value))
         .unwrap_or_default();
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let headers = record.headers.iter();

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tantivy::tokenizer::TokenStream;
 
 use super::index::schema::word_analyzer;
-use super::query::{pattern, wildcard, words_of};
+use super::query::{compile_regex, wildcard, words_of};
 use super::request::{Field, Highlight, Query, Scalar};
 use super::results::SearchError;
 
@@ -49,7 +49,7 @@ impl<'a> Highlighter<'a> {
     }
 
     /// The highlighted fragments of a document, by the path of their field.
-    pub fn mark(&self, source: &Value) -> BTreeMap<String, Vec<String>> {
+    pub fn highlight(&self, source: &Value) -> BTreeMap<String, Vec<String>> {
         let mut marked: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let most = self.options.fragments.max(1);
         texts(source, &mut String::new(), &mut |path, text| {
@@ -204,7 +204,7 @@ fn collect(query: &Query, words: &mut Vec<(Field, Word)>) -> Result<(), SearchEr
         }
         Query::Prefix { field, prefix } => (field, Word::Prefix(prefix.clone())),
         Query::Wildcard { field, pattern } => (field, Word::Pattern(wildcard(pattern)?)),
-        Query::Regexp { field, pattern: of } => (field, Word::Pattern(pattern(of)?)),
+        Query::Regexp { field, pattern: of } => (field, Word::Pattern(compile_regex(of)?)),
         Query::Bool { must, should, .. } => {
             let mut both = must.iter().chain(should);
             return both.try_for_each(|query| collect(query, words));
@@ -249,7 +249,7 @@ mod tests {
     fn the_highlighter_marks_matching_words_in_every_text_field() {
         let asked = asked(words("Fox dog"), 0);
         let source = json!({"a": "the FOX, and the dog", "b": {"c": ["no", "a fox"]}, "d": 7});
-        let marked = Highlighter::new(&asked).unwrap().mark(&source);
+        let marked = Highlighter::new(&asked).unwrap().highlight(&source);
         assert_eq!(marked["a"], ["the <FOX>, and the <dog>"]);
         assert_eq!(marked["b.c"], ["a <fox>"]);
         assert_eq!(marked.len(), 2);
@@ -266,7 +266,7 @@ mod tests {
         let asked = asked(words("needle"), 40);
         let marked = Highlighter::new(&asked)
             .unwrap()
-            .mark(&json!({ "m": text }));
+            .highlight(&json!({ "m": text }));
         assert_eq!(marked["m"].len(), 2);
         for fragment in &marked["m"] {
             assert!(fragment.contains("<needle>"), "{fragment}");
@@ -280,7 +280,7 @@ mod tests {
         let asked = asked(words("needle"), 20);
         let marked = Highlighter::new(&asked)
             .unwrap()
-            .mark(&json!({ "m": text }));
+            .highlight(&json!({ "m": text }));
         // The last space is at character 9 (byte 13). It is in the first half, so the text is not
         // cut there.
         let expected = format!("<needle> 猫猫 {}", "猫".repeat(10));
@@ -294,7 +294,7 @@ mod tests {
             let asked = asked(words("needle"), length);
             let marked = Highlighter::new(&asked)
                 .unwrap()
-                .mark(&json!({ "m": text.clone() }));
+                .highlight(&json!({ "m": text.clone() }));
             assert!(marked["m"][0].contains("<needle>"), "{length}");
         }
     }

@@ -121,7 +121,7 @@ fn remove_old_topics(home: &Path, topics: &HashSet<TopicId>) {
         if name.is_some_and(|name| known.contains(&*name)) {
             continue;
         }
-        if let Err(error) = split::remove(&topic) {
+        if let Err(error) = split::remove_directory(&topic) {
             tracing::warn!(%error, "cannot remove the search index of a topic");
         }
     }
@@ -134,9 +134,9 @@ fn step(partition: &Arc<Partition>, index: &PartitionIndex) -> Result<bool, Inde
         return Ok(false);
     };
     let mut guard = index.blocking_lock();
-    let advanced = index.advance(&mut guard, below)?;
+    let advanced = index.index_next_chunk(&mut guard, below)?;
     drop(guard);
-    Ok(index.tidy()? || advanced)
+    Ok(index.merge_splits()? || advanced)
 }
 
 fn free_memory(led: &[IndexedPartition]) {

@@ -33,14 +33,14 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
 
-use self::collect::{SearchScope, TruncateAt, conclude, joined, search_splits};
+use self::collect::{SearchScope, TruncateAt, conclude, merge_results, search_splits};
 pub use self::elasticsearch::{SearchApi, serve};
 use self::index::PartitionIndex;
 use self::index::date;
 use self::pool::{SearchPool, acquire};
 pub use self::request::{
     Cost, DocumentsRequest, Field, Highlight, Operator, Order, Query, Scalar, SearchQuery,
-    SortCriterion, SortKey, SourceInclusion, limit,
+    SortCriterion, SortKey, SourceInclusion, bound_value,
 };
 pub use self::results::{Document, FieldType, FieldTypes, IndexStats, PartitionHits, SearchError};
 use super::cluster::Cluster;
@@ -129,7 +129,7 @@ impl Search {
                 Err(SearchError::Unreadable(what.to_owned()))
             });
             if let Err(SearchError::Unreadable(_)) = found {
-                index.mark_suspect();
+                index.request_integrity_check();
             }
             found
         };
@@ -230,7 +230,7 @@ impl Search {
         let group = partition.group();
         if indexes
             .get(&group)
-            .is_some_and(|index| !index.is_of(partition.raft().log()))
+            .is_some_and(|index| !index.belongs_to(partition.raft().log()))
         {
             indexes.remove(&group);
         }
@@ -250,7 +250,7 @@ impl Search {
     /// leader again. The indexes of partitions without a replica on this node are closed.
     fn reconcile_indexes(&self) -> Vec<(Arc<Partition>, Arc<PartitionIndex>)> {
         let topics = self.searchable_topics();
-        let hosted = self.cluster.hosted().into_iter();
+        let hosted = self.cluster.local_replicas().into_iter();
         let hosted: BTreeMap<GroupId, Arc<Partition>> = hosted
             .filter(|partition| topics.contains(&partition.group().topic))
             .map(|partition| (partition.group(), partition))
@@ -273,10 +273,10 @@ impl Search {
 
 /// The offset up to which a partition can be searched; `None` if this node does not lead it.
 fn committed(partition: &Partition) -> Option<i64> {
-    match partition.serving() {
+    match partition.serving_role() {
         ServingRole::Leader { .. } => {
             let offsets = partition.offsets();
-            Some(planted_bugs::searchable(
+            Some(planted_bugs::searchable_end_offset(
                 offsets.last_stable,
                 offsets.log_end,
             ))
@@ -297,7 +297,7 @@ fn find_in(
         log_start: index.log_start(),
     };
     Ok(PartitionHits {
-        indexed_to: index.indexed_to(below),
+        indexed_to: index.first_unindexed_offset(below),
         high_watermark: below,
         ..search_splits(&scope, query, until)?
     })

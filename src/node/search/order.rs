@@ -23,9 +23,9 @@ pub enum ValueClass {
 }
 
 /// Merges the search hits of several partitions in the query's sort order, and returns the first `query.top` hits.
-/// `found` has one pair per partition: (position among the searched partitions, hits).
-pub fn merged(found: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHit> {
-    let mut all: Vec<ShardHit> = found
+/// `partition_hits` has one pair per partition: (position among the searched partitions, hits).
+pub fn merge_hits(partition_hits: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHit> {
+    let mut all: Vec<ShardHit> = partition_hits
         .into_iter()
         .flat_map(|(shard, hits)| hits.into_iter().map(move |hit| ShardHit { shard, hit }))
         .collect();
@@ -34,12 +34,13 @@ pub fn merged(found: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHi
     all
 }
 
-/// Keeps only the best `query.top` search hits across all partitions in `found`, and removes the rest.
-pub fn trim(mut found: Vec<&mut PartitionHits>, query: &SearchQuery) {
-    let hits = found.iter_mut().enumerate();
-    let hits = hits.map(|(shard, found)| (shard, std::mem::take(&mut found.hits)));
-    for best in merged(hits.collect(), query) {
-        found[best.shard].hits.push(best.hit);
+/// Keeps only the best `query.top` search hits across all partitions in `partition_hits`, and removes the rest.
+pub fn keep_top_hits(mut partition_hits: Vec<&mut PartitionHits>, query: &SearchQuery) {
+    let hits = partition_hits.iter_mut().enumerate();
+    let hits =
+        hits.map(|(shard, partition_hits)| (shard, std::mem::take(&mut partition_hits.hits)));
+    for best in merge_hits(hits.collect(), query) {
+        partition_hits[best.shard].hits.push(best.hit);
     }
 }
 
@@ -57,14 +58,14 @@ pub fn compare(a: (usize, &Hit), b: (usize, &Hit), query: &SearchQuery) -> Order
     let mut orderings = keys.map(|(by, (a, b))| match (&by.key, by.order) {
         (SortKey::Place, Order::Asc) => by_position,
         (SortKey::Place, Order::Desc) => by_position.reverse(),
-        (_, order) => directed(a.as_ref(), b.as_ref(), order, compare_values),
+        (_, order) => compare_in_order(a.as_ref(), b.as_ref(), order, compare_values),
     });
     let ordering = orderings.find(|ordering| ordering.is_ne());
     ordering.unwrap_or(by_position)
 }
 
 /// Compares values in ascending or descending order. A missing value comes last in both orders.
-pub fn directed<T>(
+pub fn compare_in_order<T>(
     a: Option<&T>,
     b: Option<&T>,
     order: Order,
@@ -139,7 +140,7 @@ mod tests {
             (1, vec![hit(4, 2.0, vec![]), hit(1, 1.0, vec![])]),
             (0, vec![hit(9, 2.0, vec![]), hit(2, 0.5, vec![])]),
         ];
-        let merged = merged(found, &question(3, vec![]));
+        let merged = merge_hits(found, &question(3, vec![]));
         assert_eq!(places(&merged), [(0, 9), (1, 4), (1, 1)]);
     }
 
@@ -153,9 +154,9 @@ mod tests {
             ]
         };
         let by = |order| question(9, vec![(SortKey::Field(Field::Offset), order)]);
-        let rising = merged(found(), &by(Order::Asc));
+        let rising = merge_hits(found(), &by(Order::Asc));
         assert_eq!(places(&rising), [(0, 1), (1, 2), (0, 0)]);
-        let falling = merged(found(), &by(Order::Desc));
+        let falling = merge_hits(found(), &by(Order::Desc));
         assert_eq!(places(&falling), [(1, 2), (0, 1), (0, 0)]);
     }
 
@@ -168,7 +169,7 @@ mod tests {
         };
         let mut first = found(vec![hit(0, 9.0, vec![]), hit(1, 1.0, vec![])]);
         let mut second = found(vec![hit(0, 8.0, vec![]), hit(1, 7.0, vec![])]);
-        trim(vec![&mut first, &mut second], &question(3, vec![]));
+        keep_top_hits(vec![&mut first, &mut second], &question(3, vec![]));
         assert_eq!((first.hits.len(), second.hits.len()), (1, 2));
         assert_eq!(first.total, 2);
     }
@@ -179,7 +180,7 @@ mod tests {
             (0, vec![hit(0, 0.0, vec![None])]),
             (1, vec![hit(3, 0.0, vec![None])]),
         ];
-        let merged = merged(found, &question(9, vec![(SortKey::Place, Order::Desc)]));
+        let merged = merge_hits(found, &question(9, vec![(SortKey::Place, Order::Desc)]));
         assert_eq!(places(&merged), [(1, 3), (0, 0)]);
     }
 }

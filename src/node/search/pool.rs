@@ -24,11 +24,11 @@ pub struct SearchPool {
 }
 
 impl SearchPool {
-    /// Creates a pool that admits at most `searches` concurrent searches and runs their work on at most `tasks`
-    /// threads.
-    pub fn new(searches: usize, tasks: usize) -> Self {
+    /// Creates a pool that admits at most `max_searches` concurrent searches and runs their work on at most
+    /// `max_threads` threads.
+    pub fn new(max_searches: usize, max_threads: usize) -> Self {
         let runtime = Builder::new_current_thread()
-            .max_blocking_threads(tasks)
+            .max_blocking_threads(max_threads)
             .thread_name("search")
             .on_thread_start(lower_priority)
             .build();
@@ -36,26 +36,29 @@ impl SearchPool {
             tracing::error!(%error, "cannot start the search threads; all searches on this node fail");
         }
         Self {
-            searches: Arc::new(Semaphore::new(searches)),
-            tasks: Arc::new(Semaphore::new(tasks)),
+            searches: Arc::new(Semaphore::new(max_searches)),
+            tasks: Arc::new(Semaphore::new(max_threads)),
             runtime: runtime.ok(),
         }
     }
 
     /// Waits until another search may start, and returns a permit to hold until that search ends. This limits the
-    /// memory that concurrent searches use. Fails with `TimedOut` if no permit is free by `until`.
-    pub async fn admit(&self, until: Instant) -> Result<OwnedSemaphorePermit, SearchError> {
-        acquire(&self.searches, until).await
+    /// memory that concurrent searches use. Fails with `TimedOut` if no permit is free by `deadline`.
+    pub async fn acquire_permit(
+        &self,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit, SearchError> {
+        acquire(&self.searches, deadline).await
     }
 
-    /// Runs blocking work on a search thread. `until` limits the wait for a free thread, not the work. Fails
+    /// Runs blocking work on a search thread. `deadline` limits the wait for a free thread, not the work. Fails
     /// if that wait times out, or if the task fails or panics.
     pub async fn run<T: Send + 'static>(
         &self,
-        until: Instant,
+        deadline: Instant,
         task: impl FnOnce() -> Result<T, SearchError> + Send + 'static,
     ) -> Result<T, SearchError> {
-        let permit = acquire(&self.tasks, until).await?;
+        let permit = acquire(&self.tasks, deadline).await?;
         let Some(runtime) = &self.runtime else {
             let what = "the search threads did not start";
             return Err(SearchError::Failed(what.to_owned()));
@@ -79,13 +82,13 @@ impl Drop for SearchPool {
     }
 }
 
-/// Waits for a permit of the semaphore `from`. Fails if none is free by the deadline `until`, or if the semaphore is
-/// closed.
+/// Waits for a permit of `semaphore`. Fails if none is free by `deadline`, or if the semaphore is closed.
 pub async fn acquire(
-    from: &Arc<Semaphore>,
-    until: Instant,
+    semaphore: &Arc<Semaphore>,
+    deadline: Instant,
 ) -> Result<OwnedSemaphorePermit, SearchError> {
-    let permit = tokio::time::timeout_at(until.into(), Arc::clone(from).acquire_owned()).await;
+    let permit =
+        tokio::time::timeout_at(deadline.into(), Arc::clone(semaphore).acquire_owned()).await;
     let permit = permit.map_err(|_| SearchError::TimedOut)?;
     permit.map_err(|error| SearchError::Failed(error.to_string()))
 }

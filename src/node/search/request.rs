@@ -172,8 +172,8 @@ pub enum Scalar {
 }
 
 /// The value at one end of a range; `None` if that end is open.
-pub fn limit<T>(end: &Bound<T>) -> Option<&T> {
-    match end {
+pub fn bound_value<T>(bound: &Bound<T>) -> Option<&T> {
+    match bound {
         Bound::Unbounded => None,
         Bound::Included(value) | Bound::Excluded(value) => Some(value),
     }

@@ -35,13 +35,13 @@ pub struct SerializedAggregations(Vec<u8>);
 
 impl SerializedAggregations {
     /// Encodes intermediate results. Fails if they cannot be serialized as MessagePack.
-    pub fn of(part: &IntermediateAggregationResults) -> Result<Self, SearchError> {
-        let packed = rmp_serde::to_vec(part).map(Self);
+    pub fn encode(results: &IntermediateAggregationResults) -> Result<Self, SearchError> {
+        let packed = rmp_serde::to_vec(results).map(Self);
         packed.map_err(|error| SearchError::Failed(error.to_string()))
     }
 
     /// Deserializes the intermediate aggregation results from MessagePack. Fails if the bytes are malformed.
-    pub fn open(self) -> Result<IntermediateAggregationResults, SearchError> {
+    pub fn decode(self) -> Result<IntermediateAggregationResults, SearchError> {
         rmp_serde::from_slice(&self.0).map_err(|error| SearchError::Failed(error.to_string()))
     }
 }
@@ -85,7 +85,7 @@ pub struct Document {
 
 impl Document {
     /// Estimates how many bytes this document takes up in a search response.
-    pub fn weight(&self) -> usize {
+    pub fn estimated_bytes(&self) -> usize {
         let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
         let headers = self.headers.iter();
         let headers = headers.map(|(name, value)| name.len() + length(value));
@@ -127,9 +127,10 @@ pub fn add_field_type(mapping: &mut FieldTypes, path: &str, kind: FieldType) {
     }
 }
 
-/// Adds the JSON field types in `more` to `mapping`. If they disagree about a field, it gets a type that covers both.
-pub fn add_field_types(mapping: &mut FieldTypes, more: &FieldTypes) {
-    for (path, kind) in more {
+/// Adds the JSON field types in `new_types` to `mapping`. If they disagree about a field, it gets a type that covers
+/// both.
+pub fn add_field_types(mapping: &mut FieldTypes, new_types: &FieldTypes) {
+    for (path, kind) in new_types {
         add_field_type(mapping, path, *kind);
     }
 }
@@ -149,8 +150,8 @@ pub struct IndexStats {
 }
 
 /// Returns [`SearchError::TimedOut`] once the deadline has passed.
-pub fn check_time(until: Instant) -> Result<(), SearchError> {
-    if Instant::now() < until {
+pub fn check_deadline(deadline: Instant) -> Result<(), SearchError> {
+    if Instant::now() < deadline {
         Ok(())
     } else {
         Err(SearchError::TimedOut)

@@ -35,28 +35,29 @@ pub struct BatchSpan {
 }
 
 /// Sets the base offset and leader epoch of each batch in a Raft entry's `payload`. Offsets start at `next_offset`.
-/// `at` is the entry's position in the log, whose term becomes the leader epoch. `group` is only for error messages.
+/// `log_position` is the entry's position in the log, whose term becomes the leader epoch. `group` is only for error
+/// messages.
 ///
 /// Fails if a batch is malformed, or if the term or the record count overflows its 32-bit field. On a follower, also
 /// fails if the leader assigned a different offset or epoch, which means that their logs have diverged.
 pub fn patch_entry(
     payload: Bytes,
     group: GroupId,
-    at: LogPosition,
+    log_position: LogPosition,
     next_offset: i64,
 ) -> io::Result<PatchedPayload> {
     let bad = |what: String| {
         damaged(format!(
             "{group}: entry {} of term {}: {what}",
-            at.index, at.term
+            log_position.index, log_position.term
         ))
     };
-    let epoch = i32::try_from(at.term)
+    let epoch = i32::try_from(log_position.term)
         .map_err(|_| bad("the term is too large for a leader epoch".into()))?;
     let epoch = planted_bugs::stamped_epoch(epoch);
     let mut unpatched = Vec::new();
     let (mut offset, mut max_timestamp) = (next_offset, -1);
-    for batch in walk(&payload) {
+    for batch in iter_batches(&payload) {
         let batch = batch.map_err(|error| bad(error.to_string()))?;
         let header = batch.header;
         if header.leader_epoch == UNPATCHED {
@@ -94,7 +95,7 @@ fn patched(payload: Bytes, batches: &[(BatchSpan, i64)], epoch: i32) -> Bytes {
 
 /// Iterates over the Kafka record batches in a Raft entry's payload. At a malformed or truncated batch, yields an error
 /// and stops.
-pub fn walk(payload: &[u8]) -> impl Iterator<Item = io::Result<BatchSpan>> {
+pub fn iter_batches(payload: &[u8]) -> impl Iterator<Item = io::Result<BatchSpan>> {
     let mut start = 0;
     std::iter::from_fn(move || {
         if start >= payload.len() {
@@ -163,7 +164,7 @@ pub mod tests {
             (patched_entry.records, patched_entry.max_timestamp),
             (5, 10)
         );
-        let headers: Vec<_> = walk(&patched_entry.payload)
+        let headers: Vec<_> = iter_batches(&patched_entry.payload)
             .map(|batch| batch.unwrap().header)
             .map(|header| (header.base_offset, header.leader_epoch))
             .collect();

@@ -114,12 +114,12 @@ fn start_threads(
         checkpoint_bytes,
     );
     if recovered.replayed {
-        flusher = flusher.after_replay();
+        flusher = flusher.schedule_checkpoint();
     }
     let named = |name: &str| thread::Builder::new().name(name.to_owned());
     let flusher = named("segments").spawn(move || flusher.run(&stored))?;
     let shared = shared.clone();
-    let writer = named("wal").spawn(move || threads::write(&shared, wal, &to_flusher))?;
+    let writer = named("wal").spawn(move || threads::run_writer(&shared, wal, &to_flusher))?;
     Ok(vec![writer, flusher])
 }
 
@@ -137,7 +137,7 @@ impl StorageContext {
     }
 
     /// Returns an unused number for the file names of a segment.
-    pub fn next_number(&self) -> u64 {
+    pub fn next_segment_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 }

@@ -35,13 +35,13 @@ pub struct SegmentRange {
     pub members: BTreeMap<u64, Bytes>,
 }
 
-/// Reads the log entries in the index `range` from memory, and stops at the first one that is not cached. `visible` is
-/// the log's in-memory state. Returns at most `max_bytes` of payload, unless the first entry alone is larger.
-pub fn from_tail(visible: &VisibleLog, range: Range<u64>, max_bytes: usize) -> ConsecutiveEntries {
+/// Reads the entries of `log` in the index `range` from memory, and stops at the first one that is not cached. Returns
+/// at most `max_bytes` of payload, unless the first entry alone is larger.
+pub fn read_cached(log: &VisibleLog, range: Range<u64>, max_bytes: usize) -> ConsecutiveEntries {
     let mut chunk = (Vec::new(), Vec::new());
     let mut bytes = 0;
     for index in range {
-        let Some(entry) = visible.tail.get(index) else {
+        let Some(entry) = log.tail.get(index) else {
             break;
         };
         bytes += entry.payload.len();
@@ -58,16 +58,15 @@ pub fn from_tail(visible: &VisibleLog, range: Range<u64>, max_bytes: usize) -> C
 }
 
 /// Finds the segment file that holds the Raft entry at index `range.start`, and how much of `range` to read from it.
-/// `visible` is the log's current state. Returns `None` if that entry is still in memory or does not exist, or if the
-/// range is empty.
-pub fn on_disk(visible: &VisibleLog, range: &Range<u64>) -> Option<SegmentRange> {
-    let segment = *visible.view.segment_of(range.start)?;
-    let in_memory = visible.tail.first().unwrap_or(u64::MAX);
+/// Returns `None` if that entry is still in memory or does not exist, or if the range is empty.
+pub fn find_segment_range(log_state: &VisibleLog, range: &Range<u64>) -> Option<SegmentRange> {
+    let segment = *log_state.view.segment_of(range.start)?;
+    let in_memory = log_state.tail.first_index().unwrap_or(u64::MAX);
     let end = range.end.min(segment.last.index + 1).min(in_memory);
     if end <= range.start {
         return None;
     }
-    let members = visible.view.members.range(range.start..end);
+    let members = log_state.view.members.range(range.start..end);
     Some(SegmentRange {
         segment,
         end,
@@ -98,7 +97,7 @@ impl ConsecutiveEntries {
 
     /// Returns the Kafka record batches of these log entries as a list of buffers. No entry is split across buffers.
     /// Entries without record batches are skipped.
-    pub fn data(self) -> Vec<Bytes> {
+    pub fn into_batch_buffers(self) -> Vec<Bytes> {
         match self.bytes {
             EntryBytes::Together(data, _) => {
                 let start = self.rows.first().map_or(0, |row| row.position);
@@ -184,16 +183,16 @@ impl BatchCollector {
     }
 
     /// How many more bytes can be collected before the size limit of this read is reached.
-    pub fn left(&self) -> usize {
+    pub fn remaining_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.taken)
     }
 
     /// Collects the record batches of `chunk` that lie in the requested offset range, up to the read's byte limit.
     /// Fails on a malformed batch; `group` names the log in that error.
-    pub fn take(&mut self, group: GroupId, chunk: ConsecutiveEntries) -> io::Result<()> {
-        for piece in chunk.data() {
+    pub fn add_batches(&mut self, group: GroupId, chunk: ConsecutiveEntries) -> io::Result<()> {
+        for piece in chunk.into_batch_buffers() {
             let mut part: Option<Range<usize>> = None;
-            for batch in batches::walk(&piece) {
+            for batch in batches::iter_batches(&piece) {
                 let batch = batch.map_err(|what| damaged(format!("{group}: {what}")))?;
                 if batch.header.last_offset() < self.offsets.start {
                     continue;
@@ -217,7 +216,7 @@ impl BatchCollector {
     }
 
     /// Returns the collected record batches as one buffer. Copies them only if they are spread over several buffers.
-    pub fn joined(mut self) -> Bytes {
+    pub fn into_bytes(mut self) -> Bytes {
         if self.pieces.len() <= 1 {
             return self.pieces.pop().unwrap_or_default();
         }

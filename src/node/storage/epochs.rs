@@ -24,37 +24,37 @@ pub struct EpochStart {
 pub struct EpochTable(pub Vec<EpochStart>);
 
 impl EpochTable {
-    /// Updates the table for the Raft entry that was appended at position `at`. If the entry is the first of its term,
+    /// Updates the table for the Raft entry that was appended at `position`. If the entry is the first of its term,
     /// records that the term starts at the Kafka offset `offset`.
-    pub fn append(&mut self, at: LogPosition, offset: i64) {
-        if self.0.last().is_none_or(|last| last.term != at.term) {
+    pub fn append(&mut self, position: LogPosition, offset: i64) {
+        if self.0.last().is_none_or(|last| last.term != position.term) {
             self.0.push(EpochStart {
-                term: at.term,
-                index: at.index,
+                term: position.term,
+                index: position.index,
                 offset,
             });
         }
     }
 
-    /// Updates this table after a log truncation: removes the leader epochs that start after `last`, the index of the
-    /// last remaining Raft entry. With `None`, removes all epochs.
-    pub fn truncate(&mut self, last: Option<u64>) {
+    /// Updates this table after a log truncation: removes the leader epochs that start after `last_index`, the index of
+    /// the last remaining Raft entry. With `None`, removes all epochs.
+    pub fn truncate(&mut self, last_index: Option<u64>) {
         self.0
-            .retain(|start| last.is_some_and(|last| start.index <= last));
+            .retain(|start| last_index.is_some_and(|last_index| start.index <= last_index));
     }
 
-    /// Removes old Raft terms from the table after the log was purged up to index `upto`. Keeps the term of that entry
-    /// and all later terms.
-    pub fn purge(&mut self, upto: u64) {
-        let covering = self.0.partition_point(|start| start.index <= upto);
+    /// Removes old Raft terms from the table after the log was purged up to `purged_index`. Keeps the term of that
+    /// entry and all later terms.
+    pub fn purge(&mut self, purged_index: u64) {
+        let covering = self.0.partition_point(|start| start.index <= purged_index);
         self.0.drain(..covering.saturating_sub(1));
     }
 
-    /// Replaces the leader epoch history with a single epoch that starts at `next_offset`. The epoch is the Raft term
-    /// of `at`, the position to which the log was reset.
-    pub fn reset(&mut self, at: LogPosition, next_offset: i64) {
+    /// Replaces the leader epoch history after the log was reset to `position`. The new history has a single epoch, the
+    /// Raft term of `position`, which starts at `next_offset`.
+    pub fn reset(&mut self, position: LogPosition, next_offset: i64) {
         self.0.clear();
-        self.append(at, next_offset);
+        self.append(position, next_offset);
     }
 
     /// Finds where a leader epoch ends, as OffsetForLeaderEpoch does (KIP-101, KIP-279). Returns the latest epoch at or
@@ -83,7 +83,7 @@ impl EpochTable {
 
     /// Returns the leader epoch of the record at `offset`, or `None` if the offset precedes every epoch in this table.
     /// Does not check that the log has such a record.
-    pub fn at(&self, offset: i64) -> Option<i32> {
+    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.visible()
             .take_while(|start| start.offset <= offset)
             .last()
@@ -127,9 +127,9 @@ mod tests {
     #[test]
     fn an_offset_maps_to_the_leader_epoch_of_its_record() {
         let terms = table();
-        assert_eq!(terms.at(9), Some(1));
-        assert_eq!(terms.at(10), Some(3));
-        assert_eq!(terms.at(35), Some(5));
+        assert_eq!(terms.epoch_at(9), Some(1));
+        assert_eq!(terms.epoch_at(10), Some(3));
+        assert_eq!(terms.epoch_at(35), Some(5));
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
         let mut terms = table();
         terms.purge(7);
         assert_eq!(terms.0[0].term, 3);
-        assert_eq!(terms.at(20), Some(3));
+        assert_eq!(terms.epoch_at(20), Some(3));
         assert_eq!(terms.end_of(1, 20, 40), (1, 20));
     }
 }

@@ -104,7 +104,7 @@ fn killed_storage(dir: &Path) -> io::Result<Files> {
 fn open_log(storage: &Storage, number: u32) -> io::Result<GroupLog> {
     let id = GroupId::partition(TopicId(uuid::Uuid::from_u128(7)), number);
     storage
-        .group(id, LogKind::Records)
+        .open_log(id, LogKind::Records)
         .map_err(io::Error::other)
 }
 

@@ -11,17 +11,16 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::batches::{self, PatchedPayload};
 use super::compacted::{CompactedSegments, CompactionPlan};
 use super::index_row::IndexRow;
 use super::queue::{Urgency, WriteOp};
-use super::record::{EntryKind, LogChange, StoredEntry, WalRecord};
+use super::record::{LogChange, StoredEntry, WalRecord};
 use super::snapshots::SnapshotFiles;
 use super::tail::Tail;
 use super::view::LogView;
 use super::{
-    GroupId, GroupLog, GroupState, LogEntry, LogKind, LogPosition, Lost, OnSynced, Payload,
-    SavedVote, SpaceLevel, Storage, StorageContext, decode_clock, decode_log_start, rejected,
+    GroupId, GroupLog, GroupState, LogEntry, LogKind, LogPosition, Lost, OnSynced, SavedVote,
+    SpaceLevel, Storage, StorageContext, rejected,
 };
 use crate::node::planted_bugs;
 
@@ -35,7 +34,7 @@ pub struct LogInner {
 }
 
 pub struct VisibleLog {
-    id: GroupId,
+    pub id: GroupId,
     pub view: LogView,
     pub tail: Tail,
     /// Clients have deleted the records before this offset.
@@ -84,7 +83,7 @@ impl GroupLog {
             }
             _ => {
                 visible.view.kind = Some(kind);
-                let op = log.op(&mut visible, vec![LogChange::Create(kind)], None);
+                let op = log.build_write_op(&mut visible, vec![LogChange::Create(kind)], None);
                 storage.shared().queue.push(op, Urgency::Later)?;
             }
         }
@@ -103,7 +102,7 @@ impl GroupLog {
         let mut visible = log.lock()?;
         visible.removed = true;
         visible.generation += 1;
-        let mut op = log.op(&mut visible, vec![LogChange::Remove], None);
+        let mut op = log.build_write_op(&mut visible, vec![LogChange::Remove], None);
         op.obsolete_files = log.inner.snapshots.drop_before(u64::MAX);
         log.shared().queue.push(op, Urgency::Now)
     }
@@ -141,7 +140,7 @@ impl GroupLog {
 
     /// Which writes the remaining disk space still allows.
     pub fn space(&self) -> SpaceLevel {
-        self.storage.space()
+        self.storage.space_level()
     }
 
     /// Waits until the storage's write queue has room for an append. Also returns if the storage has stopped.
@@ -149,19 +148,19 @@ impl GroupLog {
         self.shared().queue.wait_for_capacity().await;
     }
 
-    /// Appends Raft entries, which must continue the log without a gap. Calls `done` once they are synced. On an error,
-    /// nothing is appended and `done` is not called.
+    /// Appends Raft entries, which must continue the log without a gap. Calls `on_synced` once they are synced. On an
+    /// error, nothing is appended and `on_synced` is not called.
     ///
     /// Sets the base offset and leader epoch (the entry's term) of each Kafka record batch in the entries. Fails with
     /// `InvalidData` if the leader has already set different values, because the two logs have then diverged.
     ///
     /// Fails with `StorageFull` if the write queue is full, so await [`GroupLog::wait_for_capacity`] first.
-    pub fn append(&self, entries: Vec<LogEntry>, done: OnSynced) -> io::Result<()> {
+    pub fn append(&self, entries: Vec<LogEntry>, on_synced: OnSynced) -> io::Result<()> {
         let shared = self.shared();
         shared.queue.check_capacity()?;
         let mut visible = self.lock()?;
         let entries = visible.prepare(entries)?;
-        let mut op = self.op(&mut visible, Vec::new(), Some(done));
+        let mut op = self.build_write_op(&mut visible, Vec::new(), Some(on_synced));
         for entry in entries {
             op.records.push(visible.append(shared, entry)?);
         }
@@ -169,7 +168,7 @@ impl GroupLog {
             visible.repair_recorded = true;
             op.records.push(visible.record(LogChange::Repaired));
         }
-        let urgency = if planted_bugs::leaves_in_memory() {
+        let urgency = if planted_bugs::skips_disk_write() {
             Urgency::Later
         } else {
             Urgency::Now
@@ -177,19 +176,23 @@ impl GroupLog {
         shared.queue.push(op, urgency)
     }
 
-    /// Saves a vote. It is durable when `done` is called. Fails if the log was removed or the storage has stopped.
-    pub fn save_vote(&self, vote: SavedVote, done: OnSynced) -> io::Result<()> {
+    /// Saves a vote. It is durable when `on_synced` is called. Fails if the log was removed or the storage has stopped.
+    pub fn save_vote(&self, vote: SavedVote, on_synced: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         visible.view.vote = Some(vote);
-        let op = self.op(&mut visible, vec![LogChange::Vote(vote)], Some(done));
+        let op = self.build_write_op(&mut visible, vec![LogChange::Vote(vote)], Some(on_synced));
         self.shared().queue.push(op, Urgency::Now)
     }
 
     /// Records that this replica may have lost entries up to `end`, for example through disk damage. The log counts as
     /// incomplete until it reaches `end` again. If `end` is `None` or already reached, marks the log as complete.
     ///
-    /// Calls `done` once the change is durable. Fails if the log was removed or the storage has stopped.
-    pub fn lost_up_to(&self, end: Option<LogPosition>, done: OnSynced) -> io::Result<()> {
+    /// Calls `on_synced` once the change is durable. Fails if the log was removed or the storage has stopped.
+    pub fn record_possible_loss(
+        &self,
+        end: Option<LogPosition>,
+        on_synced: OnSynced,
+    ) -> io::Result<()> {
         let mut visible = self.lock()?;
         let change = match end {
             Some(end) if visible.view.last < Some(end) => LogChange::Lost(Lost::UpTo(end)),
@@ -198,9 +201,9 @@ impl GroupLog {
         };
         visible.repair_recorded = change == LogChange::Repaired;
         if !visible.repair_recorded {
-            visible.change(&change)?;
+            visible.apply_change(&change)?;
         }
-        let op = self.op(&mut visible, vec![change], Some(done));
+        let op = self.build_write_op(&mut visible, vec![change], Some(on_synced));
         self.shared().queue.push(op, Urgency::Now)
     }
 
@@ -211,7 +214,7 @@ impl GroupLog {
         visible.commit_unrecorded |= visible.view.committed != committed;
         visible.view.committed = committed;
         drop(visible);
-        self.shared().queue.check()
+        self.shared().queue.check_open()
     }
 
     /// Removes all entries after `last`, or all entries if it is `None`. Adjusts the next offset and the
@@ -233,9 +236,9 @@ impl GroupLog {
             next_offset,
             segment_bytes,
         };
-        visible.change(&change)?;
+        visible.apply_change(&change)?;
         visible.tail.truncate(index(last));
-        let op = self.op(&mut visible, vec![change], None);
+        let op = self.build_write_op(&mut visible, vec![change], None);
         self.shared().queue.push(op, Urgency::Now)
     }
 
@@ -258,7 +261,7 @@ impl GroupLog {
             None => self
                 .shared()
                 .file_cache
-                .rows(*id, directory, segment, last.index, 1)?[0],
+                .read_rows(*id, directory, segment, last.index, 1)?[0],
         };
         if row.at != last {
             let what = format!("{id}: entry {} has term {}", last.index, row.at.term);
@@ -267,41 +270,52 @@ impl GroupLog {
         Ok((row.end_offset(), row.end_position()))
     }
 
-    /// Removes the entries up to and including `upto`, and moves the log start to the first remaining offset. Readers
-    /// stop seeing the entries at once, but their disk space is freed later. Fails if `upto` is past the end of the
-    /// log.
-    pub fn purge(&self, upto: LogPosition) -> io::Result<()> {
+    /// Removes the entries up to and including `position`, and moves the log start to the first remaining offset.
+    /// Readers stop seeing the entries at once, but their disk space is freed later. Fails if `position` is past the
+    /// end of the log.
+    pub fn purge(&self, position: LogPosition) -> io::Result<()> {
         let mut visible = self.lock()?;
-        if visible.view.purged >= Some(upto) {
+        if visible.view.purged >= Some(position) {
             return Ok(());
         }
-        if visible.view.last < Some(upto) {
+        if visible.view.last < Some(position) {
             let what = format!("{}: cannot purge past the end of the log", self.inner.id);
             return Err(rejected(what));
         }
-        let (log_start, _) = self.end_at(&visible, Some(upto))?;
-        let change = LogChange::Purge { upto, log_start };
-        visible.change(&change)?;
-        let mut op = self.op(&mut visible, vec![change], None);
-        op.obsolete_files = self.inner.snapshots.drop_before(upto.index);
+        let (log_start, _) = self.end_at(&visible, Some(position))?;
+        let change = LogChange::Purge {
+            upto: position,
+            log_start,
+        };
+        visible.apply_change(&change)?;
+        let mut op = self.build_write_op(&mut visible, vec![change], None);
+        op.obsolete_files = self.inner.snapshots.drop_before(position.index);
         self.shared().queue.push(op, Urgency::Now)
     }
 
-    /// Removes all entries, because the leader's snapshot at `at` replaces them. The next entry starts at the Kafka
-    /// offset `next_offset`. Also installs any compacted segments that were copied from the leader
+    /// Removes all entries, because the leader's snapshot at `snapshot_position` replaces them. The next entry starts
+    /// at the Kafka offset `next_offset`. Also installs any compacted segments that were copied from the leader
     /// ([`GroupLog::stage_copy`]). Fails if the log was removed or the storage has stopped.
-    pub fn reset(&self, at: LogPosition, next_offset: i64, done: OnSynced) -> io::Result<()> {
+    pub fn reset(
+        &self,
+        snapshot_position: LogPosition,
+        next_offset: i64,
+        on_synced: OnSynced,
+    ) -> io::Result<()> {
         let mut visible = self.lock()?;
-        let mut changes = vec![LogChange::Reset { at, next_offset }];
+        let mut changes = vec![LogChange::Reset {
+            at: snapshot_position,
+            next_offset,
+        }];
         changes.extend(
             visible
                 .staged
                 .take()
                 .into_iter()
-                .flat_map(CompactedSegments::changes),
+                .flat_map(CompactedSegments::into_changes),
         );
         for change in &changes {
-            visible.change(change)?;
+            visible.apply_change(change)?;
         }
         visible.tail.truncate(None);
         visible.resets += 1;
@@ -309,8 +323,8 @@ impl GroupLog {
             visible.repair_recorded = true;
             changes.push(LogChange::Repaired);
         }
-        let mut op = self.op(&mut visible, changes, Some(done));
-        op.obsolete_files = self.inner.snapshots.drop_all_but(at);
+        let mut op = self.build_write_op(&mut visible, changes, Some(on_synced));
+        op.obsolete_files = self.inner.snapshots.forget_all_except(snapshot_position);
         self.shared().queue.push(op, Urgency::Now)
     }
 
@@ -324,9 +338,10 @@ impl GroupLog {
             .ends_sealed_segment(index, segment_bytes)
     }
 
-    /// Durably stores `state` as the snapshot after the entry `at`. Fails if a file cannot be written or synced.
-    pub fn save_snapshot(&self, at: LogPosition, state: &[u8]) -> io::Result<()> {
-        self.inner.snapshots.save(at, state)
+    /// Durably stores `state` as the snapshot of the log up to and including `last_entry`. Fails if a file cannot be
+    /// written or synced.
+    pub fn save_snapshot(&self, last_entry: LogPosition, state: &[u8]) -> io::Result<()> {
+        self.inner.snapshots.save(last_entry, state)
     }
 
     /// The newest snapshot's position and state. After a restart, the entries after it are applied again. `None` if
@@ -335,27 +350,32 @@ impl GroupLog {
         self.inner.snapshots.newest()
     }
 
-    /// Position and state of the first snapshot at or after `at`, if any. Fails if it is damaged or unreadable.
-    pub fn snapshot_from(&self, at: LogPosition) -> io::Result<Option<(LogPosition, Bytes)>> {
-        self.inner.snapshots.from(at)
+    /// Position and state of the first snapshot at or after `min_position`, if any. Fails if it is damaged or
+    /// unreadable.
+    pub fn snapshot_from(
+        &self,
+        min_position: LogPosition,
+    ) -> io::Result<Option<(LogPosition, Bytes)>> {
+        self.inner.snapshots.read_first_from(min_position)
     }
 
-    /// Builds a write operation with one WAL record per change. Adds a record for an unsaved commit position.
-    pub fn op(
+    /// Builds the operation that writes `changes` to the write-ahead log. It also writes the Raft commit position in
+    /// `log_state`, if that is not saved yet. `on_synced` is called once the write is durable.
+    pub fn build_write_op(
         &self,
-        visible: &mut VisibleLog,
+        log_state: &mut VisibleLog,
         changes: Vec<LogChange>,
-        done: Option<OnSynced>,
+        on_synced: Option<OnSynced>,
     ) -> WriteOp {
-        let commit = std::mem::take(&mut visible.commit_unrecorded);
+        let commit = std::mem::take(&mut log_state.commit_unrecorded);
         // No commit record may follow the removal of a log, because it would create the log again.
         let commit =
-            (commit && !visible.removed).then_some(LogChange::Commit(visible.view.committed));
+            (commit && !log_state.removed).then_some(LogChange::Commit(log_state.view.committed));
         let all = changes.into_iter().chain(commit);
         WriteOp {
             group: self.inner.clone(),
-            records: all.map(|change| visible.record(change)).collect(),
-            done,
+            records: all.map(|change| log_state.record(change)).collect(),
+            done: on_synced,
             obsolete_files: Vec::new(),
         }
     }
@@ -396,10 +416,10 @@ impl LogInner {
     /// Returns the Raft commit position to store in a checkpoint. Returns `None` if nothing is committed, or if the
     /// segment files lag behind the WAL. Lagging files may hold an outdated entry at that position.
     ///
-    /// `group_seq` is the sequence number of this log's last WAL record that reached the segment files.
-    pub fn committed_at(&self, group_seq: u64) -> Option<LogPosition> {
+    /// `flushed_seq` is the sequence number of this log's last WAL record that reached the segment files.
+    pub fn commit_for_checkpoint(&self, flushed_seq: u64) -> Option<LogPosition> {
         let visible = self.lock();
-        (visible.view.committed).filter(|_| visible.group_seq == group_seq)
+        (visible.view.committed).filter(|_| visible.group_seq == flushed_seq)
     }
 }
 
@@ -414,7 +434,7 @@ impl VisibleLog {
     }
 
     /// Applies a change that may remove entries, and restarts running reads. Fails if the change is invalid.
-    pub fn change(&mut self, change: &LogChange) -> io::Result<()> {
+    pub fn apply_change(&mut self, change: &LogChange) -> io::Result<()> {
         self.generation += 1;
         self.view.apply(change).map(drop).map_err(rejected)
     }
@@ -424,72 +444,10 @@ impl VisibleLog {
         !self.repair_recorded && self.view.lost.is_some_and(reached)
     }
 
-    /// Checks that the entries continue the log, and sets the offsets of their batches. Changes
-    /// nothing in the log.
-    fn prepare(&self, entries: Vec<LogEntry>) -> io::Result<Vec<StoredEntry>> {
-        let mut last = self.view.last;
-        let mut next_offset = self.view.next_offset;
-        let mut prepared = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let at = entry.at;
-            let fits = last.is_none_or(|last| at.index == last.index + 1 && at.term >= last.term);
-            if !fits {
-                let what = format!("{}: entry {at:?} does not follow {last:?}", self.id);
-                return Err(rejected(what));
-            }
-            let entry = self.prepare_one(entry, next_offset)?;
-            last = Some(at);
-            next_offset += i64::from(entry.records);
-            prepared.push(entry);
-        }
-        Ok(prepared)
-    }
-
-    fn prepare_one(&self, entry: LogEntry, next_offset: i64) -> io::Result<StoredEntry> {
-        let opaque = |payload: Bytes| PatchedPayload {
-            payload,
-            records: 0,
-            max_timestamp: -1,
-        };
-        let (kind, patched) = match entry.payload {
-            Payload::Blank => (EntryKind::Blank, opaque(Bytes::new())),
-            Payload::Membership(bytes) => (EntryKind::Membership, opaque(bytes)),
-            Payload::Data(bytes) if self.view.kind == Some(LogKind::Opaque) => {
-                (EntryKind::Data, opaque(bytes))
-            }
-            Payload::Data(bytes)
-                if decode_log_start(&bytes).is_some() || decode_clock(&bytes).is_some() =>
-            {
-                (EntryKind::Control, opaque(bytes))
-            }
-            Payload::Data(bytes) if CompactionPlan::decode(&bytes).is_some() => {
-                (EntryKind::Seal, opaque(bytes))
-            }
-            Payload::Data(bytes) => {
-                let patched = batches::patch_entry(bytes, self.id, entry.at, next_offset);
-                (EntryKind::Data, patched?)
-            }
-        };
-        if u32::try_from(patched.payload.len()).is_err() {
-            let what = format!("{}: entry {} is too large", self.id, entry.at.index);
-            return Err(rejected(what));
-        }
-        Ok(StoredEntry {
-            at: entry.at,
-            kind,
-            base_offset: next_offset,
-            records: patched.records,
-            max_timestamp: patched.max_timestamp,
-            crc: crc32c::crc32c(&patched.payload),
-            payload: patched.payload,
-            opens: None,
-        })
-    }
-
     /// Appends an entry to the log's state in memory.
     fn append(&mut self, shared: &StorageContext, mut entry: StoredEntry) -> io::Result<WalRecord> {
         let opens = self.view.opens_segment(shared.segment_bytes);
-        entry.opens = opens.then(|| shared.next_number());
+        entry.opens = opens.then(|| shared.next_segment_number());
         let position = self.view.append(&entry).map_err(rejected)?;
         let row = IndexRow::new(&entry, position, 0, false);
         let payload = entry.payload.clone();

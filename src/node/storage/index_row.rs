@@ -68,23 +68,23 @@ impl IndexRow {
             .saturating_add(self.kind.data_len(u64::from(self.length)))
     }
 
-    /// Appends the encoded row to `into`. The checksum also covers `group`, so the row is valid only in that Raft
+    /// Appends the encoded row to `buffer`. The checksum also covers `group`, so the row is valid only in that Raft
     /// group's log.
-    pub fn encode(&self, group: GroupId, into: &mut Vec<u8>) {
-        let start = into.len();
-        into.extend(self.at.index.to_le_bytes());
-        into.extend(self.at.term.to_le_bytes());
-        into.extend(self.base_offset.to_le_bytes());
-        into.extend(self.position.to_le_bytes());
-        into.extend(self.max_timestamp.to_le_bytes());
-        into.extend(self.batch_seq.to_le_bytes());
-        into.extend(self.length.to_le_bytes());
-        into.extend(self.records.to_le_bytes());
-        into.extend(self.crc.to_le_bytes());
-        into.extend([self.kind.to_byte(), u8::from(self.unsynced), 0, 0]);
-        into.extend([0; 4]);
-        let crc = row_crc(group, &into[start..]);
-        into.extend(crc.to_le_bytes());
+    pub fn encode(&self, group: GroupId, buffer: &mut Vec<u8>) {
+        let start = buffer.len();
+        buffer.extend(self.at.index.to_le_bytes());
+        buffer.extend(self.at.term.to_le_bytes());
+        buffer.extend(self.base_offset.to_le_bytes());
+        buffer.extend(self.position.to_le_bytes());
+        buffer.extend(self.max_timestamp.to_le_bytes());
+        buffer.extend(self.batch_seq.to_le_bytes());
+        buffer.extend(self.length.to_le_bytes());
+        buffer.extend(self.records.to_le_bytes());
+        buffer.extend(self.crc.to_le_bytes());
+        buffer.extend([self.kind.to_byte(), u8::from(self.unsynced), 0, 0]);
+        buffer.extend([0; 4]);
+        let crc = row_crc(group, &buffer[start..]);
+        buffer.extend(crc.to_le_bytes());
     }
 
     /// Decodes a row of a segment's index file. `None` if the row is truncated, has an unknown entry kind, or fails its

@@ -28,6 +28,7 @@ pub mod fuzz;
 mod group;
 mod index_row;
 mod log_start;
+mod prepare;
 mod queue;
 mod read;
 mod record;
@@ -217,7 +218,7 @@ pub struct GroupLog {
 
 impl GroupLog {
     /// Whether both handles refer to the same log. A Raft group that is removed and created again has a different log.
-    pub fn is(&self, other: &Self) -> bool {
+    pub fn is_same_log(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
     }
 }
@@ -263,7 +264,7 @@ impl Storage {
     /// Returns the log of a Raft group, and creates it if needed. `kind` says whether the log holds Kafka records or
     /// opaque bytes. Fails if an existing log holds the other kind, or if the log must be created but the storage has
     /// stopped.
-    pub fn group(&self, id: GroupId, kind: LogKind) -> Result<GroupLog, StorageError> {
+    pub fn open_log(&self, id: GroupId, kind: LogKind) -> Result<GroupLog, StorageError> {
         GroupLog::open(self, id, kind)
             .map_err(|source| storage_error(format!("cannot open the log of {id}"), source))
     }
@@ -279,7 +280,7 @@ impl Storage {
     }
 
     /// Waits for a disk failure and returns its error. The node must then stop.
-    pub async fn failed(&self) -> String {
+    pub async fn wait_for_failure(&self) -> String {
         let mut failed = self.shared().queue.failed.subscribe();
         match failed.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
@@ -303,7 +304,7 @@ impl Storage {
     }
 
     /// Returns how full the disk is, as a level that determines whether the node still accepts records.
-    pub fn space(&self) -> SpaceLevel {
+    pub fn space_level(&self) -> SpaceLevel {
         self.shared().disk.capacity.space()
     }
 
@@ -317,7 +318,7 @@ impl Storage {
     /// system does not report its size.
     pub fn disk_space(&self) -> io::Result<(i64, i64)> {
         let capacity = &self.shared().disk.capacity;
-        Ok((capacity.total()?, capacity.left().max(0)))
+        Ok((capacity.total()?, capacity.remaining_bytes().max(0)))
     }
 
     pub fn stats(&self) -> StorageStats {

@@ -71,7 +71,7 @@ enum Stop {
 
 impl WriteOp {
     /// The size of the WAL records, including their headers.
-    pub fn bytes(&self) -> u64 {
+    pub fn size_bytes(&self) -> u64 {
         let payload = |record: &WalRecord| record.payload().len() + HEADER;
         self.records.iter().map(payload).sum::<usize>() as u64
     }
@@ -113,7 +113,7 @@ impl WriteQueue {
     pub fn push(&self, op: WriteOp, urgency: Urgency) -> io::Result<()> {
         let mut inner = self.inner();
         inner.check()?;
-        inner.bytes += op.bytes();
+        inner.bytes += op.size_bytes();
         inner.ops.push_back(op);
         // If `urgent` was already set, the writer thread needs no second notification, which would
         // cost a system call.
@@ -141,7 +141,7 @@ impl WriteQueue {
         while bytes < MAX_BATCH
             && let Some(op) = inner.ops.pop_front()
         {
-            bytes += op.bytes();
+            bytes += op.size_bytes();
             batch.push(op);
         }
         inner.urgent = !inner.ops.is_empty();
@@ -170,10 +170,10 @@ impl WriteQueue {
     }
 
     /// Stops after a disk failure. All waiting and all later calls fail with this error.
-    pub fn fail(&self, why: &io::Error) {
-        self.stop(Stop::Failed(why.to_string()));
+    pub fn fail(&self, error: &io::Error) {
+        self.stop(Stop::Failed(error.to_string()));
         self.refuse_all();
-        self.failed.send_replace(Some(why.to_string()));
+        self.failed.send_replace(Some(error.to_string()));
     }
 
     /// Whether the storage is shutting down cleanly. In that case, queued writes must still be written to the segment
@@ -183,7 +183,7 @@ impl WriteQueue {
     }
 
     /// Checks that the queue still accepts operations. Fails if the storage has stopped.
-    pub fn check(&self) -> io::Result<()> {
+    pub fn check_open(&self) -> io::Result<()> {
         self.inner().check()
     }
 
@@ -199,7 +199,7 @@ impl WriteQueue {
     fn refuse_all(&self) {
         let ops = std::mem::take(&mut self.inner().ops);
         for done in ops.into_iter().filter_map(|op| op.done) {
-            done(self.check());
+            done(self.check_open());
         }
     }
 

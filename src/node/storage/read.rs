@@ -18,7 +18,8 @@ use tokio::sync::Semaphore;
 
 use super::batches;
 use super::entries::{
-    BatchCollector, ConsecutiveEntries, EntryBytes, SegmentRange, from_tail, on_disk, payload_len,
+    BatchCollector, ConsecutiveEntries, EntryBytes, SegmentRange, find_segment_range, payload_len,
+    read_cached,
 };
 use super::group::LogInner;
 use super::index_row::IndexRow;
@@ -43,12 +44,17 @@ impl GroupLog {
             .await
     }
 
-    /// Reads whole record batches, starting with the one that contains offset `from` and stopping before offset
-    /// `below`. Returns at most `max_bytes`, unless the first batch alone is larger. Fails if a segment is damaged or
-    /// cannot be read.
-    pub async fn batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
+    /// Reads whole record batches, starting with the one that contains `start_offset` and stopping before `end_offset`.
+    /// Returns at most `max_bytes`, unless the first batch alone is larger. Fails if a segment is damaged or cannot be
+    /// read.
+    pub async fn batches(
+        &self,
+        start_offset: i64,
+        end_offset: i64,
+        max_bytes: usize,
+    ) -> io::Result<Bytes> {
         let _permit = BATCH_READS.acquire().await;
-        self.read_async(move |reader| reader.batches(from, below, max_bytes))
+        self.read_async(move |reader| reader.batches(start_offset, end_offset, max_bytes))
             .await
     }
 
@@ -77,13 +83,18 @@ impl GroupLog {
         }
     }
 
-    /// Reads whole record batches in the offset range `from..below`, starting with the batch that contains `from`.
+    /// Reads whole record batches in `start_offset..end_offset`, starting with the batch that contains `start_offset`.
     /// Stays within `max_bytes`, unless the first batch alone is larger. The range must not be empty or begin before
-    /// the log start offset.
+    /// the start of the log.
     ///
     /// Fails if a segment is damaged or cannot be read. Does blocking I/O; async callers use [`GroupLog::batches`].
-    pub fn read_batches(&self, from: i64, below: i64, max_bytes: usize) -> io::Result<Bytes> {
-        self.reader().batches(from, below, max_bytes)
+    pub fn read_batches(
+        &self,
+        start_offset: i64,
+        end_offset: i64,
+        max_bytes: usize,
+    ) -> io::Result<Bytes> {
+        self.reader().batches(start_offset, end_offset, max_bytes)
     }
 
     /// Returns the base offset of the first batch that overlaps `offsets` and has a timestamp of at least `timestamp`
@@ -165,7 +176,7 @@ impl GroupLog {
         let visible = self.inner.lock();
         let view = &visible.view;
         let within = (visible.log_start()..view.next_offset).contains(&offset);
-        let epoch = within.then(|| view.terms.at(offset)).flatten();
+        let epoch = within.then(|| view.terms.epoch_at(offset)).flatten();
         epoch.unwrap_or(-1)
     }
 }
@@ -222,16 +233,16 @@ impl Reader<'_> {
             let mut selected = BatchCollector::new(from..below, max_bytes);
             let from = self.compacted_batches(from, &mut selected)?;
             if selected.full || from >= below {
-                return Ok(selected.joined());
+                return Ok(selected.into_bytes());
             }
             let mut next = self.index_of(from)?;
             while !selected.full
-                && let Some(chunk) = self.chunk(next..u64::MAX, selected.left())?
+                && let Some(chunk) = self.chunk(next..u64::MAX, selected.remaining_bytes())?
             {
                 next += chunk.rows.len() as u64;
-                selected.take(self.log.id, chunk)?;
+                selected.add_batches(self.log.id, chunk)?;
             }
-            Ok(selected.joined())
+            Ok(selected.into_bytes())
         })
     }
 
@@ -255,8 +266,10 @@ impl Reader<'_> {
     /// The headers of an entry's batches that end after offset `from`.
     fn headers_of(&self, index: u64, from: i64) -> io::Result<Vec<BatchHeader>> {
         let chunk = self.chunk(index..index + 1, 0)?;
-        let pieces = chunk.map(ConsecutiveEntries::data).unwrap_or_default();
-        let batches = pieces.iter().flat_map(|piece| batches::walk(piece));
+        let pieces = chunk
+            .map(ConsecutiveEntries::into_batch_buffers)
+            .unwrap_or_default();
+        let batches = pieces.iter().flat_map(|piece| batches::iter_batches(piece));
         let headers = batches.map(|batch| batch.map(|batch| batch.header));
         let is_after = |header: &BatchHeader| header.last_offset() >= from;
         headers
@@ -279,7 +292,7 @@ impl Reader<'_> {
     }
 
     /// The cache of open segment files. Fails with `WouldBlock` if this reader may only read from memory.
-    pub fn files(&self) -> io::Result<&SegmentFileCache> {
+    pub fn file_cache(&self) -> io::Result<&SegmentFileCache> {
         self.files.ok_or(io::ErrorKind::WouldBlock.into())
     }
 
@@ -287,9 +300,9 @@ impl Reader<'_> {
     fn chunk(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Option<ConsecutiveEntries>> {
         let visible = self.log.lock();
         if visible.tail.get(range.start).is_some() {
-            return Ok(Some(from_tail(&visible, range, max_bytes)));
+            return Ok(Some(read_cached(&visible, range, max_bytes)));
         }
-        let Some(place) = on_disk(&visible, &range) else {
+        let Some(place) = find_segment_range(&visible, &range) else {
             return Ok(None);
         };
         drop(visible);
@@ -301,8 +314,8 @@ impl Reader<'_> {
         });
         rows.truncate(fitting.count().max(1));
         let data = self
-            .files()?
-            .data(&self.log.directory, &place.segment, &rows)?;
+            .file_cache()?
+            .read_payloads(&self.log.directory, &place.segment, &rows)?;
         Ok(Some(ConsecutiveEntries {
             rows,
             bytes: EntryBytes::Together(data, place.members),
@@ -312,8 +325,8 @@ impl Reader<'_> {
     fn rows_on_disk(&self, place: &SegmentRange, from: u64) -> io::Result<Vec<IndexRow>> {
         let count = (place.end - from).min(ROWS_AT_ONCE);
         let LogInner { id, directory, .. } = self.log;
-        self.files()?
-            .rows(*id, directory, &place.segment, from, count)
+        self.file_cache()?
+            .read_rows(*id, directory, &place.segment, from, count)
     }
 
     /// Reads the first rows of `range`, at least one, from memory or from one segment.
@@ -322,7 +335,7 @@ impl Reader<'_> {
         if let Some(entry) = visible.tail.get(range.start) {
             return Ok(vec![entry.row]);
         }
-        let place = on_disk(&visible, &range).ok_or(io::ErrorKind::NotFound)?;
+        let place = find_segment_range(&visible, &range).ok_or(io::ErrorKind::NotFound)?;
         drop(visible);
         self.rows_on_disk(&place, range.start)
     }
@@ -330,13 +343,13 @@ impl Reader<'_> {
     /// Finds the entry that contains the record at `offset`. The offset must be in the log.
     fn index_of(&self, offset: i64) -> io::Result<u64> {
         let visible = self.log.lock();
-        if let Some(entry) = visible.tail.with_offset(offset) {
+        if let Some(entry) = visible.tail.entry_at_offset(offset) {
             return Ok(entry.row.at.index);
         }
         let segments = &visible.view.segments;
         let after = segments.partition_point(|segment| segment.base_offset <= offset);
         let segment = *segments[..after].last().ok_or(io::ErrorKind::NotFound)?;
-        let in_memory = visible.tail.first().unwrap_or(u64::MAX);
+        let in_memory = visible.tail.first_index().unwrap_or(u64::MAX);
         drop(visible);
         let (mut low, mut high) = (segment.first, in_memory.min(segment.last.index + 1));
         while low < high {

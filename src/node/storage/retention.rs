@@ -52,7 +52,7 @@ fn uncompacted(view: &LogView) -> impl Iterator<Item = &Segment> {
 impl GroupLog {
     /// Assigns a timestamp to each segment whose records have none, so that retention can expire it. Such a segment
     /// gets `now_ms` (Unix time) if it is new or has grown since the last call.
-    pub fn date_segments(&self, now_ms: i64) {
+    pub fn assign_missing_timestamps(&self, now_ms: i64) {
         let visible = &mut *self.inner.lock();
         let segments = visible.view.compacted.iter().chain(kept(&visible.view));
         let ends = segments
@@ -89,8 +89,12 @@ impl GroupLog {
     /// deleted oldest first, if they exceed the age or size in `limits` or are no longer needed.
     ///
     /// The position is always the end of a closed segment, and has a snapshot that replaces the deleted entries. It is
-    /// never past `committed`, the Raft commit index.
-    pub fn retention_point(&self, limits: RetentionLimits, committed: u64) -> Option<LogPosition> {
+    /// never past `commit_index`.
+    pub fn retention_point(
+        &self,
+        limits: RetentionLimits,
+        commit_index: u64,
+    ) -> Option<LogPosition> {
         let visible = self.inner.lock();
         let view = &visible.view;
         let unneeded_before = visible.deleted_before.max(visible.released_before);
@@ -109,7 +113,7 @@ impl GroupLog {
             let is_unneeded = unneeded_before > 0 && segment.end_offset <= unneeded_before;
             let exceeds =
                 is_unneeded || (has_limits && limits.exceeded_by(&visible, segment, later));
-            if !exceeds || !is_sealed || segment.last.index > committed {
+            if !exceeds || !is_sealed || segment.last.index > commit_index {
                 break;
             }
             seals.push(segment.last);

@@ -16,7 +16,7 @@ const VERSION: u32 = 1;
 const FRAME: usize = 24;
 
 /// The path of a file's redundant copy: `<path>.copy`.
-pub fn copy_name(path: &str) -> String {
+pub fn copy_path(path: &str) -> String {
     format!("{path}.copy")
 }
 
@@ -24,13 +24,13 @@ pub fn copy_name(path: &str) -> String {
 /// be written or synced.
 pub fn replace(disk: &Arc<Disk>, path: &str, bytes: &[u8]) -> io::Result<()> {
     disk.replace(path, bytes)?;
-    disk.replace(&copy_name(path), bytes)
+    disk.replace(&copy_path(path), bytes)
 }
 
 /// Deletes the file at `path` and its backup `<path>.copy`, if they exist. Fails if either cannot be deleted.
 pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
     disk.remove(path)?;
-    disk.remove(&copy_name(path))
+    disk.remove(&copy_path(path))
 }
 
 /// Reads and decodes a file that is stored twice, at `path` and at `<path>.copy`. Uses the first copy that `decode`
@@ -42,7 +42,7 @@ pub fn load<T>(
     path: &str,
     decode: impl Fn(&[u8]) -> Result<T, FileDamage>,
 ) -> io::Result<Option<Result<T, FileDamage>>> {
-    let copy = copy_name(path);
+    let copy = copy_path(path);
     let (first, second) = (disk.read(path)?, disk.read(&copy)?);
     let mut wrong = None;
     for (bytes, other, other_path) in [(&first, &second, copy.as_str()), (&second, &first, path)] {

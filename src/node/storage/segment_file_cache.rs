@@ -45,7 +45,7 @@ impl SegmentFileCache {
             *used = now;
             return Ok(file.clone());
         }
-        let file = Arc::new(self.disk.file(path)?);
+        let file = Arc::new(self.disk.open_file(path)?);
         open.insert(path, &file);
         Ok(file)
     }
@@ -64,7 +64,7 @@ impl SegmentFileCache {
     }
 
     /// Closes all files in a directory that will be deleted.
-    pub fn forget_directory(&self, directory: &str) {
+    pub fn close_files_in(&self, directory: &str) {
         let inside = |path: &str| {
             path.strip_prefix(directory)
                 .is_some_and(|p| p.starts_with('/'))
@@ -73,30 +73,36 @@ impl SegmentFileCache {
     }
 
     /// Reads `count` rows of the index file of `segment`, which is in `directory`. Each row describes one Raft entry,
-    /// and `index` is the Raft index of the first one to read. Fails if the file cannot be read or a row is damaged.
-    pub fn rows(
+    /// and `first_index` is the Raft index of the first one to read. Fails if the file cannot be read or a row is
+    /// damaged.
+    pub fn read_rows(
         &self,
         group: GroupId,
         directory: &str,
         segment: &Segment,
-        index: u64,
+        first_index: u64,
         count: u64,
     ) -> io::Result<Vec<IndexRow>> {
-        let file = self.get(&format!("{directory}/{}", segment.row_file()))?;
+        let file = self.get(&format!("{directory}/{}", segment.index_file_name()))?;
         let mut bytes = vec![0; count as usize * ROW];
-        file.read_at(&mut bytes, (index - segment.first) * ROW as u64)?;
-        let decode = |(index, bytes): (u64, &[u8])| {
+        file.read_at(&mut bytes, (first_index - segment.first) * ROW as u64)?;
+        let decode = |(first_index, bytes): (u64, &[u8])| {
             IndexRow::decode(group, bytes)
-                .filter(|row| row.at.index == index)
-                .ok_or_else(|| damaged(format!("{}: row {index} is damaged", file.path())))
+                .filter(|row| row.at.index == first_index)
+                .ok_or_else(|| damaged(format!("{}: row {first_index} is damaged", file.path())))
         };
-        (index..).zip(bytes.chunks(ROW)).map(decode).collect()
+        (first_index..).zip(bytes.chunks(ROW)).map(decode).collect()
     }
 
     /// Reads the payloads of consecutive log entries from the file of `segment` in `directory`. `rows` gives each
     /// entry's position and checksum. Fails if the file cannot be read, a row points past the segment's end, or a
     /// checksum is wrong.
-    pub fn data(&self, directory: &str, segment: &Segment, rows: &[IndexRow]) -> io::Result<Bytes> {
+    pub fn read_payloads(
+        &self,
+        directory: &str,
+        segment: &Segment,
+        rows: &[IndexRow],
+    ) -> io::Result<Bytes> {
         let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
             return Ok(Bytes::new());
         };

@@ -64,13 +64,13 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Creates the writer of a node's segment files; the logs of the Raft groups are added later. `oldest` is the
-    /// number of the oldest write-ahead log file still in use.
+    /// Creates the writer of a node's segment files; the logs of the Raft groups are added later. `oldest_wal_file` is
+    /// the number of the oldest write-ahead log file still in use.
     pub fn new(
         disk: Arc<Disk>,
         file_cache: Arc<SegmentFileCache>,
         allocator: WalFileAllocator,
-        oldest: u64,
+        oldest_wal_file: u64,
     ) -> Self {
         Self {
             disk,
@@ -80,7 +80,7 @@ impl SegmentWriter {
             obsolete_files: Vec::new(),
             removed: BTreeSet::new(),
             directories_dirty: false,
-            oldest_wal: oldest,
+            oldest_wal: oldest_wal_file,
             synced_file: None,
         }
     }
@@ -124,7 +124,7 @@ impl SegmentWriter {
         }
         let synced_file = match self.synced_file.take() {
             Some(synced_file) => synced_file,
-            None if self.disk.exists(synced::PATH) => self.disk.file(synced::PATH)?,
+            None if self.disk.exists(synced::PATH) => self.disk.open_file(synced::PATH)?,
             None => self.disk.create(synced::PATH)?,
         };
         synced_file.write_at(&synced::encode(batch.seq), 0)?;
@@ -132,10 +132,9 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Schedules files of a Raft group for deletion after the storage writes its next checkpoint. `names` holds their
-    /// file names.
-    pub fn discard(&mut self, group: GroupId, names: &[String]) {
-        let obsolete_files = names.iter().map(|name| (group, name.clone()));
+    /// Schedules files of a Raft group for deletion after the storage writes its next checkpoint.
+    pub fn schedule_deletion(&mut self, group: GroupId, file_names: &[String]) {
+        let obsolete_files = file_names.iter().map(|name| (group, name.clone()));
         self.obsolete_files.extend(obsolete_files);
     }
 
@@ -144,7 +143,7 @@ impl SegmentWriter {
         let written = self.groups.entry(group).or_default();
         for segment in written.view.apply(&record.change).map_err(damaged)? {
             written.dirty.remove(&segment.number);
-            let names = [segment.data_file(), segment.row_file()];
+            let names = [segment.data_file(), segment.index_file_name()];
             self.obsolete_files.extend(names.map(|name| (group, name)));
         }
         if record.change == LogChange::Remove {
@@ -202,9 +201,13 @@ impl SegmentWriter {
     }
 
     /// Syncs the segment files and writes a checkpoint, so that WAL replay after a restart begins at `wal_position`.
-    /// Then deletes obsolete files, except those that the open logs in `live` still use. Fails if a file cannot be
-    /// written, synced or deleted.
-    pub fn checkpoint(&mut self, wal_position: WalPosition, live: &LiveLogs) -> io::Result<()> {
+    /// Then deletes obsolete files, except those that `open_logs` still use. Fails if a file cannot be written, synced
+    /// or deleted.
+    pub fn checkpoint(
+        &mut self,
+        wal_position: WalPosition,
+        open_logs: &LiveLogs,
+    ) -> io::Result<()> {
         for (id, written) in &mut self.groups {
             written.sync(&self.disk, &self.file_cache, &directory(*id))?;
         }
@@ -217,7 +220,7 @@ impl SegmentWriter {
         // Until both copies of the checkpoint are replaced, the older one may still need the
         // obsolete files.
         sealed::replace(&self.disk, checkpoint::PATH, &bytes)?;
-        self.clean(live)?;
+        self.clean(open_logs)?;
         for number in self.oldest_wal..wal_position.file {
             self.allocator.retire(number)?;
         }
@@ -247,7 +250,7 @@ impl SegmentWriter {
             let live = live();
             if !self.groups.contains_key(&group) && !live.contains_key(&group) {
                 let directory = directory(group);
-                self.file_cache.forget_directory(&directory);
+                self.file_cache.close_files_in(&directory);
                 self.disk.remove_dir(&directory)?;
             }
         }
@@ -258,7 +261,7 @@ impl SegmentWriter {
 impl FlushedLog {
     /// Creates the segment writer's state for a log that recovery found on disk. `group_seq` is the sequence number of
     /// the last WAL record that was applied to the log.
-    pub fn found(view: LogView, group_seq: u64) -> Self {
+    pub fn from_recovery(view: LogView, group_seq: u64) -> Self {
         Self {
             view,
             group_seq,
@@ -284,7 +287,7 @@ impl FlushedLog {
         let committed = self
             .log
             .as_ref()
-            .map(|log| log.committed_at(self.group_seq));
+            .map(|log| log.commit_for_checkpoint(self.group_seq));
         self.view.committed = committed.flatten().or(self.view.committed);
         Ok(())
     }
@@ -319,7 +322,7 @@ mod tests {
         let names: Vec<String> = names
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
-        writer.discard(id, &names);
+        writer.schedule_deletion(id, &names);
         // The writer has not received the first change of the new log yet.
         let log = LogInner::new(id, LogView::default(), 0, snapshots);
         let live = LiveLogs::new([(id, Arc::new(log))].into());

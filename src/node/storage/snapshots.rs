@@ -87,25 +87,25 @@ impl SnapshotFiles {
 
     /// Returns a message that names a damaged snapshot file, or `None` if there is none. Finds only files whose damage
     /// was detected earlier, and which were therefore renamed to `*.bad-<n>`. Fails if the directory cannot be listed.
-    pub fn renamed(&self) -> io::Result<Option<String>> {
+    pub fn earlier_damage(&self) -> io::Result<Option<String>> {
         let mut names = self.disk.list(&self.directory)?.into_iter();
         let name = names.find(|name| name.contains(&format!("{SUFFIX}.bad-")));
         Ok(name.map(|name| format!("{}/{name} is a damaged snapshot", self.directory)))
     }
 
-    /// Stores `state` as the Raft snapshot that covers the log up to position `at`. The snapshot is durable on return.
+    /// Stores `state` as the Raft snapshot that covers the log up to `position`. The snapshot is durable on return.
     /// Fails if a file cannot be written or synced.
-    pub fn save(&self, at: LogPosition, state: &[u8]) -> io::Result<()> {
+    pub fn save(&self, position: LogPosition, state: &[u8]) -> io::Result<()> {
         let mut body = Vec::with_capacity(state.len() + 16);
-        body.extend(at.index.to_le_bytes());
-        body.extend(at.term.to_le_bytes());
+        body.extend(position.index.to_le_bytes());
+        body.extend(position.term.to_le_bytes());
         body.extend(state);
         let files = self.files();
         self.disk.create_dir(&self.directory)?;
         let bytes = sealed::seal(MAGIC, &body);
-        sealed::replace(&self.disk, &self.path(at), &bytes)?;
+        sealed::replace(&self.disk, &self.path(position), &bytes)?;
         self.disk.sync_dir("groups")?;
-        self.known().insert(at.index, at.term);
+        self.known().insert(position.index, position.term);
         drop(files);
         Ok(())
     }
@@ -127,10 +127,17 @@ impl SnapshotFiles {
         self.read_known(newest)
     }
 
-    /// Reads the first Raft snapshot at or after the log position `at`, and returns its position and contents. Returns
-    /// `None` if there is no such snapshot. Fails if its file is damaged or cannot be read.
-    pub fn from(&self, at: LogPosition) -> io::Result<Option<(LogPosition, Bytes)>> {
-        let first = self.known().range(at.index..).next().map(position_of);
+    /// Reads the first Raft snapshot at or after `min_position`, and returns its position and contents. Returns `None`
+    /// if there is no such snapshot. Fails if its file is damaged or cannot be read.
+    pub fn read_first_from(
+        &self,
+        min_position: LogPosition,
+    ) -> io::Result<Option<(LogPosition, Bytes)>> {
+        let first = self
+            .known()
+            .range(min_position.index..)
+            .next()
+            .map(position_of);
         self.read_known(first)
     }
 
@@ -139,12 +146,12 @@ impl SnapshotFiles {
         self.known().get(&at.index) == Some(&at.term)
     }
 
-    /// Whether the newest Raft snapshot includes all entries that were removed from the start of the log. `purged` is
-    /// the position of the last removed entry. False if there is no snapshot.
-    pub fn covers_purged(&self, purged: LogPosition) -> bool {
+    /// Whether the newest Raft snapshot includes all entries that were removed from the start of the log. `last_purged`
+    /// is the position of the last removed entry. False if there is no snapshot.
+    pub fn covers_purged(&self, last_purged: LogPosition) -> bool {
         self.known()
             .last_key_value()
-            .is_some_and(|(index, _)| *index >= purged.index)
+            .is_some_and(|(index, _)| *index >= last_purged.index)
     }
 
     /// Stops tracking the snapshots that lie beyond the log end `end`, or all snapshots if `end` is `None`. Returns
@@ -160,9 +167,10 @@ impl SnapshotFiles {
         self.drop_where(|at| at.index < index)
     }
 
-    /// Forgets all snapshots except `kept`. Returns their files, which the caller deletes.
-    pub fn drop_all_but(&self, kept: LogPosition) -> Vec<String> {
-        self.drop_where(|at| at != kept)
+    /// Forgets all snapshots except the one at `position`. Returns the files of the forgotten snapshots, which the
+    /// caller deletes.
+    pub fn forget_all_except(&self, position: LogPosition) -> Vec<String> {
+        self.drop_where(|at| at != position)
     }
 
     fn drop_where(&self, is_obsolete: impl Fn(LogPosition) -> bool) -> Vec<String> {
@@ -195,7 +203,7 @@ impl SnapshotFiles {
         let read = sealed::load(disk, &path, |bytes| check(at, bytes))?;
         read.ok_or(io::ErrorKind::NotFound)?.or_else(|what| {
             let bad = disk.unused_bad_name(&path);
-            let copy = sealed::copy_name(&path);
+            let copy = sealed::copy_path(&path);
             disk.link(if disk.exists(&path) { &path } else { &copy }, &bad)?;
             sealed::remove(disk, &path)?;
             disk.sync_dir(&self.directory)?;

@@ -26,8 +26,8 @@ pub struct StorageStats {
 
 impl StorageStats {
     /// Adds one disk sync to the latency histogram and the total sync time.
-    pub fn add_sync(&mut self, took: Duration) {
-        let us = took.as_micros() as u64;
+    pub fn add_sync(&mut self, duration: Duration) {
+        let us = duration.as_micros() as u64;
         let bucket = SYNC_BOUNDS_US.partition_point(|bound| *bound < us);
         self.syncs[bucket] += 1;
         self.sync_us += us;

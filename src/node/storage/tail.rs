@@ -35,19 +35,19 @@ impl Tail {
     }
 
     /// The index of the first entry in memory. `None` if the tail is empty.
-    pub fn first(&self) -> Option<u64> {
+    pub fn first_index(&self) -> Option<u64> {
         self.0.front().map(|entry| entry.row.at.index)
     }
 
     /// The entry with this log index. `None` if it is not in memory.
     pub fn get(&self, index: u64) -> Option<&TailEntry> {
-        let at = index.checked_sub(self.first()?)?;
+        let at = index.checked_sub(self.first_index()?)?;
         self.0.get(at as usize)
     }
 
     /// Returns the first cached log entry that ends after the Kafka offset `offset`. Returns `None` if `offset` is
     /// outside the range of the cached entries.
-    pub fn with_offset(&self, offset: i64) -> Option<&TailEntry> {
+    pub fn entry_at_offset(&self, offset: i64) -> Option<&TailEntry> {
         let first = self.0.front()?;
         if first.row.base_offset > offset {
             return None;

@@ -42,15 +42,15 @@ pub struct SyncedBatch {
 /// reports their completion, and sends them through `flusher` to the thread that writes the segment files.
 ///
 /// An I/O error stops the storage and fails the pending operations.
-pub fn write(shared: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch>) {
+pub fn run_writer(context: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch>) {
     if let Err(error) = wal.warm_up() {
-        shared.queue.fail(&error);
+        context.queue.fail(&error);
     }
-    while let Some(mut ops) = shared.queue.take() {
-        match store(shared, &mut wal, &ops) {
+    while let Some(mut ops) = context.queue.take() {
+        match store(context, &mut wal, &ops) {
             Ok(wal_position) => {
                 acknowledge(&mut ops);
-                let unsynced = wal.unsynced();
+                let unsynced = wal.acks_before_sync();
                 let stored = SyncedBatch {
                     wal_position,
                     unsynced,
@@ -61,13 +61,13 @@ pub fn write(shared: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch
                 drop(flusher.send(stored));
             }
             Err(error) => {
-                shared.queue.fail(&error);
+                context.queue.fail(&error);
                 refuse(ops, &error);
                 return;
             }
         }
         if let Err(error) = wal.preallocate_next() {
-            shared.queue.fail(&error);
+            context.queue.fail(&error);
         }
     }
 }
@@ -132,15 +132,15 @@ impl Flusher {
     }
 
     /// Schedules a checkpoint after WAL replay, because replay writes segment files without syncing them.
-    pub fn after_replay(mut self) -> Self {
+    pub fn schedule_checkpoint(mut self) -> Self {
         self.dirty_since = Some(Instant::now());
         self
     }
 
-    /// Writes log changes to the segment files until the WAL writer thread stops. `stored` delivers the changes once
-    /// they are synced to the WAL. An I/O error stops the storage.
-    pub fn run(mut self, stored: &Receiver<SyncedBatch>) {
-        if let Err(error) = self.take_all(stored) {
+    /// Writes log changes to the segment files until the WAL writer thread stops. `synced_batches` delivers the changes
+    /// once they are synced to the WAL. An I/O error stops the storage.
+    pub fn run(mut self, synced_batches: &Receiver<SyncedBatch>) {
+        if let Err(error) = self.take_all(synced_batches) {
             self.shared.queue.fail(&error);
         }
     }
@@ -189,7 +189,7 @@ impl Flusher {
                 seq: synced.wal_position.seq,
                 unsynced: synced.unsynced,
             };
-            bytes += synced.ops.iter().map(WriteOp::bytes).sum::<u64>();
+            bytes += synced.ops.iter().map(WriteOp::size_bytes).sum::<u64>();
             ops.extend(synced.ops.into_iter().map(|op| (op, batch)));
             self.wal_position = synced.wal_position;
             if self.dirty_bytes + bytes < self.checkpoint_bytes {
@@ -207,7 +207,7 @@ impl Flusher {
         self.dirty_bytes += bytes;
         self.dirty_since.get_or_insert_with(Instant::now);
         self.shared.queue.release(bytes);
-        self.shared.disk.capacity.wrote(bytes);
+        self.shared.disk.capacity.record_write(bytes);
         Ok(())
     }
 
@@ -225,7 +225,8 @@ impl Flusher {
             written.log.get_or_insert_with(|| last.group.clone());
         }
         for (op, _) in ops {
-            self.segment_writer.discard(op.group.id, &op.obsolete_files);
+            self.segment_writer
+                .schedule_deletion(op.group.id, &op.obsolete_files);
             self.cache(op);
         }
         Ok(())

@@ -46,7 +46,7 @@ pub struct Segment {
 
 impl Segment {
     /// Returns the number of Raft log entries in this segment.
-    pub fn rows(&self) -> u64 {
+    pub fn entry_count(&self) -> u64 {
         self.last.index + 1 - self.first
     }
 
@@ -56,7 +56,7 @@ impl Segment {
     }
 
     /// Name of the index file in the group's directory.
-    pub fn row_file(&self) -> String {
+    pub fn index_file_name(&self) -> String {
         format!("{:020}-{:x}.idx", self.first, self.number)
     }
 }
@@ -90,11 +90,11 @@ impl LogView {
     /// partition's log, and two for the metadata log, which keeps a backup copy of each file.
     pub fn files(&self, directory: &str, segment: &Segment) -> Vec<(String, String)> {
         let data = format!("{directory}/{}", segment.data_file());
-        let rows = format!("{directory}/{}", segment.row_file());
+        let rows = format!("{directory}/{}", segment.index_file_name());
         if self.kind != Some(LogKind::Opaque) {
             return vec![(data, rows)];
         }
-        let copies = (sealed::copy_name(&data), sealed::copy_name(&rows));
+        let copies = (sealed::copy_path(&data), sealed::copy_path(&rows));
         vec![(data, rows), copies]
     }
 
@@ -160,7 +160,7 @@ impl LogView {
             } => return self.truncate(*last, *next_offset, *segment_bytes),
             LogChange::Purge { upto, log_start } => return Ok(self.purge(*upto, *log_start)),
             LogChange::Reset { at, next_offset } => return Ok(self.reset(*at, *next_offset)),
-            LogChange::Compact(segment) => return Ok(self.compact(*segment)),
+            LogChange::Compact(segment) => return Ok(self.add_compacted_segment(*segment)),
             LogChange::TrimCompacted {
                 log_start,
                 tombstones_upto,
@@ -258,11 +258,18 @@ impl LogView {
         Ok(removed)
     }
 
-    /// Truncates the log at the damage in a segment, so that only the entries before it remain. `last` locates the last
-    /// intact entry of the `damaged` segment. If `last` is `None`, that whole segment is dropped too.
-    pub fn keep_before(&mut self, damaged: &Segment, last: Option<&IndexRow>) {
-        let row = last.map(|row| (row.at, row.end_offset(), row.end_position()));
-        let before = self.segments.iter().rfind(|one| one.first < damaged.first);
+    /// Truncates the log after `last_intact_row`, the index row of the last intact entry in `damaged_segment`. With
+    /// `None`, truncates it at the start of that segment.
+    pub fn truncate_at_damage(
+        &mut self,
+        damaged_segment: &Segment,
+        last_intact_row: Option<&IndexRow>,
+    ) {
+        let row = last_intact_row.map(|row| (row.at, row.end_offset(), row.end_position()));
+        let before = self
+            .segments
+            .iter()
+            .rfind(|one| one.first < damaged_segment.first);
         let before = before.map(|one| (one.last, one.end_offset, one.bytes));
         let end = row.or(before).filter(|(at, ..)| Some(*at) > self.purged);
         match (end, self.purged) {

@@ -61,7 +61,7 @@ pub fn path(number: u64) -> String {
 }
 
 /// Parses the number in the name of a write-ahead log file. `None` for the name of any other file.
-pub fn number(name: &str) -> Option<u64> {
+pub fn parse_file_number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("wal-")?.strip_suffix(".log")?;
     u64::from_str_radix(digits, 16).ok()
 }
@@ -102,7 +102,7 @@ impl WalFileAllocator {
         if !self.disk.exists(&path) {
             return Ok(());
         }
-        let large = self.disk.file(&path)?.len()? >= self.largest;
+        let large = self.disk.open_file(&path)?.len()? >= self.largest;
         let mut spares = self.spares();
         // The first file is always deleted. If it exists and the checkpoint is lost, recovery
         // replays the write-ahead log from the first file, as if no later file had been recycled.
@@ -127,7 +127,7 @@ impl WalFileAllocator {
         let path = path(number);
         let file = if let Some(spare) = spare {
             self.disk.rename(&self::path(spare), &path)?;
-            self.disk.file(&path)?
+            self.disk.open_file(&path)?
         } else {
             self.fill(&path, number)?
         };
@@ -154,7 +154,7 @@ impl WalFileAllocator {
     /// full disk files are small, because other nodes may need the space too.
     fn size(&self, number: u64) -> u64 {
         let doublings = number.saturating_sub(1).min(20);
-        let share = (self.disk.capacity.left() / 8).max(0) as u64;
+        let share = (self.disk.capacity.remaining_bytes() / 8).max(0) as u64;
         let size = (defaults::FIRST_WAL_BYTES << doublings).min(share);
         size.max(defaults::FIRST_WAL_BYTES).min(self.largest)
     }
@@ -183,7 +183,7 @@ impl CurrentWalFile {
     fn open(file: DiskFile, end: u64, sync: SyncMode) -> io::Result<Self> {
         let size = file.len()?;
         let direct = match sync {
-            SyncMode::Always => DirectFile::over(&file, end)?,
+            SyncMode::Always => DirectFile::reopen(&file, end)?,
             SyncMode::Os => None,
         };
         Ok(Self { file, size, direct })
@@ -221,13 +221,13 @@ impl Wal {
         let path = path(self.end.file);
         if self.end.position == START || !self.allocator.disk.exists(&path) {
             let made = if self.allocator.disk.exists(&path) {
-                self.allocator.disk.file(&path)?
+                self.allocator.disk.open_file(&path)?
             } else {
                 self.allocator.make(self.end.file)?
             };
             return self.start_file(made);
         }
-        let file = self.allocator.disk.file(&path)?;
+        let file = self.allocator.disk.open_file(&path)?;
         self.current = Some(CurrentWalFile::open(file, self.end.position, self.sync)?);
         Ok(())
     }
@@ -295,7 +295,7 @@ impl Wal {
     }
 
     /// Whether entries are acknowledged before they are synced.
-    pub fn unsynced(&self) -> bool {
+    pub fn acks_before_sync(&self) -> bool {
         self.sync == SyncMode::Os
     }
 

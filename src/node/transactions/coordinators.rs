@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
-use super::api::{add_partitions, topics_of};
+use super::api::{add_partitions, group_by_topic};
 use super::limits;
 use super::markers::end_transaction;
 use super::remote::call_broker;
@@ -64,7 +64,7 @@ impl TransactionCoordinators {
             let mut tasks = JoinSet::new();
             loop {
                 for shard in self.hosted.running() {
-                    let unsent = shard.run_maintenance(|table, _| table.take_unsent());
+                    let unsent = shard.run_maintenance(|table, _| table.take_pending_markers());
                     for pending in unsent.unwrap_or_default() {
                         let cluster = self.hosted.cluster.clone();
                         tasks.spawn(end_transaction(cluster, Arc::clone(&shard), pending));
@@ -72,7 +72,7 @@ impl TransactionCoordinators {
                 }
                 tokio::select! {
                     _ = ticks.tick() => drop(self.hosted.all()),
-                    () = self.hosted.applied() => {}
+                    () = self.hosted.wait_for_change() => {}
                     Some(_) = tasks.join_next() => {}
                 }
             }
@@ -96,7 +96,7 @@ impl TransactionCoordinators {
             .with_producer_id(ProducerId(producer.id))
             .with_producer_epoch(producer.epoch)
             .with_verify_only(check == PartitionCheck::Verify)
-            .with_topics(topics_of(partitions));
+            .with_topics(group_by_topic(partitions));
         let node = self.hosted.leader_of(id)?;
         let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
         let response = if node == self.hosted.cluster.spec().node {

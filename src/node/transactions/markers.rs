@@ -35,15 +35,14 @@ type Partitions = BTreeSet<(String, i32)>;
 type MarkerResult = Result<(), ResponseError>;
 
 /// Ends a transaction by writing its commit or abort marker to each partition in `pending`. Then marks the transaction
-/// as complete in its coordinator, `shard`. Retries each step until it succeeds or another node becomes the
-/// coordinator.
+/// as complete in `coordinator`. Retries each step until it succeeds or another node becomes the coordinator.
 pub async fn end_transaction(
     cluster: Cluster,
-    shard: LocalCoordinator<TransactionTable>,
+    coordinator: LocalCoordinator<TransactionTable>,
     mut pending: PendingMarkers,
 ) {
     let epoch = pending.epoch;
-    let still_leads = || shard.run_maintenance(|table, _| table.epoch()) == Some(epoch);
+    let still_leads = || coordinator.run_maintenance(|table, _| table.epoch()) == Some(epoch);
     let mut retry = Retry::default();
     while !pending.partitions.is_empty() {
         write_markers(&cluster, &mut pending).await;
@@ -63,7 +62,7 @@ pub async fn end_transaction(
     }
     retry.end();
     while still_leads() {
-        let completed = shard.submit(
+        let completed = coordinator.submit(
             coordinator::limits::WRITE_WAIT,
             |table, request, effects| table.complete(&pending, request, effects),
         );

@@ -39,7 +39,7 @@ struct OpenTransaction {
 
 impl OpenTransaction {
     fn may_have_lost_marker(&self) -> bool {
-        self.producer.transaction_start < Some(self.partition.loss().offset)
+        self.producer.transaction_start < Some(self.partition.last_data_loss().offset)
     }
 
     async fn abort(&self) -> Result<(), (GroupId, ResponseError)> {
@@ -63,7 +63,7 @@ impl OpenTransaction {
 /// Whether this ListTransactions request comes from a node that searches for orphaned transactions, rather than from a
 /// client. A transaction is orphaned if it stays open forever because its end marker or its coordinator's state was
 /// lost.
-pub fn is_query(request: &ListTransactionsRequest) -> bool {
+pub fn is_orphan_query(request: &ListTransactionsRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&PARTITION)
 }
 
@@ -82,7 +82,7 @@ impl TransactionCoordinators {
     }
 
     async fn abort_without_marker(&self) -> Result<(), (GroupId, ResponseError)> {
-        let mut open = self.open_transactions(|partition| !partition.loss().is_none());
+        let mut open = self.open_transactions(|partition| !partition.last_data_loss().is_none());
         open.retain(OpenTransaction::may_have_lost_marker);
         join_all(open.iter().map(OpenTransaction::abort))
             .await
@@ -128,8 +128,10 @@ impl TransactionCoordinators {
 
     fn open_transactions(&self, is_wanted: impl Fn(&Partition) -> bool) -> Vec<OpenTransaction> {
         let mut open = Vec::new();
-        for partition in self.hosted.cluster.hosted() {
-            if matches!(partition.serving(), ServingRole::Leader { .. }) && is_wanted(&partition) {
+        for partition in self.hosted.cluster.local_replicas() {
+            if matches!(partition.serving_role(), ServingRole::Leader { .. })
+                && is_wanted(&partition)
+            {
                 let producers = partition.producers_state().into_iter();
                 let producers = producers.filter(|producer| producer.transaction_start.is_some());
                 open.extend(producers.map(|producer| OpenTransaction {
@@ -175,7 +177,7 @@ impl TransactionCoordinators {
     }
 
     /// Answers a peer's check for orphaned transactions: lists those of the requested producer ids that the coordinator
-    /// knows. Panics unless [`is_query`] is true for the request.
+    /// knows. Panics unless [`is_orphan_query`] is true for the request.
     pub(super) async fn answer_query(
         &self,
         request: &ListTransactionsRequest,

@@ -163,7 +163,7 @@ impl TransactionValue {
             protocol: ProtocolVersion::Classic,
         };
         if version > 0 {
-            reader.tags(|tag, mut field| {
+            reader.read_tagged_fields(|tag, mut field| {
                 match tag {
                     PREVIOUS_ID => value.previous_id = field.i64()?,
                     NEXT_ID => value.next_id = field.i64()?,
@@ -190,7 +190,7 @@ fn decode_partitions(
             for _ in 0..reader.compact_count(size_of::<i32>())? {
                 partitions.insert((topic.clone(), reader.i32()?));
             }
-            reader.tags(|_, _| Ok(()))?;
+            reader.read_tagged_fields(|_, _| Ok(()))?;
         }
         return Ok(partitions);
     }

@@ -79,27 +79,28 @@ impl TransactionTable {
         self.epoch
     }
 
-    /// Handles InitProducerId (KIP-98): assigns a producer id and epoch to a transactional id (`id`), after aborting
-    /// its open transaction, if any. `effects` receives the log writes and the response.
+    /// Handles InitProducerId (KIP-98): assigns a producer id and epoch to `transactional_id`, after aborting its open
+    /// transaction, if any. `effects` receives the log writes and the response.
     ///
     /// If the transactional id is new and the table has no room for it, the response is `CoordinatorNotAvailable`.
-    pub fn init(
+    pub fn init_producer_id(
         &mut self,
-        id: &str,
+        transactional_id: &str,
         init: &Initialization,
         request: RequestId,
         effects: &mut Effects,
     ) {
-        if !self.by_id.contains_key(id) {
+        if !self.by_id.contains_key(transactional_id) {
             if self.by_id.len() >= limits::IDS {
                 let code = ResponseError::CoordinatorNotAvailable;
                 return effects.responses.push((request, Err(code)));
             }
-            self.by_id.insert(id.to_owned(), Transaction::new(init));
+            self.by_id
+                .insert(transactional_id.to_owned(), Transaction::new(init));
         }
         let now_ms = effects.now.wall_ms;
-        self.change(id, request, effects, |transaction| {
-            transaction.init(init, now_ms)
+        self.change(transactional_id, request, effects, |transaction| {
+            transaction.init_producer(init, now_ms)
         });
     }
 
@@ -113,21 +114,21 @@ impl TransactionTable {
         });
     }
 
-    /// Handles a request that changes the transaction with the transactional id `id`. `step` computes the new state
-    /// from the current one. Queues a log write of the new state in `effects`; the response to `request` follows that
-    /// write.
+    /// Handles a request that changes the transaction with the transactional id `id`. `transition` computes the new
+    /// state from the current one. Queues a log write of the new state in `effects`; the response to `request` follows
+    /// that write.
     ///
-    /// If the id is unknown, `step` fails, or the state stays the same, queues only the response.
+    /// If the id is unknown, `transition` fails, or the state stays the same, queues only the response.
     pub fn change(
         &mut self,
         id: &str,
         request: RequestId,
         effects: &mut Effects,
-        step: impl FnOnce(&Transaction) -> Result<Step, ResponseError>,
+        transition: impl FnOnce(&Transaction) -> Result<Step, ResponseError>,
     ) {
         let transaction = self.by_id.get(id);
         let transaction = transaction.ok_or(ResponseError::InvalidProducerIdMapping);
-        let response = match transaction.and_then(step) {
+        let response = match transaction.and_then(transition) {
             Ok(Step::Store(change)) => return self.store(id, *change, Some(request), effects),
             Ok(Step::Done(producer)) => Ok(producer),
             Err(code) => Err(code),
@@ -159,7 +160,7 @@ impl TransactionTable {
         if let Some(transaction) = self.by_id.get_mut(id) {
             transaction.is_changing = true;
         }
-        self.timers.arm(id, None);
+        self.timers.set_deadline(id, None);
         effects.writes.push(TransactionWrite {
             id: id.to_owned(),
             record,
@@ -170,7 +171,7 @@ impl TransactionTable {
 
     /// Takes the queued commit and abort markers. The caller writes them to their partitions, and then calls
     /// [`TransactionTable::complete`].
-    pub fn take_unsent(&mut self) -> Vec<PendingMarkers> {
+    pub fn take_pending_markers(&mut self) -> Vec<PendingMarkers> {
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         let pending = unsent.filter_map(|id| {
             let transaction = self.by_id.get(&id)?;
@@ -198,26 +199,31 @@ impl TransactionTable {
         pending.collect()
     }
 
-    /// Marks a transaction as complete after its commit or abort markers are written. `ended` identifies the
+    /// Marks a transaction as complete after its commit or abort markers are written. `markers` identifies the
     /// transaction, and `request` the caller that awaits the response. The resulting log write or response is queued in
     /// `effects`.
     ///
     /// Repeated or late calls are safe: they never complete a newer transaction.
-    pub fn complete(&mut self, ended: &PendingMarkers, request: RequestId, effects: &mut Effects) {
-        if let Some(outdated) = self.by_id.get(&ended.id)
-            && ended.marker.outcome == Some(outdated.offset)
+    pub fn complete(
+        &mut self,
+        markers: &PendingMarkers,
+        request: RequestId,
+        effects: &mut Effects,
+    ) {
+        if let Some(outdated) = self.by_id.get(&markers.id)
+            && markers.marker.outcome == Some(outdated.offset)
             && outdated.offset < self.valid_from
         {
             effects.responses.push((request, Ok(outdated.producer())));
-            self.by_id.remove(&ended.id);
+            self.by_id.remove(&markers.id);
             return;
         }
         let now_ms = effects.now.wall_ms;
-        self.change(&ended.id, request, effects, |transaction| {
+        self.change(&markers.id, request, effects, |transaction| {
             if transaction.is_changing {
                 return Err(ResponseError::ConcurrentTransactions);
             }
-            if !transaction.is_ending() || ended.marker.outcome != Some(transaction.offset) {
+            if !transaction.is_ending() || markers.marker.outcome != Some(transaction.offset) {
                 return Ok(Step::Done(transaction.producer()));
             }
             Ok(Step::Store(Box::new(transaction.complete(now_ms))))
@@ -238,12 +244,12 @@ impl TransactionTable {
             let wait = u64::try_from(at.saturating_sub(now.wall_ms)).unwrap_or(0);
             now.at.checked_add(Duration::from_millis(wait))
         });
-        self.timers.arm(id, deadline);
+        self.timers.set_deadline(id, deadline);
     }
 
     fn expire_one(&mut self, id: &str, effects: &mut Effects) {
         if let Some(write) = self.failed.remove(id) {
-            self.timers.arm(id, None);
+            self.timers.set_deadline(id, None);
             return effects.writes.push(write);
         }
         let Some(transaction) = self.by_id.get(id) else {
@@ -308,7 +314,7 @@ impl StateMachine for TransactionTable {
             transaction.offset < offset && !transaction.is_ending()
         };
         for (id, _) in self.by_id.extract_if(is_forgotten) {
-            self.timers.arm(&id, None);
+            self.timers.set_deadline(&id, None);
         }
     }
 
@@ -317,11 +323,11 @@ impl StateMachine for TransactionTable {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.timers.next()
+        self.timers.next_deadline()
     }
 
     fn expire(&mut self, effects: &mut Effects) {
-        for id in self.timers.due(effects.now.at) {
+        for id in self.timers.expired_keys(effects.now.at) {
             self.expire_one(&id, effects);
         }
     }
@@ -338,12 +344,12 @@ impl StateMachine for TransactionTable {
         }
         let Ok(offset) = result else {
             let later = effects.now.at.checked_add(limits::RETRY);
-            self.timers.arm(&write.id, later);
+            self.timers.set_deadline(&write.id, later);
             self.failed.insert(write.id.clone(), write);
             return;
         };
         match (write.change, self.by_id.get_mut(&write.id)) {
-            (Some(change), Some(transaction)) => transaction.changed(*change, offset),
+            (Some(change), Some(transaction)) => transaction.apply_change(*change, offset),
             _ => drop(self.by_id.remove(&write.id)),
         }
         self.settle(&write.id, effects.now);

@@ -101,9 +101,9 @@ impl Transaction {
     }
 
     /// Rebuilds a transaction from its record at `offset` of `__transaction_state`.
-    pub fn restore(stored: TransactionValue, offset: i64) -> Self {
+    pub fn restore(record: TransactionValue, offset: i64) -> Self {
         Self {
-            stored,
+            stored: record,
             offset,
             last_epoch: NO_EPOCH,
             is_changing: false,
@@ -111,7 +111,7 @@ impl Transaction {
     }
 
     /// Updates the transaction's in-memory state after `change` was written to the transaction log at `offset`.
-    pub fn changed(&mut self, change: Change, offset: i64) {
+    pub fn apply_change(&mut self, change: Change, offset: i64) {
         *self = Self {
             stored: change.value,
             offset,
@@ -132,21 +132,25 @@ impl Transaction {
     ///
     /// Fails if the requesting producer is fenced, an earlier change is still being stored, or a commit or abort is in
     /// progress.
-    pub fn init(&self, init: &Initialization, now_ms: i64) -> Result<Step, ResponseError> {
+    pub fn init_producer(
+        &self,
+        request: &Initialization,
+        now_ms: i64,
+    ) -> Result<Step, ResponseError> {
         if self.is_changing {
             return Err(ResponseError::ConcurrentTransactions);
         }
-        if !init.known.is_none_or(|known| self.is_current(known)) {
+        if !request.known.is_none_or(|known| self.is_current(known)) {
             return Err(ResponseError::ProducerFenced);
         }
         match self.stored.state {
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
                 Err(ResponseError::ConcurrentTransactions)
             }
-            TransactionState::Ongoing => Ok(store(self.fence(init, now_ms))),
+            TransactionState::Ongoing => Ok(store(self.fence(request, now_ms))),
             TransactionState::Empty
             | TransactionState::CompleteCommit
-            | TransactionState::CompleteAbort => self.next_session(init, now_ms).map(store),
+            | TransactionState::CompleteAbort => self.next_session(request, now_ms).map(store),
         }
     }
 
@@ -241,7 +245,7 @@ impl Transaction {
     /// Returns `Step::Done` if the open transaction already has them all.
     ///
     /// Fails if the producer id or epoch is wrong, another change is being stored, or the transaction is ending.
-    pub fn add(
+    pub fn add_partitions(
         &self,
         producer: Producer,
         partitions: &BTreeSet<(String, i32)>,
@@ -331,12 +335,12 @@ impl Transaction {
     /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. As an
     /// exception, KIP-890 allows an abort without an open transaction: its producers open transactions through Produce
     /// requests, whose outcome may be unknown.
-    pub fn end(&self, ending: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
+    pub fn end(&self, request: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
         self.check_settled()?;
-        let is_repeated = self.check_ending(ending)?;
-        let is_abort = ending.result == TransactionResult::Abort;
+        let is_repeated = self.check_ending(request)?;
+        let is_abort = request.result == TransactionResult::Abort;
         let is_same_result = match self.stored.state {
-            TransactionState::Ongoing => return Ok(store(self.prepare(ending, now_ms))),
+            TransactionState::Ongoing => return Ok(store(self.prepare(request, now_ms))),
             TransactionState::CompleteCommit => !is_abort,
             TransactionState::CompleteAbort => is_abort,
             _ => false,
@@ -346,9 +350,9 @@ impl Transaction {
         }
         // A producer of the new protocol may abort without having added a partition: a Produce
         // request may have added one, or not.
-        let may_abort = ending.protocol == ProtocolVersion::NewEpochs;
+        let may_abort = request.protocol == ProtocolVersion::NewEpochs;
         if may_abort && is_abort && !is_repeated {
-            return Ok(store(self.prepare(ending, now_ms)));
+            return Ok(store(self.prepare(request, now_ms)));
         }
         Err(ResponseError::InvalidTxnState)
     }

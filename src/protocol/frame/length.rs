@@ -13,13 +13,13 @@ pub const PARTITION: usize = 96;
 
 /// Starts a Kafka frame. The returned buffer holds a 4-byte placeholder for the frame's length, and has room for
 /// `capacity` more bytes.
-pub fn open(capacity: usize) -> BytesMut {
+pub fn start_frame(capacity: usize) -> BytesMut {
     let mut frame = BytesMut::with_capacity(LENGTH_LEN + capacity);
     frame.put_i32(0);
     frame
 }
 
-/// Finishes a frame that [`open`] started: fills in its length prefix and returns the bytes to send. Fails if the
+/// Finishes a frame that [`start_frame`] started: fills in its length prefix and returns the bytes to send. Fails if the
 /// length does not fit an `i32`.
 pub fn close(mut frame: BytesMut) -> Result<Bytes, FrameError> {
     let length = i32::try_from(frame.len() - LENGTH_LEN)

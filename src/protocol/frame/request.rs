@@ -67,7 +67,7 @@ pub fn encode_request(
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
         .with_client_id(Some(StrBytes::from_string(client_id.to_owned())));
-    let mut frame = length::open(capacity(body));
+    let mut frame = length::start_frame(capacity(body));
     encode(key, version, &header, body, &mut frame).map_err(FrameError::Encode)?;
     length::close(frame)
 }

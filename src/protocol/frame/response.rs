@@ -18,7 +18,7 @@ const UNSUPPORTED_VERSION: i16 = 35;
 pub fn encode_response(head: &RequestHead, body: &ResponseKind) -> Result<Bytes, FrameError> {
     let key = head.supported_api()?;
     let header = ResponseHeader::default().with_correlation_id(head.correlation_id);
-    let mut frame = length::open(capacity(body));
+    let mut frame = length::start_frame(capacity(body));
     encode(key, head.api_version, &header, body, &mut frame).map_err(FrameError::Encode)?;
     length::close(frame)
 }

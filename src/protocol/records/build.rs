@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::codec::compress;
 use super::header::{CONTROL_BIT, HEADER_LEN, LENGTH_END, TRANSACTIONAL_BIT};
-use super::patch::seal;
+use super::patch::write_checksum;
 use super::{Compression, Header, varint};
 
 /// Builds one batch, record by record.
@@ -135,7 +135,7 @@ impl BatchBuilder {
         batch[..HEADER_LEN].copy_from_slice(&header);
         let length = i32::try_from(batch.len() - LENGTH_END).expect("a batch is below 2 GiB");
         batch[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
-        seal(&mut batch);
+        write_checksum(&mut batch);
         batch.freeze()
     }
 

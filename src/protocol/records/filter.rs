@@ -9,8 +9,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::codec::{compress, decompress};
 use super::header::{ATTRIBUTES_AT, CODEC_MASK, HEADER_LEN, LENGTH_END, MAX_TIMESTAMP_AT};
-use super::patch::seal;
-use super::read::{offset, open, timestamp};
+use super::patch::write_checksum;
+use super::read::{offset, split_header, timestamp};
 use super::record::RawRecord;
 use super::{Compression, RecordError, TimestampType};
 
@@ -26,13 +26,13 @@ pub struct KeyedRecord<'a> {
     pub is_tombstone: bool,
 }
 
-/// Returns a copy of `batch` with only the records for which `keeps` returns true; `None` if no record remains. Fails
-/// if the batch is malformed or cannot be decompressed.
+/// Returns a copy of `batch` with only the records for which `predicate` returns true; `None` if no record remains.
+/// Fails if the batch is malformed or cannot be decompressed.
 pub fn filter(
     batch: &Bytes,
-    mut keeps: impl FnMut(KeyedRecord<'_>) -> bool,
+    mut predicate: impl FnMut(KeyedRecord<'_>) -> bool,
 ) -> Result<Option<Bytes>, RecordError> {
-    let (header, packed) = open(batch)?;
+    let (header, packed) = split_header(batch)?;
     let codec = header.compression()?;
     let body = match codec {
         Compression::None => Cow::Borrowed(packed),
@@ -48,7 +48,7 @@ pub fn filter(
             key: raw.key,
             is_tombstone: raw.value.is_none(),
         };
-        if keeps(record) {
+        if predicate(record) {
             kept.push(&from[..from.len() - rest.len()]);
             newest = newest.max(timestamp(&header, &raw)?);
         }
@@ -69,7 +69,7 @@ pub fn filter(
 
 /// Returns a copy of the batch without its records. The copy keeps the offset range, so consumers can advance past
 /// it.
-pub fn emptied(batch: &Bytes) -> Bytes {
+pub fn without_records(batch: &Bytes) -> Bytes {
     let mut empty = BytesMut::from(&batch[..HEADER_LEN]);
     let attributes = i16::from_be_bytes([empty[ATTRIBUTES_AT], empty[ATTRIBUTES_AT + 1]]);
     let uncompressed = attributes & !CODEC_MASK;
@@ -81,7 +81,7 @@ fn finish(mut batch: BytesMut, count: i32) -> Bytes {
     let length = (batch.len() - LENGTH_END) as i32;
     batch[LENGTH_AT..LENGTH_END].copy_from_slice(&length.to_be_bytes());
     batch[COUNT_AT..HEADER_LEN].copy_from_slice(&count.to_be_bytes());
-    seal(&mut batch);
+    write_checksum(&mut batch);
     batch.freeze()
 }
 
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_batch_keeps_its_offset_range_when_all_its_records_are_removed() {
-        let empty = emptied(&batch(Compression::Zstd));
+        let empty = without_records(&batch(Compression::Zstd));
         let header = verify(&empty).unwrap();
         assert_eq!((header.base_offset, header.last_offset()), (100, 103));
         assert_eq!((header.count, header.max_timestamp), (0, 90));

@@ -51,18 +51,18 @@ pub fn recompress(batch: &[u8], codec: Compression) -> Result<Bytes, RecordError
     copy[8..LENGTH_END].copy_from_slice(&length.to_be_bytes());
     let attributes = (header.attributes & !CODEC_MASK) | codec.attributes();
     copy[ATTRIBUTES_AT..ATTRIBUTES_AT + 2].copy_from_slice(&attributes.to_be_bytes());
-    seal(&mut copy);
+    write_checksum(&mut copy);
     Ok(copy.freeze())
 }
 
 /// Sets the max timestamp of a complete batch, in ms, and updates the checksum.
 pub fn set_max_timestamp(batch: &mut [u8], timestamp: i64) {
     batch[MAX_TIMESTAMP_AT..MAX_TIMESTAMP_AT + 8].copy_from_slice(&timestamp.to_be_bytes());
-    seal(batch);
+    write_checksum(batch);
 }
 
 /// Computes and writes the checksum of a complete batch that this program has built or changed.
-pub fn seal(batch: &mut [u8]) {
+pub fn write_checksum(batch: &mut [u8]) {
     let crc = crc32c::crc32c(&batch[CRC_FROM..]);
     batch[CRC_AT..CRC_FROM].copy_from_slice(&crc.to_be_bytes());
 }

@@ -56,7 +56,7 @@ impl Records {
     /// Opens one complete batch and decompresses it if needed. Fails if it is truncated, has an invalid
     /// header or cannot be decompressed.
     pub fn of(batch: &Bytes) -> Result<Self, RecordError> {
-        let (header, packed) = open(batch)?;
+        let (header, packed) = split_header(batch)?;
         let body = match header.compression()? {
             Compression::None => batch.slice_ref(packed),
             codec => decompress(codec, packed)?.into(),
@@ -131,8 +131,8 @@ pub struct RecordsSummary {
 ///
 /// Fails on malformed data, a wrong record count, more than `MAX_HEADERS` headers, or offset deltas that do not count
 /// up from 0. Also rejects LZ4 compression with linked blocks, which Kafka's Java consumer cannot read.
-pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
-    let (header, packed) = open(batch)?;
+pub fn validate_records(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
+    let (header, packed) = split_header(batch)?;
     let body = match header.compression()? {
         Compression::None => Cow::Borrowed(packed),
         Compression::Lz4
@@ -178,7 +178,7 @@ pub fn inspect(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
 
 /// Splits a record batch into its parsed header and the bytes of its records, which may be compressed. Fails if the
 /// batch is truncated, the header cannot be parsed, or the record count is negative or above `MAX_RECORDS`.
-pub fn open(batch: &[u8]) -> Result<(BatchHeader, &[u8]), RecordError> {
+pub fn split_header(batch: &[u8]) -> Result<(BatchHeader, &[u8]), RecordError> {
     let header = BatchHeader::parse(batch)?;
     let packed = batch
         .get(HEADER_LEN..header.size())

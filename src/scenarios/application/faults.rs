@@ -58,7 +58,7 @@ pub enum ApplicationFault {
 impl ApplicationFault {
     /// Whether the fault recorded in `period` is of this kind. `Chaos` is a mix of cluster and network faults, so it
     /// matches any fault that does not target the application's process.
-    pub fn causes(self, period: &FaultPeriod) -> bool {
+    pub fn matches(self, period: &FaultPeriod) -> bool {
         let is_long = period
             .ended
             .is_some_and(|ended| ended.saturating_sub(period.began) >= LONG_OUTAGE);
@@ -170,11 +170,15 @@ impl FaultDriver<'_> {
         };
         match fault {
             ApplicationFault::LeaderKill => {
-                self.handle.act(NodeAction::Kill, leader, None).await?;
+                self.handle
+                    .apply_action(NodeAction::Kill, leader, None)
+                    .await?;
                 self.hold(DOWN).await;
             }
             ApplicationFault::LeaderPause => {
-                self.handle.act(NodeAction::Pause, leader, None).await?;
+                self.handle
+                    .apply_action(NodeAction::Pause, leader, None)
+                    .await?;
                 self.hold(BROKEN).await;
             }
             ApplicationFault::DiskFull => {
@@ -190,7 +194,7 @@ impl FaultDriver<'_> {
                     .take_while(|_| !self.ended.is_cancelled())
                 {
                     self.handle
-                        .act(NodeAction::Restart, Selector::Nodes(vec![node]), None)
+                        .apply_action(NodeAction::Restart, Selector::Nodes(vec![node]), None)
                         .await?;
                     self.hold(DOWN).await;
                 }
@@ -205,7 +209,7 @@ impl FaultDriver<'_> {
             }
             ApplicationFault::LongOutage => {
                 self.handle
-                    .act(NodeAction::Kill, Selector::Majority, None)
+                    .apply_action(NodeAction::Kill, Selector::Majority, None)
                     .await?;
                 self.hold(LONG_OUTAGE).await;
             }
@@ -216,7 +220,7 @@ impl FaultDriver<'_> {
                 ));
                 let id = self.handle.inject(fault, Some(BROKEN)).await?.id;
                 while self.hold(10 * POLL_EVERY).await {
-                    let faults = self.handle.nodes().await?.faults;
+                    let faults = self.handle.quick_status().await?.faults;
                     if faults.iter().all(|active| active.id != id) {
                         break;
                     }
@@ -232,7 +236,7 @@ impl FaultDriver<'_> {
     /// The topic of a rule's output, so that a client that feeds the input absorbs no fault.
     async fn output_topic(&self) -> Option<String> {
         let side = self.rules.first()?.outputs.first()?;
-        let view = TopicReader::new(self.spec).view().await.ok()?;
+        let view = TopicReader::new(self.spec).fetch_metadata().await.ok()?;
         side.topic(|name| view.topic(name).is_some())
             .map(str::to_owned)
     }

@@ -44,15 +44,15 @@ impl Finding {
     /// Appends `advice`, a suggestion for how to fix the application, to the finding's details. Does nothing for
     /// `None`.
     #[must_use]
-    pub fn advice(mut self, advice: Option<&str>) -> Self {
+    pub fn with_advice(mut self, advice: Option<&str>) -> Self {
         self.details.extend(advice.map(String::from));
         self
     }
 
-    /// Adds the first three items of `all` to this finding's details, as examples of the problem.
+    /// Adds the first three `examples` of the problem to this finding's details.
     #[must_use]
-    pub fn examples(self, all: impl IntoIterator<Item = String>) -> Self {
-        all.into_iter().take(EXAMPLES).fold(self, Self::detail)
+    pub fn examples(self, examples: impl IntoIterator<Item = String>) -> Self {
+        examples.into_iter().take(EXAMPLES).fold(self, Self::detail)
     }
 }
 

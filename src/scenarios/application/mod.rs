@@ -122,7 +122,7 @@ pub async fn verdict(
     register_profiles(spec, Some(handle));
     let (reader, deadline) = (TopicReader::new(spec), Instant::now() + options.settle);
     let mut waits = !options.rules.is_empty();
-    let first_ends = reader.rule_ends(&options.rules).await?;
+    let first_ends = reader.high_watermarks(&options.rules).await?;
     loop {
         let is_busy = waits && !reader.wait_until_quiet(&options.rules, deadline).await?;
         let traffic = handle.traffic().await?;

@@ -107,7 +107,7 @@ impl PartitionLog {
                 };
             }
         } else if !header.is_control() {
-            let mut stored = self.describe(topic, &records(batch)?);
+            let mut stored = self.summarize_batch(topic, &records(batch)?);
             (stored.offset, stored.timestamp_ms) = (header.base_offset, header.base_timestamp);
             if header.is_transactional() {
                 stored.state = BatchState::Open;
@@ -124,7 +124,7 @@ impl PartitionLog {
     }
 
     /// Summarizes `records` as a committed batch that starts at this log's end offset. Does not append the batch.
-    pub fn describe(&self, topic: &str, records: &[Record]) -> StoredBatch {
+    pub fn summarize_batch(&self, topic: &str, records: &[Record]) -> StoredBatch {
         let wanted = records.iter().filter(|_| !self.sides.is_empty());
         let stored = wanted.map(|record| StoredRecord {
             offset: record.offset,
@@ -153,7 +153,7 @@ impl PartitionLog {
     }
 
     /// The last stable offset: a consumer with `read_committed` gets no record from here on.
-    pub fn stable_end(&self) -> i64 {
+    pub fn last_stable_offset(&self) -> i64 {
         let open = self
             .batches
             .iter()

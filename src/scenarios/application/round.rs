@@ -87,7 +87,7 @@ impl Round {
 
     /// The Kafka API that an application must use for this crash test round to apply. `None` if the round requires no
     /// particular API.
-    pub fn step(self) -> Option<FaultApi> {
+    pub fn required_api(self) -> Option<FaultApi> {
         match self {
             Self::KillBefore(step)
             | Self::KillAfter(step)

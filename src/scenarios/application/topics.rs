@@ -15,8 +15,8 @@ use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request
 use crate::client::{ErrorCode, bootstrap};
 use crate::model::ClusterSpec;
 use crate::protocol::records::Batches;
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
-use crate::scenarios::workload::fetched;
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::scenarios::workload::partition_data;
 use crate::supervisor::shell_output;
 use crate::supervisor::traffic::{Partition, Traffic};
 
@@ -48,14 +48,14 @@ fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
 }
 
 /// Merges two Metadata responses. For each partition, the higher leader epoch wins.
-pub fn newest(mut all: ClusterView, other: ClusterView) -> ClusterView {
+pub fn merge_views(mut view: ClusterView, other: ClusterView) -> ClusterView {
     for topic in other.topics {
-        let Some(known) = all
+        let Some(known) = view
             .topics
             .iter_mut()
             .find(|candidate| candidate.name == topic.name)
         else {
-            all.topics.push(topic);
+            view.topics.push(topic);
             continue;
         };
         known.partitions.extend(topic.partitions);
@@ -68,7 +68,7 @@ pub fn newest(mut all: ClusterView, other: ClusterView) -> ClusterView {
         });
         known.partitions.dedup_by_key(|partition| partition.index);
     }
-    all
+    view
 }
 
 /// The sides of the rules that mean this topic.
@@ -93,19 +93,19 @@ impl TopicReader {
         Self {
             brokers: brokers.collect(),
             variables: [&servers[..], &[("CHRONIK_CLUSTER", spec.name.clone())]].concat(),
-            limit: spec.engine.progress_within() + spec.settings.election_delay(),
+            limit: spec.engine.max_stall() + spec.settings.election_delay(),
             timeout: spec.engine.request_timeout(ANSWER_TIMEOUT),
         }
     }
 
     /// Returns the high watermark of each partition of the input and output topics that `rules` name. Fails if the
     /// watermarks cannot be read in time.
-    pub async fn rule_ends(
+    pub async fn high_watermarks(
         &self,
         rules: &[Rule],
     ) -> Result<BTreeMap<Partition, i64>, ScenarioError> {
-        until("the topics can be read", self.limit, async || {
-            let view = self.view().await?;
+        poll_until("the topics can be read", self.limit, async || {
+            let view = self.fetch_metadata().await?;
             self.ends(&view, |partition| {
                 sides_in(rules, &view, &partition.topic).next().is_some()
             })
@@ -123,7 +123,7 @@ impl TopicReader {
     ) -> Result<bool, ScenarioError> {
         let (mut polls, mut last) = (tokio::time::interval(QUIET), None);
         while polls.tick().await < deadline {
-            let ends = Some(self.rule_ends(rules).await?);
+            let ends = Some(self.high_watermarks(rules).await?);
             if ends == last {
                 return Ok(true);
             }
@@ -147,7 +147,7 @@ impl TopicReader {
     ) -> Result<(), ScenarioError> {
         self.list(rules.iter().map(|rule| &rule.input), topics, traffic.now)
             .await?;
-        until("the topics can be read", self.limit, async || {
+        poll_until("the topics can be read", self.limit, async || {
             for group in traffic.groups() {
                 let offsets = self
                     .coordinator(CoordinatorOf::Group, group)
@@ -187,7 +187,7 @@ impl TopicReader {
                 continue;
             };
             // A database may be locked, or lack its table before the first row.
-            let printed = until("the command of a rule succeeds", self.limit, async || {
+            let printed = poll_until("the command of a rule succeeds", self.limit, async || {
                 run_command(command, &self.variables)
                     .await
                     .map_err(Unmet::observed)
@@ -217,21 +217,25 @@ impl TopicReader {
         let unsure = traffic
             .batches
             .iter()
-            .filter(|batch| batch.acked().is_none() || batch.acks == 1);
+            .filter(|batch| batch.acked_offset().is_none() || batch.acks == 1);
         let committed = topics.committed.values().flat_map(BTreeMap::keys);
         let needed: BTreeSet<_> = unsure
             .map(|batch| &batch.partition)
             .chain(committed)
             .map(|partition| &partition.topic)
             .collect();
-        let view = self.view().await?;
+        let view = self.fetch_metadata().await?;
         for partition in partitions(&view) {
             let new = PartitionLog::new(sides_in(rules, &view, &partition.topic));
             if needed.contains(&partition.topic) || !new.sides.is_empty() {
                 let log = topics.logs.entry(partition.clone()).or_insert(new);
                 log.is_complete &= !traffic.deleted_topics.contains(&*partition.topic);
-                self.read_log(&self.leader(&view, &partition).await?, &partition, log)
-                    .await?;
+                self.read_log(
+                    &self.connect_to_leader(&view, &partition).await?,
+                    &partition,
+                    log,
+                )
+                .await?;
             }
         }
         Ok(())
@@ -262,7 +266,7 @@ impl TopicReader {
                 FETCH,
             )
             .with_isolation_level(0);
-            let data = fetched(leader.call(request).await?, topic, index)
+            let data = partition_data(leader.call(request).await?, topic, index)
                 .map_err(|code| Unmet::observed(ErrorCode(code)))?;
             for batch in Batches::new(data.records.unwrap_or_default()) {
                 batch
@@ -281,35 +285,41 @@ impl TopicReader {
     ///
     /// Asking one node is not enough: a recently isolated leader may still report itself, although it lacks the newest
     /// records.
-    pub async fn view(&self) -> Result<ClusterView, Unmet> {
+    pub async fn fetch_metadata(&self) -> Result<ClusterView, Unmet> {
         let asked = self
             .brokers
             .iter()
             .map(|broker| admin::metadata(*broker, None, self.timeout));
         let views = join_all(asked).await.into_iter().flatten();
-        views.reduce(newest).ok_or_else(|| "no node answers".into())
+        views
+            .reduce(merge_views)
+            .ok_or_else(|| "no node answers".into())
     }
 
     /// Connects to the leader of a partition. Fails if the partition has no leader, or the leader does not respond.
-    pub async fn leader(&self, view: &ClusterView, partition: &Partition) -> Result<Admin, Unmet> {
+    pub async fn connect_to_leader(
+        &self,
+        view: &ClusterView,
+        partition: &Partition,
+    ) -> Result<Admin, Unmet> {
         Ok(Admin::connect(self.leader_address(view, partition)?, self.timeout).await?)
     }
 
     /// Connects to the coordinator of `key`, which is a group id or a transactional id. Fails if the coordinator is
     /// unknown or does not respond.
-    pub async fn coordinator(&self, of: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
-        Ok(Admin::connect(self.coordinator_address(of, key).await?, self.timeout).await?)
+    pub async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
+        Ok(Admin::connect(self.coordinator_address(key_type, key).await?, self.timeout).await?)
     }
 
     /// Looks up the address of the coordinator for `key`, which is a group id or a transactional id. Fails if no node
     /// answers, or the coordinator is not known.
     pub async fn coordinator_address(
         &self,
-        of: CoordinatorOf,
+        key_type: CoordinatorOf,
         key: &str,
     ) -> Result<SocketAddr, Unmet> {
-        let (broker, _) = bootstrap::any(&self.brokers, self.timeout).await?;
-        Ok(broker.find_coordinator(of, key).await?.addr)
+        let (broker, _) = bootstrap::connect_any(&self.brokers, self.timeout).await?;
+        Ok(broker.find_coordinator(key_type, key).await?.addr)
     }
 
     fn leader_address(
@@ -331,7 +341,7 @@ impl TopicReader {
     ) -> Result<BTreeMap<Partition, i64>, Unmet> {
         let mut ends = BTreeMap::new();
         for partition in partitions(view).filter(wanted) {
-            let leader = self.leader(view, &partition).await?;
+            let leader = self.connect_to_leader(view, &partition).await?;
             let end = leader
                 .list_offset(&partition.topic, partition.index as u32, OffsetSpec::Latest)
                 .await?;

@@ -17,7 +17,7 @@ pub const SCENARIO: Scenario = Scenario {
     measures_start: true,
     evidence: |_, _| MinimumEvidence {
         acks: RECORDS,
-        ..MinimumEvidence::load()
+        ..MinimumEvidence::acks_only()
     },
     ..Scenario::new(
         "clean-startup",
@@ -30,14 +30,15 @@ const RECORDS: u64 = 30;
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.step("asking every broker");
-    run.all_listed().await?;
-    run.metadata_has_leader().await?;
+    run.wait_for_brokers().await?;
+    run.await_metadata_leader().await?;
 
-    let hello = run.topic("hello", PARTITIONS, &[]).await?;
-    run.load(&hello, LoadProfile::Exactly(RECORDS)).await?;
-    run.all_acked(RECORDS).await?;
+    let hello = run.create_topic("hello", PARTITIONS, &[]).await?;
+    run.start_load(&hello, LoadProfile::Exactly(RECORDS))
+        .await?;
+    run.wait_for_ack_count(RECORDS).await?;
     run.run_final_checks().await?;
 
-    run.metrics_answer().await?;
-    run.delete(&hello).await
+    run.wait_for_metrics().await?;
+    run.delete_and_record(&hello).await
 }

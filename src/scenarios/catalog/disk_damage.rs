@@ -20,7 +20,7 @@ pub const SCENARIO: Scenario = Scenario {
     needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
     settings: &[SMALL_SEGMENTS],
     // Each damaged node is also stopped or killed.
-    evidence: |_, _| MinimumEvidence::faults(2 * FileClass::ALL.len() as u32),
+    evidence: |_, _| MinimumEvidence::with_faults(2 * FileClass::ALL.len() as u32),
     ..Scenario::new(
         "disk-damage",
         "flip a bit and zero 4 KiB in each class of file, node by node",
@@ -34,19 +34,19 @@ const SIZE: usize = 2048;
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(SIZE);
     let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
 
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let nodes = run.nodes();
     let first = rng.random_range(0..nodes.len());
     let nodes = nodes.iter().copied().cycle().skip(first);
     for (class, node) in FileClass::ALL.into_iter().zip(nodes) {
-        run.has_all_files(node).await?;
+        run.wait_for_files(node).await?;
         damage(run, (node, class), rng.random()).await?;
         // A later repair of the same node could hide damage that it has not noticed.
-        run.returns_intact_records(node, &orders).await?;
+        run.wait_until_intact(node, &orders).await?;
     }
-    run.acks("load after the last repair").await?;
+    run.wait_for_acks("load after the last repair").await?;
 
     run.finish().await
 }
@@ -67,7 +67,7 @@ async fn damage(
     let damage = nemesis
         .inject(Fault::Disk(node, DiskFault::Damage { class, seed }))
         .await?;
-    run.end(down).await?;
-    run.all_complete().await?;
-    run.end(damage).await
+    run.end_fault(down).await?;
+    run.await_full_replication().await?;
+    run.end_fault(damage).await
 }

@@ -14,7 +14,7 @@ use crate::supervisor::{DiskFault, Fault};
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::DiskFull],
     needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
-    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "disk-full",
         "fill the leader's disk; the others serve, it catches up",
@@ -26,18 +26,20 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.step("filling the leader's disk");
-    let full = run.leader(TopicPartition(orders.number, 0)).await?;
-    run.phase(Phase::During, true);
+    let full = run
+        .wait_for_leader(TopicPartition(orders.number, 0))
+        .await?;
+    run.enter_phase(Phase::During, true);
     let quota = run
         .nemesis()?
         .inject(Fault::Disk(full, DiskFault::Full))
         .await?;
-    run.replaced(&orders, &[full]).await?;
-    run.falls_behind(full, &orders).await?;
+    run.await_new_leaders(&orders, &[full]).await?;
+    run.wait_until_lagging(full, &orders).await?;
 
-    run.acks("load on the others").await?;
+    run.wait_for_acks("load on the others").await?;
 
-    run.end(quota).await?;
-    run.all_complete().await?;
+    run.end_fault(quota).await?;
+    run.await_full_replication().await?;
     run.finish().await
 }

@@ -18,7 +18,7 @@ use crate::supervisor::{DiskFault, Fault};
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::DiskLoss, FaultKind::Slow],
     needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
-    evidence: |_, _| MinimumEvidence::faults(4).with_expectations(1),
+    evidence: |_, _| MinimumEvidence::with_faults(4).with_expectations(1),
     ..Scenario::new(
         "disk-loss",
         "restart all, one without its data; kill the complete node",
@@ -54,48 +54,51 @@ struct NodeRoles {
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(SIZE);
-    run.create_older_topics(OLDER_TOPICS).await?;
+    run.grow_metadata_log(OLDER_TOPICS).await?;
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
     let parts = parts(run, &orders).await?;
 
     run.step("killing the nodes that fall behind");
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     let early = run.nemesis()?.kill(&parts.behind).await?;
-    run.replaced(&orders, &parts.behind).await?;
-    run.acks("load on the others").await?;
+    run.await_new_leaders(&orders, &parts.behind).await?;
+    run.wait_for_acks("load on the others").await?;
 
-    run.phase(Phase::During, false);
-    let without_complete_logs = run.except_gaps("no majority of the nodes has a complete log");
+    run.enter_phase(Phase::During, false);
+    let without_complete_logs = run.allow_stalls("no majority of the nodes has a complete log");
     let broken = restart_without_a_disk(run, &parts, early).await?;
     let incomplete = [&parts.behind[..], &[parts.lost]].concat();
-    run.hosted_by(&incomplete, &orders).await?;
+    run.wait_until_hosted(&incomplete, &orders).await?;
     run.step("killing the complete nodes");
     let kill = run.nemesis()?.kill(&parts.complete).await?;
     let alone = run.now();
-    let behind = run.lack_records(&incomplete, &orders).await;
-    run.until_after(alone, ALONE).await?;
+    let behind = run.check_replicas_behind(&incomplete, &orders).await;
+    run.wait_until_elapsed(alone, ALONE).await?;
     match behind {
         Ok(()) => run.expect_no_acks(EXPECTATION, alone),
-        Err(why) => run.not_observed(EXPECTATION, why.to_string()),
+        Err(why) => run.record_unchecked(EXPECTATION, why.to_string()),
     }
 
     for fault in broken {
-        run.end(fault).await?;
+        run.end_fault(fault).await?;
     }
-    run.end(kill).await?;
+    run.end_fault(kill).await?;
     drop(without_complete_logs);
     for node in run.nodes() {
-        run.rejoined(node).await?;
+        run.wait_for_rejoin(node).await?;
     }
-    run.in_sync(&orders.name, orders.partitions).await?;
+    run.wait_until_synced(&orders.name, orders.partitions)
+        .await?;
     run.finish().await
 }
 
 /// Assigns the roles. The largest possible minority of the nodes falls behind.
 async fn parts(run: &ScenarioRun, orders: &LoadTopic) -> Result<NodeRoles, ScenarioError> {
-    let leader = run.leader(TopicPartition(orders.number, 0)).await?;
+    let leader = run
+        .wait_for_leader(TopicPartition(orders.number, 0))
+        .await?;
     let down = run.minority_with(leader).len();
-    let mut others = run.others(&[leader]);
+    let mut others = run.nodes_except(&[leader]);
     let behind = others.split_off(others.len() - down);
     let lost = others.pop();
     let lost =
@@ -126,11 +129,11 @@ async fn restart_without_a_disk(
     ];
     for complete in &parts.complete {
         for behind in &parts.behind {
-            broken.push(nemesis.slow(*complete, *behind, FAR).await?);
+            broken.push(nemesis.slow_link(*complete, *behind, FAR).await?);
         }
-        broken.push(nemesis.slow(*complete, parts.lost, NEAR).await?);
+        broken.push(nemesis.slow_link(*complete, parts.lost, NEAR).await?);
     }
-    nemesis.end_early(early).await?;
-    nemesis.end_early(late).await?;
+    nemesis.end_without_waiting(early).await?;
+    nemesis.end_without_waiting(late).await?;
     Ok(broken)
 }

@@ -20,7 +20,7 @@ pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Stop],
     producer_gap: defaults::HANDOVER_OUTAGE,
     evidence: |plan, _| {
-        MinimumEvidence::faults(1)
+        MinimumEvidence::with_faults(1)
             .with_leader_change()
             .with_expectations(if plan.target.is_supervised() { 2 } else { 0 })
     },
@@ -36,11 +36,11 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 
     run.step("stopping the leader");
     let partition = TopicPartition(orders.number, 0);
-    let leader = run.leader(partition).await?;
-    run.phase(Phase::During, true);
+    let leader = run.wait_for_leader(partition).await?;
+    run.enter_phase(Phase::During, true);
     let stop = run.nemesis()?.stop(&[leader]).await?;
-    run.replaced(&orders, &[leader]).await?;
-    run.acks("load on the others").await?;
+    run.await_new_leaders(&orders, &[leader]).await?;
+    run.wait_for_acks("load on the others").await?;
     if run.plan.target.is_supervised() {
         let (code, limit) = (exit_code(run), run.plan.engine.stop_grace().as_secs());
         let what = format!("the node exits with code {code} within {limit} s");
@@ -49,8 +49,8 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         run.expect("leadership moves before the node exits", moved);
     }
 
-    run.end(stop).await?;
-    run.rejoined(leader).await?;
+    run.end_fault(stop).await?;
+    run.wait_for_rejoin(leader).await?;
     run.finish().await
 }
 
@@ -80,7 +80,7 @@ fn ended_well(run: &ScenarioRun, stop: FaultNumber, node: NodeId) -> Result<(), 
     let (signaled, ended, status) = look(run, |history| end_of(history, stop, node))?;
     let took = ended.since(signaled);
     let is_clean = format!("{status} ").starts_with(&format!("exit code {} ", exit_code(run)));
-    if is_clean && took <= run.extended(run.plan.engine.stop_grace(), signaled) {
+    if is_clean && took <= run.extended_timeout(run.plan.engine.stop_grace(), signaled) {
         return Ok(());
     }
     Err(unmet!("{status} after {:.0} ms", millis(took)))
@@ -109,7 +109,7 @@ fn handed_over(
     })?;
     // On a busy machine the run may notice the new leader late, so allow for the machine's measured
     // delays.
-    if moved.since(ended) <= run.extended(Duration::ZERO, signaled) {
+    if moved.since(ended) <= run.extended_timeout(Duration::ZERO, signaled) {
         return Ok(());
     }
     Err(unmet!(

@@ -15,7 +15,7 @@ pub const SCENARIO: Scenario = Scenario {
     is_extended: false,
     faults: &[FaultKind::Kill],
     producer_gap: defaults::FAILOVER_OUTAGE,
-    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "leader-failover",
         "SIGKILL the partition leader under load",
@@ -27,13 +27,15 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
     run.step("killing the leader");
-    let leader = run.leader(TopicPartition(orders.number, 0)).await?;
-    run.phase(Phase::During, true);
+    let leader = run
+        .wait_for_leader(TopicPartition(orders.number, 0))
+        .await?;
+    run.enter_phase(Phase::During, true);
     let kill = run.nemesis()?.kill(&[leader]).await?;
-    run.replaced(&orders, &[leader]).await?;
-    run.acks("load on the remaining nodes").await?;
+    run.await_new_leaders(&orders, &[leader]).await?;
+    run.wait_for_acks("load on the remaining nodes").await?;
 
-    run.end(kill).await?;
-    run.rejoined(leader).await?;
+    run.end_fault(kill).await?;
+    run.wait_for_rejoin(leader).await?;
     run.finish().await
 }

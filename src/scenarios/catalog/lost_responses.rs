@@ -13,7 +13,7 @@ use crate::supervisor::{ClientFault, Fault};
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Client],
     needs: &[Need::AcksAll],
-    evidence: |_, _| MinimumEvidence::faults(ROUNDS),
+    evidence: |_, _| MinimumEvidence::with_faults(ROUNDS),
     ..Scenario::new(
         "lost-responses",
         "drop produce responses; no retry is stored twice",
@@ -28,14 +28,14 @@ const LOST: u32 = 6;
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     let fault = ClientFault::lose_produce_responses(Some(orders.name.to_string()), LOST);
-    let limit = run.limit();
+    let limit = run.progress_timeout();
     for _ in 0..ROUNDS {
         run.step("dropping produce responses");
         let lost = run.nemesis()?.inject(Fault::Client(fault.clone())).await?;
-        run.nemesis()?.wait_until_used(lost, limit).await?;
-        run.acks("load after the retries").await?;
+        run.nemesis()?.wait_until_exhausted(lost, limit).await?;
+        run.wait_for_acks("load after the retries").await?;
     }
     run.finish().await
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::PARTITIONS;
 use crate::client::admin::{Admin, ConfigEntry};
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
 use crate::scenarios::history::{Event, FaultKind, MinimumEvidence, Phase};
 use crate::scenarios::runner::{Scenario, ScenarioRun};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, committed_offsets};
@@ -15,7 +15,7 @@ use crate::scenarios::workload::{LoadProfile, LoadTopic, committed_offsets};
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,
     faults: &[FaultKind::Stop, FaultKind::Kill],
-    evidence: |_, _| MinimumEvidence::faults(2).with_expectations(EXPECTATIONS),
+    evidence: |_, _| MinimumEvidence::with_faults(2).with_expectations(EXPECTATIONS),
     ..Scenario::new(
         "metadata-persistence",
         "stop all, then kill all; topics and offsets survive",
@@ -40,35 +40,35 @@ struct PersistedState {
 }
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    let invoices = run.topic("invoices", 1, &CONFIGS).await?;
-    run.load(&orders, LoadProfile::FullLoad).await?;
-    run.load(
+    let orders = run.create_topic("orders", PARTITIONS, &[]).await?;
+    let invoices = run.create_topic("invoices", 1, &CONFIGS).await?;
+    run.start_load(&orders, LoadProfile::FullLoad).await?;
+    run.start_load(
         &invoices,
         LoadProfile::Exactly(run.plan.messages.div_ceil(10)),
     )
     .await?;
-    run.before().await?;
+    run.begin_initial_phase().await?;
     let nodes = run.nodes();
 
     run.end_all_load().await?;
     let before = remember(run, &orders).await?;
     run.step("stopping all nodes");
-    run.phase(Phase::During, false);
+    run.enter_phase(Phase::During, false);
     let stop = run.nemesis()?.stop(&nodes).await?;
-    run.end(stop).await?;
+    run.end_fault(stop).await?;
     compare(run, &orders, &before, "after all nodes were stopped").await?;
 
-    run.load(&orders, LoadProfile::FullLoad).await?;
-    run.acks("load between the restarts").await?;
+    run.start_load(&orders, LoadProfile::FullLoad).await?;
+    run.wait_for_acks("load between the restarts").await?;
     run.end_all_load().await?;
     let before = remember(run, &orders).await?;
     run.step("killing all nodes");
     let kill = run.nemesis()?.kill(&nodes).await?;
-    run.end(kill).await?;
+    run.end_fault(kill).await?;
     compare(run, &orders, &before, "after all nodes were killed").await?;
 
-    run.load(&orders, LoadProfile::FullLoad).await?;
+    run.start_load(&orders, LoadProfile::FullLoad).await?;
     run.finish().await
 }
 
@@ -79,7 +79,7 @@ async fn compare(
     when: &str,
 ) -> Result<(), ScenarioError> {
     for topic in &run.topics {
-        run.in_sync(&topic.name, topic.partitions).await?;
+        run.wait_until_synced(&topic.name, topic.partitions).await?;
     }
     let now = remember(run, orders).await?;
     let differs = |was: &dyn std::fmt::Debug, is: &dyn std::fmt::Debug| {
@@ -107,16 +107,16 @@ async fn compare(
 }
 
 async fn remember(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, ScenarioError> {
-    until(
+    poll_until(
         "the cluster returns its topics, configs and offsets",
-        run.limit(),
+        run.progress_timeout(),
         async || ask(run, orders).await,
     )
     .await
 }
 
 async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, Unmet> {
-    let views = run.views().await?;
+    let views = run.fetch_metadata().await?;
     let (_, view) = views.first().ok_or("there are no nodes")?;
     let topics = view.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter();

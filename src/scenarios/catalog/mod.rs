@@ -80,12 +80,12 @@ pub fn for_existing_cluster() -> Vec<Scenario> {
 
 /// Upgrades the header of a history file in the old format: marks the checks that do not apply to the recorded scenario
 /// as skipped. Does nothing if the header has the current format or names an unknown scenario.
-pub fn complete_older_header(header: &mut Header) {
+pub fn upgrade_header(header: &mut Header) {
     if let (None, Ok(scenario)) = (header.limits, find(&header.scenario)) {
         let nodes = header.nodes.len() as u16;
         header
             .skipped
-            .extend(scenario.not_applicable(&Target::Fresh(nodes), nodes.into()));
+            .extend(scenario.inapplicable_invariants(&Target::Fresh(nodes), nodes.into()));
     }
 }
 
@@ -94,9 +94,9 @@ async fn load_orders(
     run: &mut ScenarioRun,
     clients: LoadProfile,
 ) -> Result<LoadTopic, ScenarioError> {
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    run.load(&orders, clients).await?;
-    run.before().await?;
+    let orders = run.create_topic("orders", PARTITIONS, &[]).await?;
+    run.start_load(&orders, clients).await?;
+    run.begin_initial_phase().await?;
     Ok(orders)
 }
 

@@ -15,7 +15,7 @@ pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Cut],
     needs: &[Need::ReplicasOnAllNodes],
     producer_gap: defaults::ISOLATION_OUTAGE,
-    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "network-partition",
         "isolate the leader with a minority, then heal",
@@ -27,19 +27,22 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
     // With `--bootstrap` the cluster may be Apache Kafka, whose replaced leaders return stale offsets.
     if run.plan.target.is_supervised() {
-        run.list_offsets(&orders);
+        run.start_offset_polling(&orders);
     }
 
     run.step("isolating the leader from the others");
-    let leader = run.leader(TopicPartition(orders.number, 0)).await?;
+    let leader = run
+        .wait_for_leader(TopicPartition(orders.number, 0))
+        .await?;
     let minority = run.minority_with(leader);
-    let majority = run.others(&minority);
-    run.phase(Phase::During, true);
+    let majority = run.nodes_except(&minority);
+    run.enter_phase(Phase::During, true);
     let cut = run.nemesis()?.partition([&minority, &majority]).await?;
-    run.replaced(&orders, &minority).await?;
-    run.acks("load on the majority's side").await?;
+    run.await_new_leaders(&orders, &minority).await?;
+    run.wait_for_acks("load on the majority's side").await?;
 
-    run.end(cut).await?;
-    run.in_sync(&orders.name, orders.partitions).await?;
+    run.end_fault(cut).await?;
+    run.wait_until_synced(&orders.name, orders.partitions)
+        .await?;
     run.finish().await
 }

@@ -14,7 +14,7 @@ pub const SCENARIO: Scenario = Scenario {
     is_extended: false,
     faults: &[FaultKind::Kill],
     producer_gap: defaults::FOLLOWER_OUTAGE,
-    evidence: |_, _| MinimumEvidence::faults(1),
+    evidence: |_, _| MinimumEvidence::with_faults(1),
     ..Scenario::new(
         "node-failure-recovery",
         "SIGKILL a follower under load, restart it, catch up",
@@ -26,21 +26,21 @@ pub const SCENARIO: Scenario = Scenario {
 const PARTITIONS: u32 = 2;
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
+    let orders = run.create_topic("orders", PARTITIONS, &[]).await?;
     let mut leaders = Vec::new();
-    for partition in orders.all() {
-        leaders.push(run.leader(partition).await?);
+    for partition in orders.all_partitions() {
+        leaders.push(run.wait_for_leader(partition).await?);
     }
-    let follower = run.follower(TopicPartition(orders.number, 0), &leaders)?;
-    run.load(&orders, LoadProfile::FullLoad).await?;
-    run.before().await?;
+    let follower = run.pick_follower(TopicPartition(orders.number, 0), &leaders)?;
+    run.start_load(&orders, LoadProfile::FullLoad).await?;
+    run.begin_initial_phase().await?;
 
     run.step("killing a follower");
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     let kill = run.nemesis()?.kill(&[follower]).await?;
-    run.acks("load without the follower").await?;
+    run.wait_for_acks("load without the follower").await?;
 
-    run.end(kill).await?;
-    run.rejoined(follower).await?;
+    run.end_fault(kill).await?;
+    run.wait_for_rejoin(follower).await?;
     run.finish().await
 }

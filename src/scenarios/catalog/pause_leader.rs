@@ -15,7 +15,7 @@ use crate::scenarios::workload::LoadProfile;
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Pause],
     producer_gap: defaults::PAUSE_OUTAGE,
-    evidence: |_, _| MinimumEvidence::faults(1).with_leader_change(),
+    evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "pause-leader",
         "SIGSTOP the leader, resume it; it sends no stale ack",
@@ -27,22 +27,25 @@ pub const SCENARIO: Scenario = Scenario {
 const ASLEEP: Duration = Duration::from_secs(10);
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    run.load(&orders, LoadProfile::FullLoad).await?;
-    run.load(&orders, LoadProfile::LongTimeout).await?;
-    run.before().await?;
+    let orders = run.create_topic("orders", PARTITIONS, &[]).await?;
+    run.start_load(&orders, LoadProfile::FullLoad).await?;
+    run.start_load(&orders, LoadProfile::LongTimeout).await?;
+    run.begin_initial_phase().await?;
 
     run.step("pausing the leader");
-    let leader = run.leader(TopicPartition(orders.number, 0)).await?;
+    let leader = run
+        .wait_for_leader(TopicPartition(orders.number, 0))
+        .await?;
     let since = run.now();
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     let pause = run.nemesis()?.pause(&[leader]).await?;
-    run.replaced(&orders, &[leader]).await?;
-    run.acks("load while it is paused").await?;
+    run.await_new_leaders(&orders, &[leader]).await?;
+    run.wait_for_acks("load while it is paused").await?;
     run.step("keeping it paused");
-    run.until_after(since, ASLEEP).await?;
+    run.wait_until_elapsed(since, ASLEEP).await?;
 
-    run.end(pause).await?;
-    run.in_sync(&orders.name, orders.partitions).await?;
+    run.end_fault(pause).await?;
+    run.wait_until_synced(&orders.name, orders.partitions)
+        .await?;
     run.finish().await
 }

@@ -19,7 +19,7 @@ pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Stop, FaultKind::Kill, FaultKind::PowerLoss],
     needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
     // One stop at the beginning, then a kill and a power loss for each cut.
-    evidence: |_, _| MinimumEvidence::faults(1 + 2 * CUTS),
+    evidence: |_, _| MinimumEvidence::with_faults(1 + 2 * CUTS),
     ..Scenario::new(
         "power-loss",
         "kill all and drop unsynced writes; no acked record is lost",
@@ -35,22 +35,23 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.step("restarting all nodes, to record what they sync");
     let stop = run.nemesis()?.stop(&nodes).await?;
     for node in &nodes {
-        let recorded = run.nemesis()?.handle()?.dir().record_syncs(*node);
-        recorded.map_err(|error| ControlError::of_disk(*node, &error))?;
+        let recorded = run.nemesis()?.handle()?.dir().enable_sync_tracking(*node);
+        recorded.map_err(|error| ControlError::from_disk_error(*node, &error))?;
     }
-    run.end(stop).await?;
+    run.end_fault(stop).await?;
 
     let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     for _ in 0..CUTS {
         run.step("cutting the power of all nodes");
         let kill = run.nemesis()?.kill(&nodes).await?;
         let cut = run.nemesis()?.cut_power(&nodes, rng.random()).await?;
-        run.end(kill).await?;
-        run.end(cut).await?;
-        run.in_sync(&orders.name, orders.partitions).await?;
-        run.acks("load after the cut").await?;
+        run.end_fault(kill).await?;
+        run.end_fault(cut).await?;
+        run.wait_until_synced(&orders.name, orders.partitions)
+            .await?;
+        run.wait_for_acks("load after the cut").await?;
     }
 
     run.finish().await

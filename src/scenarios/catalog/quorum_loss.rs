@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::load_orders;
 use crate::client::{ErrorCode, admin};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, unmet, until_now};
+use crate::scenarios::error::{ScenarioError, unmet, until_sync};
 use crate::scenarios::history::{
     FaultKind, History, Micros, MinimumEvidence, Phase, ProduceOutcome, TopicPartition,
 };
@@ -17,7 +17,7 @@ use crate::scenarios::workload::LoadProfile;
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill],
     needs: &[Need::AcksAll],
-    evidence: |_, _| MinimumEvidence::faults(1).with_expectations(1),
+    evidence: |_, _| MinimumEvidence::with_faults(1).with_expectations(1),
     ..Scenario::new(
         "quorum-loss",
         "kill the majority; writes are rejected; restart it",
@@ -38,30 +38,34 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     // Keep a node running that leads a partition. Followers reject writes even if there is a
     // majority, so only the errors of a leader show that the majority is missing.
     let mut leaders = Vec::new();
-    for partition in orders.all() {
-        leaders.push(run.leader(partition).await?);
+    for partition in orders.all_partitions() {
+        leaders.push(run.wait_for_leader(partition).await?);
     }
-    let survivors = run.minority_of(&leaders);
-    let majority = run.others(&survivors);
-    run.phase(Phase::During, false);
+    let survivors = run.pick_minority(&leaders);
+    let majority = run.nodes_except(&survivors);
+    run.enter_phase(Phase::During, false);
     let kill = run.nemesis()?.kill(&majority).await?;
     let killed_at = run.now();
     run.step("writing without a quorum");
-    let rejected = until_now("writes without a quorum are rejected", run.limit(), || {
-        let recorder = &run.context.recorder;
-        let refused = recorder.with_history(|history| refusals(history, &survivors, killed_at));
-        let answered = orders.all().map(|partition| {
-            recorder.with_history(|history| answers(history, partition, &survivors, killed_at))
-        });
-        let answered = answered.min().unwrap_or(0);
-        if refused >= REFUSALS && answered >= ANSWERS {
-            return Ok(());
-        }
-        Err(unmet!(
-            "{refused} of {REFUSALS} writes were rejected; the slowest partition returned \
+    let rejected = until_sync(
+        "writes without a quorum are rejected",
+        run.progress_timeout(),
+        || {
+            let recorder = &run.context.recorder;
+            let refused = recorder.with_history(|history| refusals(history, &survivors, killed_at));
+            let answered = orders.all_partitions().map(|partition| {
+                recorder.with_history(|history| answers(history, partition, &survivors, killed_at))
+            });
+            let answered = answered.min().unwrap_or(0);
+            if refused >= REFUSALS && answered >= ANSWERS {
+                return Ok(());
+            }
+            Err(unmet!(
+                "{refused} of {REFUSALS} writes were rejected; the slowest partition returned \
                  {answered} of {ANSWERS} responses"
-        ))
-    })
+            ))
+        },
+    )
     .await;
     for node in &majority {
         if admin::metadata(run.context.brokers[node], Some(&[]), Duration::from_secs(1))
@@ -76,11 +80,12 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     rejected?;
     run.expect_no_acks("no write is acked without a quorum", killed_at);
 
-    run.end(kill).await?;
+    run.end_fault(kill).await?;
     for node in &majority {
-        run.rejoined(*node).await?;
+        run.wait_for_rejoin(*node).await?;
     }
-    run.in_sync(&orders.name, orders.partitions).await?;
+    run.wait_until_synced(&orders.name, orders.partitions)
+        .await?;
     run.finish().await
 }
 

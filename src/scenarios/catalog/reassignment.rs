@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use super::PARTITIONS;
 use crate::client::ErrorCode;
 use crate::model::{Capability, NodeId};
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
 use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
 use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::scenarios::workload::LoadProfile;
@@ -17,7 +17,7 @@ use crate::scenarios::workload::LoadProfile;
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::Slow],
     needs: &[Need::NewCluster, Need::Engine(Capability::RaftGroups)],
-    evidence: |_, _| MinimumEvidence::faults(3).with_leader_change(),
+    evidence: |_, _| MinimumEvidence::with_faults(3).with_leader_change(),
     ..Scenario::new(
         "reassignment",
         "move replicas away and back, with a kill and a cancellation",
@@ -33,13 +33,13 @@ const DOWN_FOR: Duration = Duration::from_secs(1);
 const CANCELLATIONS: usize = 5;
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let orders = run.movable_topic("orders", PARTITIONS).await?;
-    run.load(&orders, LoadProfile::ReducedLoad).await?;
-    run.before().await?;
+    let orders = run.create_movable_topic("orders", PARTITIONS).await?;
+    run.start_load(&orders, LoadProfile::ReducedLoad).await?;
+    run.begin_initial_phase().await?;
     let original = run.placements(&[&orders.name]).await?;
     let nodes = run.nodes();
 
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     for replicas in [&nodes[..1], &nodes[1..2], &nodes[..2]] {
         run.step(&format!(
             "moving every partition to {} of the nodes",
@@ -51,7 +51,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.move_replicas(nodes[0], &original).await?;
     move_back_to_a_node_that_was_down(run, &original).await?;
     cancel_after_the_voters_have_left(run, &original[0]).await?;
-    run.acks("load after the last move").await?;
+    run.wait_for_acks("load after the last move").await?;
 
     run.finish().await
 }
@@ -59,7 +59,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 fn all_on(partitions: &[Placement], replicas: &[NodeId]) -> Vec<Placement> {
     partitions
         .iter()
-        .map(|partition| partition.on(replicas))
+        .map(|partition| partition.with_replicas(replicas))
         .collect()
 }
 
@@ -77,23 +77,23 @@ async fn move_back_to_a_node_that_was_down(
     let stale_kill = run.nemesis()?.kill(&[stale]).await?;
     run.move_replicas(complete, &all_on(original, &[complete]))
         .await?;
-    run.acks("load on one replica").await?;
+    run.wait_for_acks("load on one replica").await?;
 
     run.step(&format!("moving them back, and killing {complete}"));
-    let _exception = run.except_gaps("the only complete replica is slow, and then down");
+    let _exception = run.allow_stalls("the only complete replica is slow, and then down");
     let mut slow_links = Vec::new();
-    for node in run.others(&[complete, stale]) {
-        slow_links.push(run.nemesis()?.slow(complete, node, SLOW_BY).await?);
+    for node in run.nodes_except(&[complete, stale]) {
+        slow_links.push(run.nemesis()?.slow_link(complete, node, SLOW_BY).await?);
     }
     run.start_moves(complete, original).await?;
     let kill = run.nemesis()?.kill(&[complete]).await?;
     for link in slow_links {
-        run.nemesis()?.end_early(link).await?;
+        run.nemesis()?.end_without_waiting(link).await?;
     }
-    run.end(stale_kill).await?;
-    run.until_after(run.now(), DOWN_FOR).await?;
-    run.end(kill).await?;
-    run.expect_in_time(run.moves_end(complete, original).await)
+    run.end_fault(stale_kill).await?;
+    run.wait_until_elapsed(run.now(), DOWN_FOR).await?;
+    run.end_fault(kill).await?;
+    run.expect_in_time(run.wait_for_reassignments(complete, original).await)
 }
 
 /// Cancels a move in its last step, when the Raft group has lost the replicas that the metadata still lists.
@@ -102,21 +102,25 @@ async fn cancel_after_the_voters_have_left(
     original: &Placement,
 ) -> Result<(), ScenarioError> {
     run.step("cancelling a move in its last step");
-    let (mover, node) = (run.mover(), original.replicas[0]);
+    let (mover, node) = (run.reassignment_client(), original.replicas[0]);
     let original = std::slice::from_ref(original);
     for _ in 0..CANCELLATIONS {
         run.start_moves(node, &all_on(original, &[node])).await?;
-        until("the other voters leave", run.limit(), async || {
-            let voters = run.voters(node, &original[0]).await?;
-            (voters == [node])
-                .then_some(())
-                .ok_or_else(|| unmet!("the voters are {voters:?}"))
-        })
+        poll_until(
+            "the other voters leave",
+            run.progress_timeout(),
+            async || {
+                let voters = run.voters(node, &original[0]).await?;
+                (voters == [node])
+                    .then_some(())
+                    .ok_or_else(|| unmet!("the voters are {voters:?}"))
+            },
+        )
         .await?;
         let has_ended = ErrorCode(ResponseError::NoReassignmentInProgress.code());
-        let is_cancelled = until(
+        let is_cancelled = poll_until(
             "the cancellation is answered",
-            run.limit(),
+            run.progress_timeout(),
             async || match mover.cancel(node, &original[0]).await {
                 Ok(()) => Ok(true),
                 Err(error) if error.code() == Some(has_ended) => Ok(false),
@@ -124,11 +128,11 @@ async fn cancel_after_the_voters_have_left(
             },
         );
         if is_cancelled.await? {
-            return run.expect_in_time(run.moves_end(node, original).await);
+            return run.expect_in_time(run.wait_for_reassignments(node, original).await);
         }
         run.move_replicas(node, original).await?;
     }
-    run.not_observed(
+    run.record_unchecked(
         "a cancellation restores the replicas",
         String::from("each move had ended already"),
     );

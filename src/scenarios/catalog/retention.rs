@@ -16,7 +16,7 @@ pub const SCENARIO: Scenario = Scenario {
     settings: &[SMALL_SEGMENTS, ("log.retention.check.interval.ms", "5000")],
     evidence: |plan, _| MinimumEvidence {
         keeps: Some(keeps(plan)),
-        ..MinimumEvidence::faults(KILLS)
+        ..MinimumEvidence::with_faults(KILLS)
     },
     ..Scenario::new(
         "retention",
@@ -46,21 +46,23 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(LEAST_SIZE);
     let limit = KEPT_BYTES.to_string();
     let configs = [("retention.bytes", limit.as_str())];
-    let orders = run.topic("orders", PARTITIONS, &configs).await?;
-    run.load(&orders, LoadProfile::ReducedLoad).await?;
-    run.before().await?;
-    run.records_expire(&orders).await?;
+    let orders = run.create_topic("orders", PARTITIONS, &configs).await?;
+    run.start_load(&orders, LoadProfile::ReducedLoad).await?;
+    run.begin_initial_phase().await?;
+    run.wait_for_retention(&orders).await?;
 
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     for _ in 0..KILLS {
-        let leader = run.leader(TopicPartition(orders.number, 0)).await?;
-        let follower = run.follower(TopicPartition(orders.number, 0), &[leader])?;
+        let leader = run
+            .wait_for_leader(TopicPartition(orders.number, 0))
+            .await?;
+        let follower = run.pick_follower(TopicPartition(orders.number, 0), &[leader])?;
         run.step("killing a follower");
         let kill = run.nemesis()?.kill(&[follower]).await?;
-        run.end(kill).await?;
-        run.rejoined(follower).await?;
+        run.end_fault(kill).await?;
+        run.wait_for_rejoin(follower).await?;
     }
-    run.acks("load after the last restart").await?;
+    run.wait_for_acks("load after the last restart").await?;
 
     run.finish().await
 }

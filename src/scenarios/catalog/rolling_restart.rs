@@ -12,7 +12,7 @@ use crate::scenarios::workload::LoadProfile;
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Stop],
     producer_gap: defaults::HANDOVER_OUTAGE,
-    evidence: |_, nodes| MinimumEvidence::faults(nodes as u32).with_leader_change(),
+    evidence: |_, nodes| MinimumEvidence::with_faults(nodes as u32).with_leader_change(),
     ..Scenario::new(
         "rolling-restart",
         "restart each node in turn, under load",
@@ -23,16 +23,17 @@ pub const SCENARIO: Scenario = Scenario {
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     for node in run.nodes() {
         run.step(&format!("restarting {node}"));
         let stop = run.nemesis()?.stop(&[node]).await?;
-        run.replaced(&orders, &[node]).await?;
-        run.end(stop).await?;
-        run.rejoined(node).await?;
-        run.in_sync(&orders.name, orders.partitions).await?;
+        run.await_new_leaders(&orders, &[node]).await?;
+        run.end_fault(stop).await?;
+        run.wait_for_rejoin(node).await?;
+        run.wait_until_synced(&orders.name, orders.partitions)
+            .await?;
     }
-    run.acks("load after the last restart").await?;
+    run.wait_for_acks("load after the last restart").await?;
 
     run.finish().await
 }

@@ -16,7 +16,7 @@ use crate::scenarios::workload::{LoadProfile, LoadTopic};
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Cut, FaultKind::Kill],
     needs: &[Need::ReplicasOnAllNodes, Need::Engine(Capability::Search)],
-    evidence: |_, _| MinimumEvidence::faults(2).with_leader_change(),
+    evidence: |_, _| MinimumEvidence::with_faults(2).with_leader_change(),
     ..Scenario::new(
         "search-after-failover",
         "kill and isolate leaders; search matches the log",
@@ -29,19 +29,19 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let searchable = [("searchable.enabled", "true")];
-    let logs = run.topic("logs", PARTITIONS, &searchable).await?;
-    run.search_along(&logs)?;
-    run.load(&logs, LoadProfile::FullLoad).await?;
-    run.before().await?;
+    let logs = run.create_topic("logs", PARTITIONS, &searchable).await?;
+    run.start_searchers(&logs)?;
+    run.start_load(&logs, LoadProfile::FullLoad).await?;
+    run.begin_initial_phase().await?;
 
     run.step("killing the leader");
-    let leader = run.leader(TopicPartition(logs.number, 0)).await?;
-    run.phase(Phase::During, true);
+    let leader = run.wait_for_leader(TopicPartition(logs.number, 0)).await?;
+    run.enter_phase(Phase::During, true);
     let kill = run.nemesis()?.kill(&[leader]).await?;
-    run.replaced(&logs, &[leader]).await?;
-    run.acks("load on the remaining nodes").await?;
-    run.end(kill).await?;
-    run.rejoined(leader).await?;
+    run.await_new_leaders(&logs, &[leader]).await?;
+    run.wait_for_acks("load on the remaining nodes").await?;
+    run.end_fault(kill).await?;
+    run.wait_for_rejoin(leader).await?;
     cut_off(run, &logs).await?;
 
     run.finish().await?;
@@ -51,14 +51,14 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 /// Isolates a leader. Search must never return records that the leader appends without a majority.
 async fn cut_off(run: &mut ScenarioRun, logs: &LoadTopic) -> Result<(), ScenarioError> {
     run.step("isolating a leader from the others");
-    let leader = run.leader(TopicPartition(logs.number, 0)).await?;
+    let leader = run.wait_for_leader(TopicPartition(logs.number, 0)).await?;
     let minority = run.minority_with(leader);
-    let majority = run.others(&minority);
+    let majority = run.nodes_except(&minority);
     let cut = run.nemesis()?.partition([&minority, &majority]).await?;
-    run.replaced(logs, &minority).await?;
-    run.acks("load on the majority's side").await?;
+    run.await_new_leaders(logs, &minority).await?;
+    run.wait_for_acks("load on the majority's side").await?;
     run.search_newest(logs, leader).await?;
-    run.end(cut).await?;
-    run.in_sync(&logs.name, logs.partitions).await?;
+    run.end_fault(cut).await?;
+    run.wait_until_synced(&logs.name, logs.partitions).await?;
     Ok(())
 }

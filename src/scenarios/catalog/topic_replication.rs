@@ -15,7 +15,7 @@ pub const SCENARIO: Scenario = Scenario {
     clients: &[(ClientKind::Consumer, 0)],
     evidence: |plan, _| MinimumEvidence {
         acks: plan.messages.min(LEAST_ACKS),
-        ..MinimumEvidence::load()
+        ..MinimumEvidence::acks_only()
     },
     ..Scenario::new(
         "topic-replication",
@@ -26,10 +26,11 @@ pub const SCENARIO: Scenario = Scenario {
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let wanted = run.plan.messages;
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    let before = run.context.recorder.acked();
-    run.load(&orders, LoadProfile::Exactly(wanted)).await?;
+    let orders = run.create_topic("orders", PARTITIONS, &[]).await?;
+    let before = run.context.recorder.acked_count();
+    run.start_load(&orders, LoadProfile::Exactly(wanted))
+        .await?;
     run.step("sending");
-    run.all_acked(wanted + before).await?;
+    run.wait_for_ack_count(wanted + before).await?;
     run.run_final_checks().await
 }

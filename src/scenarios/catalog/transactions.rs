@@ -24,7 +24,7 @@ pub const SCENARIO: Scenario = Scenario {
         Invariant::OneOwnerPerGeneration,
         "the clients of this scenario choose their partitions themselves",
     )],
-    evidence: |_, nodes| MinimumEvidence::faults(nodes as u32).with_leader_change(),
+    evidence: |_, nodes| MinimumEvidence::with_faults(nodes as u32).with_leader_change(),
     ..Scenario::new(
         "transactions",
         "kill each node; every record is processed exactly once",
@@ -37,25 +37,27 @@ pub const SCENARIO: Scenario = Scenario {
 const SIZE: usize = 2048;
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let orders = run.topic("orders", PARTITIONS, &[]).await?;
-    let invoices = run.topic("invoices", PARTITIONS, &[]).await?;
-    run.load(&orders, LoadProfile::ReducedIdempotent).await?;
+    let orders = run.create_topic("orders", PARTITIONS, &[]).await?;
+    let invoices = run.create_topic("invoices", PARTITIONS, &[]).await?;
+    run.start_load(&orders, LoadProfile::ReducedIdempotent)
+        .await?;
     run.enlarge_records(SIZE);
-    run.process(&orders, &invoices);
-    run.before().await?;
+    run.start_processors(&orders, &invoices);
+    run.begin_initial_phase().await?;
 
     run.keep_transaction_open(&orders, &invoices).await?;
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     for node in run.nodes() {
         run.step(&format!("killing {node}"));
         let kill = run.nemesis()?.kill(&[node]).await?;
-        run.replaced(&invoices, &[node]).await?;
-        run.acks("transactions on the remaining nodes").await?;
-        run.end(kill).await?;
-        run.rejoined(node).await?;
-        run.end_transactions();
+        run.await_new_leaders(&invoices, &[node]).await?;
+        run.wait_for_acks("transactions on the remaining nodes")
+            .await?;
+        run.end_fault(kill).await?;
+        run.wait_for_rejoin(node).await?;
+        run.abort_open_transactions();
     }
 
     run.finish().await?;
-    run.read_stable(&invoices).await
+    run.read_committed_records(&invoices).await
 }

@@ -47,12 +47,12 @@ impl Conclusion {
     }
 
     /// The name in capitals, such as `EXPECTED LOSS`.
-    pub fn word(self) -> String {
+    pub fn uppercase_name(self) -> String {
         self.name().to_uppercase().replace('-', " ")
     }
 
     /// Returns the emoji that represents this result in report summaries.
-    pub fn sign(self) -> &'static str {
+    pub fn emoji(self) -> &'static str {
         match self {
             Self::Pass => "✅",
             Self::Fail => "❌",

@@ -12,20 +12,20 @@ use crate::scenarios::Invariant;
 use crate::scenarios::history::{History, Phase, ProduceOutcome};
 
 /// Checks `history` a second time, now tolerating the loss of acked records, because some engines are allowed to lose
-/// them during faults. The returned report marks the loss as expected. `strict` has the record counts from the first
-/// check, which tolerated no loss.
+/// them during faults. The returned report marks the loss as expected. `strict_counts` has the record counts from the
+/// first check, which tolerated no loss.
 ///
 /// Returns `None` if the first check stands: the engine allows no loss, no record was lost, or no injected fault is
 /// known to have taken effect.
-pub fn check(history: &History, strict: Counts) -> Option<CheckReport> {
+pub fn check(history: &History, strict_counts: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
-    let lost = strict
+    let lost = strict_counts
         .lost
         .filter(|lost| *lost > 0 && history.faults.iter().any(|fault| fault.proven.is_some()))?;
     let mut report = check_strictly(&without_lost_acks(history));
     report.counts = Counts {
         reordered: report.counts.reordered,
-        ..strict
+        ..strict_counts
     };
     let reason = format!("{lost} acked records were lost, which is allowed: {why}");
     for it in &mut report.invariants {

@@ -220,65 +220,73 @@ impl<'a> ViolationLog<'a> {
         }
     }
 
-    /// Records a violation of the checked invariant at `place`. `what` receives the name of the partition in `place`
-    /// (empty if there is none), and returns the description. Only the first [`KEPT`] violations are described; later
-    /// ones are just counted.
-    pub fn broken(&mut self, place: ViolationLocation, what: impl FnOnce(&str) -> String) {
+    /// Records a violation of the checked invariant at `location`. `describe` receives the name of the partition in
+    /// `location` (empty if there is none), and returns the description. Only the first [`KEPT`] violations are
+    /// described; later ones are just counted.
+    pub fn record_violation(
+        &mut self,
+        location: ViolationLocation,
+        describe: impl FnOnce(&str) -> String,
+    ) {
         self.broken += 1;
         if self.anomalies.len() >= KEPT {
             return;
         }
         let history = self.history;
-        let partition = place.partition.map(|partition| history.name_of(partition));
+        let partition = location
+            .partition
+            .map(|partition| history.name_of(partition));
         self.anomalies.push(Violation {
             invariant: self.invariant,
-            what: what(partition.as_deref().unwrap_or_default()),
+            what: describe(partition.as_deref().unwrap_or_default()),
             partition,
-            offset: place.offset,
-            value: place.value.map(|value| value.to_string()),
-            evidence: related_events::around(history, place),
+            offset: location.offset,
+            value: location.value.map(|value| value.to_string()),
+            evidence: related_events::find_related(history, location),
             repeat: history.header.repeat.clone(),
         });
     }
 
-    /// Records that the history lacks data needed to check this invariant; `what` describes that data. The check's
+    /// Records that the history lacks data needed to check this invariant; `describe` says which data. The check's
     /// result is then "unknown", unless it finds a violation.
-    pub fn missing_evidence(&mut self, what: impl FnOnce() -> String) {
+    pub fn record_missing_evidence(&mut self, describe: impl FnOnce() -> String) {
         if self.missing_evidence.len() < REMARKS {
-            self.missing_evidence.push(what());
+            self.missing_evidence.push(describe());
         }
     }
 
-    /// Reports an invariant violation at `place`. `what` builds the message from the partition's name.
+    /// Reports an invariant violation at `location`. `message` builds its text from the partition's name.
     ///
     /// If the run's event history is truncated, reports missing evidence instead, because an unrecorded request could
     /// explain the apparent violation.
-    pub fn broken_unless_truncated(
+    pub fn report_unless_truncated(
         &mut self,
-        place: ViolationLocation,
-        what: impl FnOnce(&str) -> String,
+        location: ViolationLocation,
+        message: impl FnOnce(&str) -> String,
     ) {
         if self.history.end.is_some() {
-            return self.broken(place, what);
+            return self.record_violation(location, message);
         }
         let history = self.history;
-        self.missing_evidence(|| {
-            let partition = place.partition.map(|partition| history.name_of(partition));
-            what(&partition.unwrap_or_default()) + ", as far as the truncated history shows"
+        self.record_missing_evidence(|| {
+            let partition = location
+                .partition
+                .map(|partition| history.name_of(partition));
+            message(&partition.unwrap_or_default()) + ", as far as the truncated history shows"
         });
     }
 
     /// Adds an informational note to this invariant check, without affecting whether it passes. Only the first
     /// `REMARKS` notes are kept.
-    pub fn remark(&mut self, what: String) {
+    pub fn add_note(&mut self, note: String) {
         if self.remarks.len() < REMARKS {
-            self.remarks.push(what);
+            self.remarks.push(note);
         }
     }
 
     /// Builds the invariant's report: failed after any violation, unknown if evidence is missing or nothing was
     /// examined, and passed otherwise.
-    pub fn conclude(mut self) -> InvariantReport {
+    pub fn into_report(mut self) -> InvariantReport {
         let nothing = self.examined == 0 && self.broken == 0;
         if nothing && self.missing_evidence.is_empty() {
             self.missing_evidence

@@ -5,7 +5,7 @@ use crate::scenarios::history::{EndReason, History, Micros, Phase, PhaseMark, To
 
 /// Returns the reasons why the recorded run proves too little to count as passed, such as too few acked records. The
 /// list is empty if the run proves enough.
-pub fn unmet(history: &History) -> Vec<String> {
+pub fn missing_evidence(history: &History) -> Vec<String> {
     let mut reasons: Vec<String> = ending(history).into_iter().collect();
     reasons.extend(faults(history));
     reasons.extend(acks(history));

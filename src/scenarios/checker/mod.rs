@@ -43,7 +43,7 @@ fn check_strictly(history: &History) -> CheckReport {
     let invariants = Invariant::ALL.map(|invariant| check(invariant, &facts));
     let mut reasons = reasons(&invariants, InvariantResult::Failed);
     let failed = !reasons.is_empty();
-    reasons.extend(minimum_evidence::unmet(history));
+    reasons.extend(minimum_evidence::missing_evidence(history));
     reasons.extend(self::reasons(&invariants, InvariantResult::Unknown));
     CheckReport {
         verdict: match (failed, reasons.is_empty()) {
@@ -62,11 +62,11 @@ fn check_strictly(history: &History) -> CheckReport {
 fn check(invariant: Invariant, facts: &HistoryIndex<'_>) -> InvariantReport {
     let mut findings = ViolationLog::new(invariant, facts);
     let header = &facts.history.header;
-    let excepted = header.exception(invariant);
+    let excepted = header.exemption_reason(invariant);
     if excepted.is_none() {
         invariants::check(invariant, facts, &mut findings);
     }
-    let report = findings.conclude();
+    let report = findings.into_report();
     let skipped = header.skipped.iter().find(|one| one.invariant == invariant);
     match excepted.or(skipped.map(|skipped| skipped.why.as_str())) {
         Some(why) if report.result != InvariantResult::Failed => InvariantReport {
@@ -99,7 +99,7 @@ fn counts(facts: &HistoryIndex<'_>, invariants: &[InvariantReport]) -> Counts {
     };
     let sent = !facts.sent.is_empty();
     let unknown = facts.sent.iter();
-    let unknown = unknown.filter(|value| value.acked().is_none() && !value.is_rejected());
+    let unknown = unknown.filter(|value| value.ack_event_index().is_none() && !value.is_rejected());
     let acked = |presence| {
         broken(Invariant::AckedIsDurable)?;
         let acked = facts.acked.iter();

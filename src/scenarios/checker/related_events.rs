@@ -12,22 +12,22 @@ use crate::scenarios::history::{
 /// Limits the number of events of each kind that are reported for a violation.
 const KEPT: usize = 8;
 
-/// Returns the recorded events that help explain an invariant violation at `place`, sorted by time. They include the
+/// Returns the recorded events that help explain an invariant violation at `location`, sorted by time. They include the
 /// writes and reads of the affected record, faults, and leader changes.
-pub fn around(history: &History, mut place: ViolationLocation) -> Vec<RelatedEvent> {
-    place.value = place.value.or_else(|| acked_at(history, place));
-    let mut found = writes(history, place);
-    found.extend(reads(history, place));
-    found.extend(transactions(history, place));
-    found.extend(groups(history, place));
-    found.extend(replicas(history, place));
+pub fn find_related(history: &History, mut location: ViolationLocation) -> Vec<RelatedEvent> {
+    location.value = location.value.or_else(|| acked_at(history, location));
+    let mut found = writes(history, location);
+    found.extend(reads(history, location));
+    found.extend(transactions(history, location));
+    found.extend(groups(history, location));
+    found.extend(replicas(history, location));
     // If the violation has neither an offset nor a time, all faults may be relevant.
-    let has_moment = place.offset.is_some() || place.moment.is_some();
+    let has_moment = location.offset.is_some() || location.moment.is_some();
     let moments = found.iter().filter(|_| has_moment);
     let moments = moments.map(|event| event.at);
     let (from, to) = (moments.clone().min(), moments.max());
     found.extend(faults(history, from, to));
-    found.extend(leaders(history, place.partition));
+    found.extend(leaders(history, location.partition));
     found.sort();
     found
 }
@@ -35,7 +35,7 @@ pub fn around(history: &History, mut place: ViolationLocation) -> Vec<RelatedEve
 fn acked_at(history: &History, place: ViolationLocation) -> Option<ValueId> {
     let (partition, offset) = (place.partition?, place.offset?);
     history.attempts.iter().find_map(|attempt| {
-        let base = attempt.acked()?;
+        let base = attempt.acked_offset()?;
         let there =
             attempt.partition == partition && (base..=attempt.last_offset()?).contains(&offset);
         there.then(|| ValueId(attempt.values.0.0 + (offset - base) as u64))

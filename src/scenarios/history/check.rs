@@ -149,7 +149,7 @@ fn check_attempt(attempt: &ProduceAttempt) -> Result<(), EventError> {
     let values = u64::from(attempt.values.1);
     count("values", values, 1, u64::from(MAX_BATCH))?;
     numbers(attempt.values)?;
-    attempt.acked().map_or(Ok(()), offset)
+    attempt.acked_offset().map_or(Ok(()), offset)
 }
 
 fn check_replica(replica: &ReplicaRead) -> Result<(), EventError> {

@@ -229,14 +229,14 @@ pub struct Expectation {
 }
 
 impl Expectation {
-    /// Creates the record of a scenario assertion that failed at time `at`. `what` says what was expected, and `why`
-    /// says what happened instead.
-    pub fn broken(at: Micros, what: &str, why: String) -> Self {
+    /// Creates the record of a scenario assertion that failed at time `at`. `description` says what was expected, and
+    /// `reason` says what happened instead.
+    pub fn broken(at: Micros, description: &str, reason: String) -> Self {
         Self {
             at,
             began: None,
-            what: what.to_owned(),
-            found: ExpectationResult::Broken { why },
+            what: description.to_owned(),
+            found: ExpectationResult::Broken { why: reason },
         }
     }
 }

@@ -46,7 +46,7 @@ pub struct Header {
 impl Header {
     /// Returns the reason why the broker implementation under test is exempt from `invariant`, or `None` if it is not
     /// exempt.
-    pub fn exception(&self, invariant: Invariant) -> Option<&str> {
+    pub fn exemption_reason(&self, invariant: Invariant) -> Option<&str> {
         let mut excepted = self.engine.iter().flat_map(|engine| &engine.excepted);
         let found = excepted.find(|excepted| excepted.invariant == invariant);
         found.map(|excepted| excepted.why.as_str())
@@ -101,18 +101,19 @@ pub struct MinimumEvidence {
 
 impl MinimumEvidence {
     /// Returns what a scenario without faults must record before it can pass: only a minimum number of acks.
-    pub fn load() -> Self {
+    pub fn acks_only() -> Self {
         Self {
             acks: LEAST_ACKS,
             ..Self::default()
         }
     }
 
-    /// Returns what a scenario must record before it can pass: at least `LEAST_ACKS` acks and `faults` injected faults.
-    pub fn faults(faults: u32) -> Self {
+    /// Returns what a scenario must record before it can pass: at least `LEAST_ACKS` acks and `min_faults` injected
+    /// faults.
+    pub fn with_faults(min_faults: u32) -> Self {
         Self {
-            faults,
-            ..Self::load()
+            faults: min_faults,
+            ..Self::acks_only()
         }
     }
 
@@ -123,11 +124,11 @@ impl MinimumEvidence {
         own.map(|(_, topic)| *topic).collect()
     }
 
-    /// Returns the offset below which the scenario allows retention to delete records. `end` is the partition's log end
-    /// offset. Returns 0 if all records must be kept.
-    pub fn may_expire(&self, end: i64) -> i64 {
+    /// Returns the offset below which the scenario allows retention to delete records, for a partition whose log ends
+    /// at `log_end`. Returns 0 if all records must be kept.
+    pub fn retention_bound(&self, log_end: i64) -> i64 {
         let keeps = self.keeps.and_then(|keeps| i64::try_from(keeps).ok());
-        keeps.map_or(0, |keeps| (end - keeps).max(0))
+        keeps.map_or(0, |keeps| (log_end - keeps).max(0))
     }
 
     /// Sets how many scenario-specific assertions a run must evaluate before it can pass.

@@ -44,7 +44,7 @@ pub use header::{
 };
 pub use progress::{
     ClientKind, ClientSpan, DelaySource, GapException, GapLimits, LoadClient, MachineDelay,
-    MemberLost, extension,
+    MemberLost, time_limit_extension,
 };
 pub use requests::{
     AssignmentId, BatchIdentity, Commit, CommitOutcome, CommittedOffset, LeaderEpochStart,
@@ -211,8 +211,11 @@ impl History {
     }
 
     /// When the topic with this index in `self.topics` was deleted. `None` if it was not.
-    pub fn deleted_at(&self, topic: u32) -> Option<Micros> {
-        let deleted = self.deleted.iter().find(|deleted| deleted.topic == topic);
+    pub fn deleted_at(&self, topic_index: u32) -> Option<Micros> {
+        let deleted = self
+            .deleted
+            .iter()
+            .find(|deleted| deleted.topic == topic_index);
         deleted.map(|deleted| deleted.at)
     }
 
@@ -222,9 +225,9 @@ impl History {
         self.deleted_at(topic).is_some()
     }
 
-    /// Whether `sent` is at or after the time when all faults were healed. False if they never were.
-    pub fn is_after_healing(&self, sent: Micros) -> bool {
-        self.healed.is_some_and(|healed| sent >= healed)
+    /// Whether `time` is at or after the time when all faults were healed. False if they never were.
+    pub fn is_after_healing(&self, time: Micros) -> bool {
+        self.healed.is_some_and(|healed| time >= healed)
     }
 
     fn fault_mut(&mut self, fault: FaultNumber) -> &mut RecordedFault {

@@ -148,15 +148,15 @@ pub enum DelaySource {
     Sync,
 }
 
-/// Returns how much to extend a client's time limit, so that a slow test machine does not fail the scenario. `wait` is
-/// the period in which the client waited. `delays` lists the machine's late timers and slow disk syncs; only those
-/// during `wait` or at most `DELAY_COUNTS_FOR` before it count.
-pub fn extension(delays: &[MachineDelay], wait: &Range<Micros>) -> Duration {
+/// Returns how much to extend the time limit of a waiting client, so that a slow test machine does not fail the
+/// scenario. `delays` lists the machine's late timers and slow disk syncs; only those during `wait_period` or at most
+/// `DELAY_COUNTS_FOR` before it count.
+pub fn time_limit_extension(delays: &[MachineDelay], wait_period: &Range<Micros>) -> Duration {
     let longest = |source| {
         let overlapping = delays.iter().filter(|delay| {
             delay.of == source
-                && wait.start.since(delay.at) <= DELAY_COUNTS_FOR
-                && delay.at.since(wait.end) <= delay.length.duration()
+                && wait_period.start.since(delay.at) <= DELAY_COUNTS_FOR
+                && delay.at.since(wait_period.end) <= delay.length.duration()
         });
         let lengths = overlapping.map(|delay| delay.length.duration());
         lengths.max().unwrap_or_default()

@@ -96,7 +96,7 @@ impl ProduceAttempt {
 
     /// The offset that the broker assigned to the batch's first record. `None` if the attempt failed, its outcome is
     /// unknown, or the ack had no offset.
-    pub fn acked(&self) -> Option<i64> {
+    pub fn acked_offset(&self) -> Option<i64> {
         match self.outcome {
             ProduceOutcome::Ok { base } => Some(base),
             _ => None,
@@ -114,7 +114,7 @@ impl ProduceAttempt {
 
     /// The offset of the last record. `None` unless the attempt was acked with an offset.
     pub fn last_offset(&self) -> Option<i64> {
-        Some(self.acked()? + i64::from(self.values.1) - 1)
+        Some(self.acked_offset()? + i64::from(self.values.1) - 1)
     }
 }
 

@@ -24,7 +24,7 @@ fn header() -> Header {
             invariant: Invariant::CommittedOffsets,
             why: String::from("no group reads"),
         }],
-        minimum: MinimumEvidence::faults(1).with_leader_change(),
+        minimum: MinimumEvidence::with_faults(1).with_leader_change(),
     }
 }
 

@@ -67,8 +67,8 @@ pub fn encode_value(header: &ValueHeader, len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Parses a record's value. Returns `Unexpected` if it is corrupt or was not written by the run with the id `run`.
-pub fn parse_value(bytes: &[u8], run: u64) -> ParsedValue {
+/// Parses a record's value. Returns `Unexpected` if it is corrupt or was not written by the run with the id `run_id`.
+pub fn parse_value(bytes: &[u8], run_id: u64) -> ParsedValue {
     let unexpected = |kind| ParsedValue::Unexpected(kind, hash(bytes));
     if bytes.len() < MIN_VALUE_LEN || bytes[..4] != MAGIC {
         return unexpected(UnexpectedKind::Foreign);
@@ -85,7 +85,7 @@ pub fn parse_value(bytes: &[u8], run: u64) -> ParsedValue {
         producer: ClientId(u32::from_be_bytes(four(bytes, 24))),
         value: ValueId(u64::from_be_bytes(eight(bytes, 32))),
     };
-    if header.run == run {
+    if header.run == run_id {
         ParsedValue::Own(header)
     } else {
         unexpected(UnexpectedKind::Foreign)

@@ -33,9 +33,9 @@ impl ValueId {
     }
 
     /// Parses the text form of a test record's id, such as `v3.17`: position 17 in lane 3. A lane is what one producer
-    /// sends to one partition. Returns `None` if `name` is not a valid id.
-    pub fn named(name: &str) -> Option<Self> {
-        let (lane, sequence) = name.strip_prefix('v')?.split_once('.')?;
+    /// sends to one partition. Returns `None` if `text` is not a valid id.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (lane, sequence) = text.strip_prefix('v')?.split_once('.')?;
         let (lane, sequence) = (lane.parse().ok()?, sequence.parse().ok()?);
         let fits = sequence < 1 << Self::SEQUENCE_BITS && lane < 1 << 24;
         fits.then(|| Self::of(lane, sequence))
@@ -81,7 +81,7 @@ pub struct ValueSet(pub Vec<Range<u64>>);
 
 impl ValueSet {
     /// Builds the set of all test record ids in `ranges`. The ranges may overlap.
-    pub fn of(ranges: impl IntoIterator<Item = ValueRange>) -> Self {
+    pub fn from_ranges(ranges: impl IntoIterator<Item = ValueRange>) -> Self {
         let ranges = ranges.into_iter();
         let ranges = ranges.map(|range| range.0.0..range.0.0.saturating_add(u64::from(range.1)));
         let mut all: Vec<Range<u64>> = ranges.filter(|range| !range.is_empty()).collect();
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn the_id_of_a_record_value_can_be_formatted_as_text_and_parsed_back() {
         let value = ValueId::of(3, 17);
-        assert_eq!(ValueId::named(&value.to_string()), Some(value));
+        assert_eq!(ValueId::parse(&value.to_string()), Some(value));
         for name in [
             "",
             "v",
@@ -144,7 +144,7 @@ mod tests {
             "v16777216.0",
             "v0.1099511627776",
         ] {
-            assert_eq!(ValueId::named(name), None, "{name}");
+            assert_eq!(ValueId::parse(name), None, "{name}");
         }
     }
 
@@ -156,7 +156,7 @@ mod tests {
         ) {
             let set = |pairs: &[(u64, u64)]| {
                 let range = |(start, len): &(u64, u64)| ValueRange(ValueId(*start), *len as u32);
-                ValueSet::of(pairs.iter().map(range))
+                ValueSet::from_ranges(pairs.iter().map(range))
             };
             let holds = |pairs: &[(u64, u64)], n| {
                 pairs.iter().any(|(start, len)| (*start..start + len).contains(&n))

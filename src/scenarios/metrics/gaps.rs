@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::Interval;
-use super::leadership::{stops, without_majority};
+use super::leadership::{periods_without_majority, stops_node};
 use crate::scenarios::history::{
     ClientId, ClientSpan, Commit, CommitOutcome, FaultKind, History, LoadClient, Micros,
     NodeChange, ProduceAttempt, Read, RecordedFault, Records, TopicPartition, TransactionOutcome,
@@ -49,7 +49,7 @@ impl ClientProgress<'_> {
     }
 
     /// The longest time in which the client waited without progress; `None` if it never waited.
-    pub fn longest(&self, history: &History) -> Option<Interval> {
+    pub fn longest_wait(&self, history: &History) -> Option<Interval> {
         let longest = self.gaps.iter().max_by_key(|gap| gap.length);
         Some(self.interval(history, longest?))
     }
@@ -59,13 +59,13 @@ impl ClientProgress<'_> {
 ///
 /// Excludes the periods in which no progress is expected: the partition has no majority, the scenario allows a stall,
 /// or the only node that the client reads from is down.
-pub fn progress(history: &History) -> Vec<ClientProgress<'_>> {
+pub fn measure_waits(history: &History) -> Vec<ClientProgress<'_>> {
     let mut no_majority = HashMap::new();
     let measured = history.spans.iter().map(|span| {
         let replicas = history.replicas_of(span.partition);
         let no_majority = no_majority
             .entry(replicas)
-            .or_insert_with(|| without_majority(history, replicas));
+            .or_insert_with(|| periods_without_majority(history, replicas));
         let (waits, is_unserved) = match span.client {
             LoadClient::Producer { id, .. } => of_producer(history, span, id),
             _ => of_consumer(history, span),
@@ -107,8 +107,8 @@ pub struct OffsetAtTime {
 }
 
 fn of_consumer(history: &History, span: &ClientSpan) -> Waits {
-    let available = available(history, span.client, span.partition);
-    let reached = reached(history, span.client, span.partition);
+    let available = readable_offsets(history, span.client, span.partition);
+    let reached = reached_offsets(history, span.client, span.partition);
     let reached = reached.filter(|position| position.at <= span.ended);
     let reached = advances(reached.chain(confirmed_commit(history, span)));
     let waits_since = |position: OffsetAtTime| {
@@ -136,7 +136,7 @@ fn advances(positions: impl Iterator<Item = OffsetAtTime>) -> Vec<OffsetAtTime> 
 
 /// Returns each time at which more of `partition` became readable for `client`, with the new end offset, oldest first.
 /// A batch becomes readable when it is acked or, for a `read_committed` consumer, when its transaction commits.
-pub fn available(
+pub fn readable_offsets(
     history: &History,
     client: LoadClient,
     partition: TopicPartition,
@@ -154,7 +154,9 @@ pub fn available(
     let own = attempts.filter(|attempt| attempt.partition == partition);
     let seen = LazyCell::new(|| first_offsets(history, partition));
     advances(own.filter(|attempt| attempt.is_acked()).filter_map(|ack| {
-        let base = ack.acked().or_else(|| seen.get(&ack.values.0).copied())?;
+        let base = ack
+            .acked_offset()
+            .or_else(|| seen.get(&ack.values.0).copied())?;
         let (at, end) = (since(ack)?, base + i64::from(ack.values.1));
         Some(OffsetAtTime { at, end })
     }))
@@ -184,7 +186,7 @@ fn first_offsets(history: &History, partition: TopicPartition) -> HashMap<ValueI
 /// Returns the offsets that `client` reached in a partition, each with its time, in recorded order. Each read yields
 /// the offset after its last record. If `client` is `LoadClient::GroupCommits`, returns the consumer group's
 /// successfully committed offsets instead.
-pub fn reached(
+pub fn reached_offsets(
     history: &History,
     client: LoadClient,
     partition: TopicPartition,
@@ -194,7 +196,7 @@ pub fn reached(
         let accepted = commits.filter(|commit| commit.outcome == CommitOutcome::Ok);
         return Box::new(accepted.map(position_of));
     }
-    let received = received(history, client, partition);
+    let received = received_records(history, client, partition);
     Box::new(received.filter_map(|(at, records)| {
         Some(OffsetAtTime {
             at,
@@ -204,7 +206,7 @@ pub fn reached(
 }
 
 /// Returns the arrival time and the records of each fetch response that the consumer `client` received for `partition`.
-pub fn received(
+pub fn received_records(
     history: &History,
     client: LoadClient,
     partition: TopicPartition,
@@ -281,14 +283,14 @@ fn back_at(history: &History, client: LoadClient, fault: &RecordedFault) -> Micr
 }
 
 /// Returns whether `client` reads from one fixed node, and that node is down at the end of the recorded test run.
-pub fn is_down(history: &History, client: LoadClient) -> bool {
+pub fn is_source_down(history: &History, client: LoadClient) -> bool {
     stops_of(history, client).any(|fault| fault.ended.is_none())
 }
 
 fn stops_of(history: &History, client: LoadClient) -> impl Iterator<Item = &RecordedFault> {
     let faults = history.faults.iter();
     faults.filter(
-        move |fault| matches!(client, LoadClient::ReadCommitted(node) if stops(fault, node)),
+        move |fault| matches!(client, LoadClient::ReadCommitted(node) if stops_node(fault, node)),
     )
 }
 
@@ -331,7 +333,7 @@ impl fmt::Display for ExceptedTime {
 }
 
 /// The total time for which the scenario allowed clients to make no progress, by reason.
-pub fn exceptions(history: &History) -> Vec<ExceptedTime> {
+pub fn allowed_stall_times(history: &History) -> Vec<ExceptedTime> {
     let mut reasons = BTreeMap::<&str, Duration>::new();
     for exception in &history.exceptions {
         let length = reasons.entry(&exception.why).or_default();

@@ -158,7 +158,7 @@ fn leader_at(
 /// Returns the groups of running nodes that remain when all `faults` are active at the same time.
 /// Within a group all nodes are connected in both directions, directly or through others.
 fn connected(history: &History, faults: &[&RecordedFault]) -> Vec<Vec<NodeId>> {
-    let is_down = |node: &NodeId| faults.iter().any(|fault| stops(fault, *node));
+    let is_down = |node: &NodeId| faults.iter().any(|fault| stops_node(fault, *node));
     let is_cut = |a, b| faults.iter().any(|fault| cuts(fault, a, b));
     let nodes = history.header.nodes.iter().copied();
     let mut left: Vec<NodeId> = nodes.filter(|node| !is_down(node)).collect();
@@ -189,7 +189,7 @@ fn majority<'a>(groups: &'a [Vec<NodeId>], replicas: &[NodeId]) -> Option<&'a [N
 
 /// Returns the periods in which `replicas` could not form a majority, because injected faults had stopped or
 /// disconnected too many of them.
-pub fn without_majority(history: &History, replicas: &[NodeId]) -> Vec<Range<Micros>> {
+pub fn periods_without_majority(history: &History, replicas: &[NodeId]) -> Vec<Range<Micros>> {
     let active = |fault: &RecordedFault| fault.began.at..fault.ended.unwrap_or(Micros::MAX);
     let changes = history.faults.iter().map(active);
     let mut changes: Vec<Micros> = changes.flat_map(|time| [time.start, time.end]).collect();
@@ -206,7 +206,7 @@ pub fn without_majority(history: &History, replicas: &[NodeId]) -> Vec<Range<Mic
 }
 
 /// Whether a fault keeps a node from running.
-pub fn stops(fault: &RecordedFault, node: NodeId) -> bool {
+pub fn stops_node(fault: &RecordedFault, node: NodeId) -> bool {
     let stops = matches!(
         fault.began.kind,
         FaultKind::Kill | FaultKind::Stop | FaultKind::Pause | FaultKind::PowerLoss

@@ -22,10 +22,10 @@ use super::history::{History, Micros, TopicPartition, millis};
 use leadership::{Acks, LeaderLoss, leader_losses};
 
 pub use gaps::{
-    ClientProgress, ExceptedTime, Gap, OffsetAtTime, available, exceptions, is_down, progress,
-    reached, received,
+    ClientProgress, ExceptedTime, Gap, OffsetAtTime, allowed_stall_times, is_source_down,
+    measure_waits, reached_offsets, readable_offsets, received_records,
 };
-pub use leadership::stops;
+pub use leadership::stops_node;
 
 /// The milestone at which the supervisor reports the cluster as ready, as it does to `up`.
 pub const FORMED: &str = "formed";
@@ -59,7 +59,7 @@ pub struct Metrics {
 impl Metrics {
     /// Returns when the period that `metric` measures, such as a failover, started and ended. `None` if no such period
     /// was measured.
-    pub fn measured(&self, metric: Metric) -> Option<&Interval> {
+    pub fn measured_interval(&self, metric: Metric) -> Option<&Interval> {
         self.times.get(&metric)
     }
 
@@ -79,22 +79,25 @@ pub fn measure(history: &History) -> Metrics {
         losses.iter().partition(|loss| loss.is_handover());
     let outage = |loss: &&LeaderLoss<'_>| loss.outage(history, &acks);
     let times = [
-        (Metric::Formation, node_times::formation(history)),
+        (Metric::Formation, node_times::startup_interval(history)),
         (
             Metric::Election,
             longest(losses.iter().map(|loss| loss.election(history))),
         ),
         (Metric::Failover, longest(failed.iter().map(outage))),
-        (Metric::Rejoin, longest(node_times::rejoins(history))),
+        (
+            Metric::Rejoin,
+            longest(node_times::rejoin_intervals(history)),
+        ),
         (Metric::Shutdown, longest(node_times::shutdowns(history))),
         (Metric::HandoverGap, longest(handed_over.iter().map(outage))),
         (Metric::LongestGap, longest_gap(history)),
     ];
     let counts = [
-        (Metric::Replicated, records::replicated(history)),
-        (Metric::Recovered, records::recovered(history)),
-        (Metric::Topics, node_times::topics(history)),
-        (Metric::Consumed, records::consumed(history)),
+        (Metric::Replicated, records::count_replicated(history)),
+        (Metric::Recovered, records::count_surviving(history)),
+        (Metric::Topics, node_times::agreed_topic_count(history)),
+        (Metric::Consumed, records::count_consumed(history)),
         (Metric::Overlapped, overlapped(history)),
     ];
     Metrics {
@@ -131,8 +134,8 @@ fn overlapped(history: &History) -> Option<u64> {
 }
 
 fn longest_gap(history: &History) -> Option<Interval> {
-    let clients = progress(history).into_iter();
-    let gaps = clients.filter_map(|client| client.longest(history));
+    let clients = measure_waits(history).into_iter();
+    let gaps = clients.filter_map(|client| client.longest_wait(history));
     gaps.max_by_key(Interval::length)
 }
 

@@ -11,7 +11,7 @@ use crate::scenarios::history::{
 
 /// Returns the cluster's startup interval: from the first start of a node process until the cluster is first ready
 /// ([`FORMED`]). `None` if the history lacks either event.
-pub fn formation(history: &History) -> Option<Interval> {
+pub fn startup_interval(history: &History) -> Option<Interval> {
     let formed = history.milestones.iter().filter(|one| one.what == FORMED);
     Some(Interval {
         from: spawns(history).map(|event| event.at).min()?,
@@ -22,7 +22,7 @@ pub fn formation(history: &History) -> Option<Interval> {
 
 /// Returns one item per node restart: the time from the restart until the node was in sync again. An item is `None` if
 /// the node was not seen in sync.
-pub fn rejoins(history: &History) -> Vec<Option<Interval>> {
+pub fn rejoin_intervals(history: &History) -> Vec<Option<Interval>> {
     let again = spawns(history).filter(|event| {
         let mut all = history.nodes.iter();
         all.any(|earlier| earlier.node == event.node && earlier.at < event.at)
@@ -164,7 +164,7 @@ fn exited_at(history: &History, node: NodeId, since: Micros) -> Option<Micros> {
 /// Returns the number of topics in each node's last Metadata response, not counting internal topics such as
 /// `__consumer_offsets`. Returns `None` if the nodes disagree on that number, or a node has not responded since the
 /// scenario's faults were healed.
-pub fn topics(history: &History) -> Option<u64> {
+pub fn agreed_topic_count(history: &History) -> Option<u64> {
     let since = history.healed.unwrap_or_default();
     let counts = history.header.nodes.iter().map(|node| {
         let responses = history.metadata.iter();

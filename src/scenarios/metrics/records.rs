@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::gaps::received;
+use super::gaps::received_records;
 use crate::scenarios::history::{
     ClientKind, History, LoadClient, Records, TopicPartition, ValueRange, ValueSet,
     ValuesFromOffset,
 };
 
 /// The number of acked records that every replica returned. `None` if a replica was not read.
-pub fn replicated(history: &History) -> Option<u64> {
+pub fn count_replicated(history: &History) -> Option<u64> {
     let counts = acked(history).map(|(partition, acked)| {
         let logs = final_logs(history, partition)?;
         Some(in_all(acked, logs.into_iter().map(|log| values([log]))))
@@ -19,7 +19,7 @@ pub fn replicated(history: &History) -> Option<u64> {
 
 /// Counts the acked records that are on at least one replica at the end of the scenario. Returns `None` if the log of
 /// any replica was not read.
-pub fn recovered(history: &History) -> Option<u64> {
+pub fn count_surviving(history: &History) -> Option<u64> {
     let counts = acked(history).map(|(partition, acked)| {
         let anywhere = values(final_logs(history, partition)?);
         Some(acked.intersect(&anywhere).count())
@@ -29,7 +29,7 @@ pub fn recovered(history: &History) -> Option<u64> {
 
 /// Counts the acked records that were consumed. A record counts only if each type of consumer (standalone, group or
 /// read-committed) that read its partition received it. Returns `None` if no consumer ran.
-pub fn consumed(history: &History) -> Option<u64> {
+pub fn count_consumed(history: &History) -> Option<u64> {
     let counts = acked(history).filter_map(|(partition, acked)| {
         let mut kinds = BTreeMap::<_, Vec<&Records>>::new();
         for span in history
@@ -40,7 +40,7 @@ pub fn consumed(history: &History) -> Option<u64> {
             let kind = span.client.kind();
             if let ClientKind::Consumer | ClientKind::GroupReads | ClientKind::ReadCommitted = kind
             {
-                let responses = received(history, span.client, partition);
+                let responses = received_records(history, span.client, partition);
                 let records = responses.map(|(_, records)| records);
                 let replica = match span.client {
                     LoadClient::ReadCommitted(node) => Some(node),
@@ -61,7 +61,7 @@ fn acked(history: &History) -> impl Iterator<Item = (TopicPartition, ValueSet)> 
         acked.entry(ack.partition).or_default().push(ack.values);
     }
     let acked = acked.into_iter();
-    acked.map(|(partition, values)| (partition, ValueSet::of(values)))
+    acked.map(|(partition, values)| (partition, ValueSet::from_ranges(values)))
 }
 
 /// The last read of each replica. `None` if a replica was not read.
@@ -76,7 +76,7 @@ fn final_logs(history: &History, partition: TopicPartition) -> Option<Vec<&Recor
 
 fn values<'a>(all: impl IntoIterator<Item = &'a Records>) -> ValueSet {
     let runs = all.into_iter().flat_map(|records| &records.values);
-    ValueSet::of(runs.copied().map(ValuesFromOffset::range))
+    ValueSet::from_ranges(runs.copied().map(ValuesFromOffset::range))
 }
 
 /// The number of acked values that are in each of the sets.

@@ -19,11 +19,11 @@ use crate::client::admin::{self, Admin};
 use crate::model::defaults::FAULT_COMMAND_TIMEOUT;
 use crate::model::template::{LineError, Template, parse_toml, time_limit};
 use crate::model::{Engine, NodeId, show_duration};
-use crate::scenarios::error::{ScenarioError, unmet, until};
+use crate::scenarios::error::{ScenarioError, poll_until, unmet};
 use crate::scenarios::history::FaultKind;
 use crate::scenarios::machine::unnamed_file;
 use crate::scenarios::workload::Brokers;
-use crate::supervisor::{ExitWatcher, escape, shell_command};
+use crate::supervisor::{ExitWatcher, escape, run_shell_command};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// An error shows this many bytes of a command's stderr.
@@ -62,11 +62,11 @@ impl FaultCommands {
     /// Parses the `--fault-commands` file, which holds the user's commands to kill, stop, start, pause and resume a
     /// broker. Fails on invalid TOML or an unknown placeholder.
     ///
-    /// `show` is called with each command before it runs. `temp` is a directory for the commands' output.
+    /// `on_command` is called with each command before it runs. `output_dir` is a directory for the commands' output.
     pub fn parse(
         text: &str,
-        temp: PathBuf,
-        show: impl Fn(&str) + Send + Sync + 'static,
+        output_dir: PathBuf,
+        on_command: impl Fn(&str) + Send + Sync + 'static,
     ) -> Result<Self, LineError> {
         let file: CommandFile = parse_toml(text)?;
         let all = [
@@ -79,13 +79,17 @@ impl FaultCommands {
         for command in all.into_iter().flatten() {
             command.check(text, &["id", "host", "port"])?;
         }
-        let show = Box::new(show);
-        Ok(Self { file, temp, show })
+        let on_command = Box::new(on_command);
+        Ok(Self {
+            file,
+            temp: output_dir,
+            show: on_command,
+        })
     }
 
     /// Checks that the user configured two commands for the fault `kind`: one to inject it and one to undo it. Returns
     /// an error message if either is missing, and `None` otherwise.
-    pub fn lacks(&self, kind: FaultKind) -> Option<&'static str> {
+    pub fn missing_command_error(&self, kind: FaultKind) -> Option<&'static str> {
         self.pair(kind).err()
     }
 
@@ -123,7 +127,7 @@ impl FaultCommands {
     /// stderr is a file, because a broker that the command starts would keep a pipe open.
     async fn execute(&self, command: &str) -> io::Result<()> {
         let (stderr, limit) = (unnamed_file(&self.temp)?, self.file.timeout);
-        let how = match timeout(limit, shell_command(command, stderr.try_clone()?)).await {
+        let how = match timeout(limit, run_shell_command(command, stderr.try_clone()?)).await {
             Ok(Ok(status)) if status.success() => return Ok(()),
             Ok(status) => status?.to_string(),
             Err(_elapsed) => format!("it did not end within {}", show_duration(limit)),
@@ -203,10 +207,11 @@ impl RemoteNodes {
         admin: &Admin,
     ) -> Result<String, ScenarioError> {
         let ([command, undo], limit) = (self.filled(kind, node)?, self.commands.file.timeout);
-        let watcher = ExitWatcher::running(&undo, limit).map_err(|error| failed(&undo, &error))?;
+        let watcher =
+            ExitWatcher::with_cleanup(&undo, limit).map_err(|error| failed(&undo, &error))?;
         self.watchers.lock().await.insert(node, watcher);
         self.commands.run(&command).await?;
-        let proof = until("it has an effect", limit, async || {
+        let proof = poll_until("it has an effect", limit, async || {
             match admin.metadata(Some(&[])).await {
                 Ok(_) => Err(unmet!("{node} still answers")),
                 Err(error) => Ok(format!("{node} does not answer: {error}")),
@@ -234,7 +239,7 @@ impl RemoteNodes {
             }
             undone?;
         }
-        until(
+        poll_until(
             "the broker answers again",
             self.commands.file.timeout,
             async || {

@@ -8,7 +8,7 @@ mod commands;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::error::{ScenarioError, unmet, until};
+use super::error::{ScenarioError, poll_until, unmet};
 use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
 use super::workload::RunContext;
 use crate::model::NodeId;
@@ -65,13 +65,17 @@ impl BegunFault {
 }
 
 impl Nemesis {
-    /// Creates the fault injector of a scenario run. If `lasting` is set, the supervisor ends every fault after at most
-    /// that time, so that a killed scenario leaves no fault active.
-    pub fn new(injector: Injector, context: &RunContext, lasting: Option<Duration>) -> Self {
+    /// Creates the fault injector of a scenario run. If `max_fault_duration` is set, the supervisor ends every fault
+    /// after at most that time, so that a killed scenario leaves no fault active.
+    pub fn new(
+        injector: Injector,
+        context: &RunContext,
+        max_fault_duration: Option<Duration>,
+    ) -> Self {
         Self {
             injector,
             context: context.clone(),
-            lasting,
+            lasting: max_fault_duration,
             active: BTreeMap::new(),
         }
     }
@@ -154,7 +158,7 @@ impl Nemesis {
         let number = self.begin(fault.into(), nodes, Vec::new());
         let acted = self
             .handle()?
-            .act(
+            .apply_action(
                 fault.action(),
                 Selector::Nodes(nodes.to_vec()),
                 self.lasting,
@@ -173,7 +177,7 @@ impl Nemesis {
             return Err(acted
                 .warnings
                 .into_iter()
-                .fold(error, ControlError::fact)
+                .fold(error, ControlError::with_detail)
                 .into());
         }
         self.proven(number, proofs.join("; "));
@@ -184,7 +188,7 @@ impl Nemesis {
     /// Not for a node on another machine, which may be back already, and lead again.
     fn note_exits(&self, fault: ProcessFault, nodes: &[NodeId]) {
         for node in nodes.iter().filter(|_| fault != ProcessFault::Pause) {
-            self.context.leaders.exited(*node);
+            self.context.leaders.record_exit(*node);
         }
     }
 
@@ -200,7 +204,7 @@ impl Nemesis {
 
     /// Delays all traffic between two nodes, in each direction, and returns the number that identifies this fault.
     /// Fails if the cluster has no supervisor, or the supervisor cannot inject the fault.
-    pub async fn slow(
+    pub async fn slow_link(
         &mut self,
         a: NodeId,
         b: NodeId,
@@ -231,17 +235,17 @@ impl Nemesis {
     }
 
     /// Waits until a fault that targets a fixed number of client requests has affected that many. Then records the
-    /// fault as confirmed and ended. Fails if the wait takes longer than `within`.
-    pub async fn wait_until_used(
+    /// fault as confirmed and ended. Fails if the wait takes longer than `timeout`.
+    pub async fn wait_until_exhausted(
         &mut self,
         number: FaultNumber,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<(), ScenarioError> {
         let (handle, id) = (
             self.handle()?,
             self.active.get(&number).and_then(|active| active.id),
         );
-        let used = until("the fault has hit its requests", within, async || {
+        let used = poll_until("the fault has hit its requests", timeout, async || {
             let activity = handle.activity().await?;
             let used = id.filter(|id| activity.used_faults.contains(id));
             used.ok_or_else(|| unmet!("the relays still wait for requests"))
@@ -270,7 +274,7 @@ impl Nemesis {
 
     /// Ends an injected fault without waiting until the affected nodes or links work again. Fails if a killed or
     /// stopped node cannot be restarted.
-    pub async fn end_early(&mut self, number: FaultNumber) -> Result<(), ScenarioError> {
+    pub async fn end_without_waiting(&mut self, number: FaultNumber) -> Result<(), ScenarioError> {
         let Some(active) = self.active.get(&number).cloned() else {
             return Ok(());
         };
@@ -304,17 +308,17 @@ impl Nemesis {
         let nodes = Selector::Nodes(began.nodes.clone());
         match began.kind {
             FaultKind::Kill | FaultKind::Stop => {
-                handle.act(NodeAction::Start, nodes, None).await?;
+                handle.apply_action(NodeAction::Start, nodes, None).await?;
             }
             FaultKind::Pause => {
-                handle.act(NodeAction::Resume, nodes, None).await?;
+                handle.apply_action(NodeAction::Resume, nodes, None).await?;
             }
             FaultKind::Cut | FaultKind::Slow | FaultKind::Client | FaultKind::DiskFull => {
                 // The fault may have expired or never begun. After an interrupted injection its id is unknown.
                 let is_own = |active: &&ActiveFault| {
                     Some(&active.fault) == fault.as_ref() && id.is_none_or(|id| id == active.id)
                 };
-                if let Some(own) = handle.nodes().await?.faults.iter().rfind(is_own) {
+                if let Some(own) = handle.quick_status().await?.faults.iter().rfind(is_own) {
                     handle.heal(HealScope::One(own.id)).await?;
                 }
             }
@@ -382,8 +386,8 @@ impl Nemesis {
 
     async fn running(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
         let handle = self.handle()?;
-        until("killed nodes start", SPAWN_TIMEOUT, async || {
-            let status = handle.nodes().await?;
+        poll_until("killed nodes start", SPAWN_TIMEOUT, async || {
+            let status = handle.quick_status().await?;
             let down = nodes
                 .iter()
                 .find(|node| status.nodes[node.position()].pid.is_none());
@@ -399,7 +403,7 @@ impl Nemesis {
     ) -> Result<(), ScenarioError> {
         for (from, to) in edges {
             let handle = self.handle()?;
-            until(what, ANSWER_TIMEOUT, async || {
+            poll_until(what, ANSWER_TIMEOUT, async || {
                 let answered = handle.probe_link(*from, *to, ANSWER_TIMEOUT).await;
                 answered.map_err(|why| unmet!("{from} to {to}: {why}"))
             })

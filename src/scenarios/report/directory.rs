@@ -16,7 +16,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::model::{Report, RunReport};
-use super::{full, html, junit};
+use super::{full_report, html, junit};
 use crate::model::NodeId;
 use crate::scenarios::checker::Conclusion;
 
@@ -33,7 +33,7 @@ pub struct NodeFiles {
 /// written.
 pub fn write(dir: &Path, report: &Report) -> io::Result<()> {
     make(dir)?;
-    let json = format!("{:#}\n", full(report));
+    let json = format!("{:#}\n", full_report(report));
     replace(&dir.join("report.json"), &json)?;
     replace(&dir.join("junit.xml"), &junit(report))?;
     replace(&dir.join("report.html"), &html(report))?;
@@ -81,17 +81,17 @@ pub fn create_history(dir: &Path, scenario: &str, number: usize) -> io::Result<F
     create(&directory.join("history.jsonl"))
 }
 
-/// Copies the node logs of a scenario's `number`-th run into the report directory `dir`, and stores their location in
-/// `run`. If the run did not pass, also copies the nodes' data directories.
+/// Copies the node logs of one scenario run into the report directory `dir`, and stores their location in `run`. If the
+/// run did not pass, also copies the nodes' data directories.
 ///
 /// Call this before the cluster's files are removed. Fails if a file cannot be copied.
-pub fn keep(
+pub fn save_node_files(
     dir: &Path,
-    number: usize,
+    run_number: usize,
     run: &mut RunReport,
     node_files: &NodeFiles,
 ) -> io::Result<()> {
-    let kept = run_directory(dir, &run.header.scenario, number);
+    let kept = run_directory(dir, &run.header.scenario, run_number);
     make(&kept.join("logs"))?;
     for (node, log) in node_files.logs.iter().filter(|(_, log)| log.is_file()) {
         copy_file(log, &kept.join("logs").join(format!("{node}.log")))?;

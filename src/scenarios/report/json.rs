@@ -1,6 +1,6 @@
 //! Reports as JSON.
 //!
-//! [`data`] is the stable format of `scenario --json`. [`full`] adds every run in full: each metric
+//! [`json_summary`] is the stable format of `scenario --json`. [`full_report`] adds every run in full: each metric
 //! with the start and end of its measurement, every invariant and every violation. A value that was
 //! not measured is null, never 0. Interrupted scenarios are counted as unknown, those with an
 //! expected loss as failed.
@@ -13,12 +13,12 @@ use crate::scenarios::history::{Micros, RecordedFault, millis};
 use crate::scenarios::metrics::{ExceptedTime, Interval, Metric, Unit};
 
 /// Summarizes the scenario results as JSON. `scenario --json` prints this summary as its `data` field.
-pub fn data(report: &Report) -> Value {
+pub fn json_summary(report: &Report) -> Value {
     with_scenarios(report, scenario)
 }
 
-/// Builds the content of `report.json`: the summary that [`data`] returns, plus the details of each scenario run.
-pub fn full(report: &Report) -> Value {
+/// Builds the content of `report.json`: the summary that [`json_summary`] returns, plus the details of each scenario run.
+pub fn full_report(report: &Report) -> Value {
     let mut full = with_scenarios(report, |one| {
         let mut data = scenario(one);
         data["runs"] = one.runs.iter().map(run).collect();
@@ -49,20 +49,20 @@ fn scenario(scenario: &ScenarioReport) -> Value {
     json!({
         "name": scenario.name,
         "verdict": scenario.conclusion().name(),
-        "took_ms": millis(scenario.took()),
+        "took_ms": millis(scenario.total_duration()),
         "metrics": metrics(scenario),
         "counts": {
-            "acked": scenario.count(|counts| counts.acked),
-            "read": scenario.count(|counts| counts.read),
-            "lost": scenario.count(|counts| counts.lost),
-            "duplicated": scenario.count(|counts| counts.duplicated),
-            "reordered": scenario.count(|counts| counts.reordered),
-            "unknown": scenario.count(|counts| counts.unknown),
+            "acked": scenario.sum_counter(|counts| counts.acked),
+            "read": scenario.sum_counter(|counts| counts.read),
+            "lost": scenario.sum_counter(|counts| counts.lost),
+            "duplicated": scenario.sum_counter(|counts| counts.duplicated),
+            "reordered": scenario.sum_counter(|counts| counts.reordered),
+            "unknown": scenario.sum_counter(|counts| counts.unknown),
         },
         "anomalies": scenario.violations().collect::<Vec<_>>(),
         "faults": scenario.runs.iter().flat_map(|run| &run.faults).map(fault).collect::<Value>(),
         "exceptions": scenario.runs.iter().flat_map(|run| &run.exceptions).map(exception).collect::<Value>(),
-        "report": scenario.kept(),
+        "report": scenario.output_dir(),
     })
 }
 
@@ -105,7 +105,7 @@ fn fault(fault: &RecordedFault) -> Value {
 fn run(run: &RunReport) -> Value {
     let shown = Metric::ALL.map(|metric| {
         let value = match metric.unit() {
-            Unit::Millis => json!(run.metrics.measured(metric).map(measured)),
+            Unit::Millis => json!(run.metrics.measured_interval(metric).map(measured)),
             Unit::Count => number(metric, run.metrics.value(metric)),
         };
         (metric.key().to_owned(), value)

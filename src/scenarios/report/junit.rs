@@ -18,7 +18,11 @@ use crate::scenarios::metrics::Metric;
 /// Renders the report as JUnit XML, with one test suite per scenario run.
 pub fn junit(report: &Report) -> String {
     let mut document = quick_junit::Report::new("chronik-dev scenario");
-    let took: Duration = report.scenarios.iter().map(ScenarioReport::took).sum();
+    let took: Duration = report
+        .scenarios
+        .iter()
+        .map(ScenarioReport::total_duration)
+        .sum();
     document.set_time(took);
     for scenario in &report.scenarios {
         for (number, run) in (1..).zip(&scenario.runs) {

@@ -17,9 +17,9 @@ mod tests;
 mod text;
 mod timeline_data;
 
-pub use directory::{NodeFiles, create_history, keep, write};
+pub use directory::{NodeFiles, create_history, save_node_files, write};
 pub use html::{application_html, html};
-pub use json::{data, full};
+pub use json::{full_report, json_summary};
 pub use junit::{application_junit, junit};
 pub use model::{Report, RunReport, ScenarioReport, SkippedScenario};
 pub use summary::{Line, Span, SpanStyle, summary};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::timeline_data::TimelineData;
 use crate::scenarios::checker::{CheckReport, Conclusion, Counts, Violation};
 use crate::scenarios::history::{Header, History, RecordedFault};
-use crate::scenarios::metrics::{Distribution, ExceptedTime, Metric, Metrics, exceptions};
+use crate::scenarios::metrics::{Distribution, ExceptedTime, Metric, Metrics, allowed_stall_times};
 
 #[derive(Debug, Clone)]
 pub struct RunReport {
@@ -28,20 +28,24 @@ pub struct RunReport {
 }
 
 impl RunReport {
-    /// Builds the report of one scenario run. `check` is the checker's result for `history`, and `took` is the duration
-    /// of the whole run.
-    pub fn new(history: &History, check: CheckReport, metrics: Metrics, took: Duration) -> Self {
+    /// Builds the report of one scenario run that lasted `duration`. `check` is the checker's result for `history`.
+    pub fn new(
+        history: &History,
+        check: CheckReport,
+        metrics: Metrics,
+        duration: Duration,
+    ) -> Self {
         Self {
             header: history.header.clone(),
             conclusion: Conclusion::of(history, check.verdict),
             check,
-            timeline: TimelineData::of(history, &metrics),
+            timeline: TimelineData::from_history(history, &metrics),
             metrics,
-            took,
+            took: duration,
             faults: history.faults.clone(),
             healthy: healthy(history),
             remaining: remaining(history),
-            exceptions: exceptions(history),
+            exceptions: allowed_stall_times(history),
             kept: None,
         }
     }
@@ -106,7 +110,7 @@ impl ScenarioReport {
     }
 
     /// The total duration of all runs.
-    pub fn took(&self) -> Duration {
+    pub fn total_duration(&self) -> Duration {
         self.runs.iter().map(|run| run.took).sum()
     }
 
@@ -115,10 +119,13 @@ impl ScenarioReport {
         Distribution::of(self.runs.iter().filter_map(|run| run.metrics.value(metric)))
     }
 
-    /// Sums one counter over all runs of the scenario. `of` selects the counter from a run's [`Counts`], or returns
+    /// Sums one counter over all runs of the scenario. `selector` picks the counter from a run's [`Counts`], or returns
     /// `None` to skip the run. Returns `None` if all runs are skipped.
-    pub fn count(&self, of: impl Fn(&Counts) -> Option<u64>) -> Option<u64> {
-        let counts = self.runs.iter().filter_map(|run| of(&run.check.counts));
+    pub fn sum_counter(&self, selector: impl Fn(&Counts) -> Option<u64>) -> Option<u64> {
+        let counts = self
+            .runs
+            .iter()
+            .filter_map(|run| selector(&run.check.counts));
         counts.reduce(|sum, count| sum + count)
     }
 
@@ -128,7 +135,7 @@ impl ScenarioReport {
 
     /// The directory in which this scenario's files, such as its history, were saved. With several runs, this is the
     /// parent of the runs' directories. `None` if no files were saved.
-    pub fn kept(&self) -> Option<PathBuf> {
+    pub fn output_dir(&self) -> Option<PathBuf> {
         match self.runs.as_slice() {
             [only] => only.kept.clone(),
             runs => {

@@ -4,7 +4,7 @@
 //! Every result is shown as a word and a symbol, so that it can be read without colors.
 
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
-use super::text::{distribution, one_line, seconds, several, title, value};
+use super::text::{count_with_noun, distribution, format_value, one_line, seconds, title};
 use crate::model::Invariant;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::metrics::{Metric, Unit};
@@ -37,7 +37,7 @@ pub struct Line(pub Vec<Span>);
 
 impl Line {
     /// Creates a line with one span of styled text.
-    pub fn of(style: SpanStyle, text: impl Into<String>) -> Self {
+    pub fn styled(style: SpanStyle, text: impl Into<String>) -> Self {
         Self::default().and(style, text)
     }
 
@@ -65,11 +65,11 @@ const RULE: usize = 70;
 
 /// The styled lines of the terminal summary: each scenario's result, the metrics and the overall result.
 pub fn summary(report: &Report) -> Vec<Line> {
-    let rule = || Line::of(SpanStyle::Header, "=".repeat(RULE));
-    let heading = |text| Line::of(SpanStyle::Info, text);
+    let rule = || Line::styled(SpanStyle::Header, "=".repeat(RULE));
+    let heading = |text| Line::styled(SpanStyle::Info, text);
     let mut lines = vec![
         rule(),
-        Line::of(SpanStyle::Header, "E2E TEST SUMMARY"),
+        Line::styled(SpanStyle::Header, "E2E TEST SUMMARY"),
         rule(),
         Line::default(),
         heading("Scenario Results:"),
@@ -106,22 +106,31 @@ fn overall(report: &Report) -> [Line; 3] {
     let others: String = others.chain(skipped).collect();
     let result = format!("Overall Result: {passed}/{all} scenarios passed{others}");
     let conclusion = report.conclusion();
-    let last = format!("{} {}", conclusion.sign(), closing(report, conclusion));
+    let last = format!("{} {}", conclusion.emoji(), closing(report, conclusion));
     [
-        Line::of(SpanStyle::Info, result),
+        Line::styled(SpanStyle::Info, result),
         Line::default(),
-        Line::of(conclusion.style(), last),
+        Line::styled(conclusion.style(), last),
     ]
 }
 
 fn closing(report: &Report, conclusion: Conclusion) -> String {
     let all = report.scenarios.len();
-    let some = |of| format!("{} OF {}", report.number_of(of), several(all, "SCENARIO"));
+    let some = |of| {
+        format!(
+            "{} OF {}",
+            report.number_of(of),
+            count_with_noun(all, "SCENARIO")
+        )
+    };
     match conclusion {
         Conclusion::Pass if report.skipped.is_empty() => String::from("ALL TESTS PASSED!"),
         Conclusion::Pass => {
             let skipped = report.skipped.len();
-            format!("{} PASSED, {skipped} NOT RUN", several(all, "SCENARIO"))
+            format!(
+                "{} PASSED, {skipped} NOT RUN",
+                count_with_noun(all, "SCENARIO")
+            )
         }
         Conclusion::Fail => format!("{} FAILED", some(Conclusion::Fail)),
         Conclusion::ExpectedLoss => {
@@ -143,12 +152,12 @@ const MORE_FAILURES: usize = 6;
 
 fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
     let conclusion = scenario.conclusion();
-    let verdict = format!("  {} {}", conclusion.sign(), conclusion.word());
+    let verdict = format!("  {} {}", conclusion.emoji(), conclusion.uppercase_name());
     let says = match conclusion {
         Conclusion::Pass => passed(scenario),
         _ => why(scenario),
     };
-    let first = Line::of(conclusion.style(), verdict)
+    let first = Line::styled(conclusion.style(), verdict)
         .and(SpanStyle::Plain, " - ")
         .and(SpanStyle::Header, title(&scenario.name))
         .and(SpanStyle::Plain, format!(" ({says})"));
@@ -163,7 +172,7 @@ fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
     if conclusion == Conclusion::Pass {
         return lines;
     }
-    if let Some(kept) = scenario.kept() {
+    if let Some(kept) = scenario.output_dir() {
         lines.push(aside(&format!("report: {}", kept.display())));
     }
     if conclusion == Conclusion::Fail {
@@ -203,14 +212,14 @@ fn other_failures(run: &RunReport) -> Vec<String> {
 }
 
 fn skipped(skipped: &SkippedScenario) -> Line {
-    Line::of(SpanStyle::Doubt, "  ⏭️ NOT RUN")
+    Line::styled(SpanStyle::Doubt, "  ⏭️ NOT RUN")
         .and(SpanStyle::Plain, " - ")
         .and(SpanStyle::Header, title(skipped.name))
         .and(SpanStyle::Plain, format!(" ({})", skipped.why))
 }
 
 fn aside(text: &str) -> Line {
-    Line::of(SpanStyle::Aside, format!("      {}", one_line(text)))
+    Line::styled(SpanStyle::Aside, format!("      {}", one_line(text)))
 }
 
 /// The first reason for the scenario's conclusion, and the number of other reasons.
@@ -252,7 +261,7 @@ fn passed(scenario: &ScenarioReport) -> String {
     let parts = [vec![runs], own_results(scenario), service(scenario)].concat();
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     if parts.is_empty() {
-        return format!("in {}", seconds(scenario.took()));
+        return format!("in {}", seconds(scenario.total_duration()));
     }
     parts.join(", ")
 }
@@ -292,7 +301,7 @@ fn own_results(scenario: &ScenarioReport) -> Vec<Option<String>> {
         "metadata-persistence" => {
             let topics = run.metrics.value(Metric::Topics);
             vec![
-                topics.map(|topics| several(topics as usize, "topic")),
+                topics.map(|topics| count_with_noun(topics as usize, "topic")),
                 recovered(),
             ]
         }
@@ -306,8 +315,8 @@ fn own_results(scenario: &ScenarioReport) -> Vec<Option<String>> {
 }
 
 fn service(scenario: &ScenarioReport) -> Vec<Option<String>> {
-    let acked = scenario.count(|counts| counts.acked);
-    let lost = scenario.count(|counts| counts.lost);
+    let acked = scenario.sum_counter(|counts| counts.acked);
+    let lost = scenario.sum_counter(|counts| counts.lost);
     vec![
         acked.map(|acked| format!("{acked} produced")),
         figure(scenario, Metric::Consumed).map(|consumed| format!("{consumed} consumed")),
@@ -325,13 +334,13 @@ fn figure(scenario: &ScenarioReport, metric: Metric) -> Option<String> {
                 .runs
                 .iter()
                 .filter_map(|run| run.metrics.value(metric));
-            value(metric, values.sum())
+            format_value(metric, values.sum())
         }
-        (Unit::Millis, 1) => value(metric, distribution.max),
+        (Unit::Millis, 1) => format_value(metric, distribution.max),
         (Unit::Millis, _) => format!(
             "p50 {} / max {}",
-            value(metric, distribution.p50),
-            value(metric, distribution.max)
+            format_value(metric, distribution.p50),
+            format_value(metric, distribution.max)
         ),
     })
 }
@@ -359,7 +368,7 @@ fn metrics(report: &Report, unit: Unit) -> Vec<Line> {
 }
 
 fn line(metric: Metric, says: &str) -> Line {
-    Line::of(SpanStyle::Metric, format!("[METRIC] {metric}: {says}"))
+    Line::styled(SpanStyle::Metric, format!("[METRIC] {metric}: {says}"))
 }
 
 /// The value of the metric's own scenario. Without that, the largest value and where it is from.
@@ -391,7 +400,7 @@ fn source<'a>(report: &Report, scenario: &'a ScenarioReport, metric: Metric) -> 
     let gaps = scenario
         .runs
         .iter()
-        .filter_map(|run| run.metrics.measured(metric));
+        .filter_map(|run| run.metrics.measured_interval(metric));
     gaps.max_by_key(|gap| gap.length()).map(|gap| &*gap.what)
 }
 
@@ -403,7 +412,7 @@ fn says(scenario: &ScenarioReport, metric: Metric) -> Option<String> {
         .iter()
         .filter_map(|run| run.metrics.value(metric));
     Some(match measured.count() {
-        _ if all == 1 => value(metric, of_runs.max),
+        _ if all == 1 => format_value(metric, of_runs.max),
         runs if runs == all => format!("{} ({all} runs)", distribution(metric, &of_runs)),
         runs => format!("{} ({runs} of {all} runs)", distribution(metric, &of_runs)),
     })

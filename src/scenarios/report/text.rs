@@ -26,7 +26,7 @@ pub fn seconds(duration: Duration) -> String {
 
 /// Formats `value` in the unit of `metric`. Times are passed in ms and shown in seconds, such as `0.21s`. Counts are
 /// shown as whole numbers.
-pub fn value(metric: Metric, value: f64) -> String {
+pub fn format_value(metric: Metric, value: f64) -> String {
     match metric.unit() {
         Unit::Millis => seconds(Duration::from_secs_f64(value / 1e3)),
         Unit::Count => format!("{value:.0}"),
@@ -35,7 +35,7 @@ pub fn value(metric: Metric, value: f64) -> String {
 
 /// Formats a distribution as `min 0.04s, p50 0.05s, p95 0.06s, max 0.07s`.
 pub fn distribution(metric: Metric, distribution: &Distribution) -> String {
-    let show = |figure| value(metric, figure);
+    let show = |figure| format_value(metric, figure);
     format!(
         "min {}, p50 {}, p95 {}, max {}",
         show(distribution.min),
@@ -46,11 +46,11 @@ pub fn distribution(metric: Metric, distribution: &Distribution) -> String {
 }
 
 /// A count with its noun: `1 run`, `2 runs`.
-pub fn several(number: usize, thing: &str) -> String {
+pub fn count_with_noun(number: usize, noun: &str) -> String {
     match number {
-        1 => format!("1 {thing}"),
-        _ if thing.ends_with(char::is_uppercase) => format!("{number} {thing}S"),
-        _ => format!("{number} {thing}s"),
+        1 => format!("1 {noun}"),
+        _ if noun.ends_with(char::is_uppercase) => format!("{number} {noun}S"),
+        _ => format!("{number} {noun}s"),
     }
 }
 

@@ -51,7 +51,7 @@ pub struct TimelineData {
 
 impl TimelineData {
     /// Extracts the data for a run's timeline charts: load, faults, elections, node states and leaders.
-    pub fn of(history: &History, metrics: &Metrics) -> Self {
+    pub fn from_history(history: &History, metrics: &Metrics) -> Self {
         let brokers = history.attempts.iter().map(|attempt| attempt.broker);
         let mut palette: Vec<NodeId> = brokers.chain(history.header.nodes.clone()).collect();
         palette.sort_unstable();
@@ -107,9 +107,9 @@ fn detail(metrics: &Metrics, whole: &Interval) -> Option<Interval> {
     let wanted = [Metric::Failover, Metric::HandoverGap, Metric::Election];
     let mut measured = wanted
         .into_iter()
-        .filter_map(|metric| Some((metric, metrics.measured(metric)?)));
+        .filter_map(|metric| Some((metric, metrics.measured_interval(metric)?)));
     let (metric, gap) = measured.next()?;
-    let election = metrics.measured(Metric::Election).unwrap_or(gap);
+    let election = metrics.measured_interval(Metric::Election).unwrap_or(gap);
     let from = gap.from.min(election.from).0.saturating_sub(AROUND.0);
     let to = gap.to.max(election.to).0 + AROUND.1;
     let detail = Interval {

@@ -9,16 +9,20 @@ use crate::scenarios::error::{Unmet, unmet};
 use crate::scenarios::history::NO_EPOCH;
 
 /// Checks that all nodes describe `topic` alike in `views`, their Metadata responses. Fails if they differ, the
-/// partition count is not `partitions`, or a partition lacks a leader or a complete ISR.
-pub fn in_sync(views: &[(NodeId, ClusterView)], topic: &str, partitions: u32) -> Result<(), Unmet> {
+/// partition count is not `partition_count`, or a partition lacks a leader or a complete ISR.
+pub fn check_in_sync(
+    views: &[(NodeId, ClusterView)],
+    topic: &str,
+    partition_count: u32,
+) -> Result<(), Unmet> {
     let mut earlier: Vec<(NodeId, &TopicView)> = Vec::new();
     for (node, view) in views {
         let found = view.topic(topic).filter(|found| found.error.is_none());
         let found = found.ok_or_else(|| unmet!("{node} does not list {topic}"))?;
         let listed = found.partitions.len();
-        if listed != partitions as usize {
+        if listed != partition_count as usize {
             return Err(unmet!(
-                "{node} lists {listed} of {partitions} partitions of {topic}"
+                "{node} lists {listed} of {partition_count} partitions of {topic}"
             ));
         }
         let is_unhealthy =
@@ -76,15 +80,15 @@ fn described(partition: &PartitionView) -> String {
     )
 }
 
-/// Compares the broker addresses in each node's Metadata response (`views`) with the expected ones (`known`). Returns
-/// the addresses that differ only in their host, each with the node that reported it. They may still be valid, so the
-/// caller should test them.
+/// Compares the broker addresses in each node's Metadata response (`views`) with `expected_addresses`. Returns the
+/// addresses that differ only in their host, each with the node that reported it. They may still be valid, so the
+/// caller should probe them.
 ///
 /// Fails if a port differs, a host cannot be resolved, the cluster ids differ, or a response names none of its brokers
 /// as the controller.
-pub fn other_addresses(
+pub fn addresses_to_probe(
     views: &[(NodeId, ClusterView)],
-    known: &BTreeMap<NodeId, SocketAddr>,
+    expected_addresses: &BTreeMap<NodeId, SocketAddr>,
 ) -> Result<Vec<(NodeId, SocketAddr)>, Unmet> {
     let mut others = Vec::new();
     for (node, view) in views {
@@ -97,16 +101,18 @@ pub fn other_addresses(
             return Err(unmet!("{node} names none of its brokers as the controller"));
         }
         for broker in &view.brokers {
-            let Some(known) = known.get(&broker.id) else {
+            let Some(expected_addresses) = expected_addresses.get(&broker.id) else {
                 continue;
             };
             match broker.addr {
-                Some(addr) if addr == *known => {}
-                Some(addr) if addr.port() == known.port() => others.push((*node, addr)),
+                Some(addr) if addr == *expected_addresses => {}
+                Some(addr) if addr.port() == expected_addresses.port() => {
+                    others.push((*node, addr))
+                }
                 _ => {
                     let (id, host, port) = (broker.id, &broker.host, broker.port);
                     return Err(unmet!(
-                        "{node} lists {id} at {host}:{port}, but it is at {known}"
+                        "{node} lists {id} at {host}:{port}, but it is at {expected_addresses}"
                     ));
                 }
             }
@@ -162,7 +168,7 @@ mod tests {
     #[test]
     fn the_in_sync_check_fails_if_brokers_report_different_metadata_for_a_topic() {
         let check = |change: fn(&mut ClusterView)| {
-            in_sync(&views(change), "orders", 1).map_err(|unmet| unmet.to_string())
+            check_in_sync(&views(change), "orders", 1).map_err(|unmet| unmet.to_string())
         };
         assert_eq!(check(|_| ()), Ok(()));
         let id = check(|view| view.topics[0].id = Some(TopicId::random()));
@@ -182,7 +188,7 @@ mod tests {
     fn the_check_fails_if_nodes_disagree_on_ports_controller_or_cluster_id() {
         let known = BTreeMap::from([(ONE, address("127.0.0.1:9092"))]);
         let check =
-            |change: fn(&mut ClusterView)| other_addresses(&views(change), &known).map_err(drop);
+            |change: fn(&mut ClusterView)| addresses_to_probe(&views(change), &known).map_err(drop);
         assert_eq!(check(|_| ()), Ok(Vec::new()));
         assert!(check(|view| view.cluster_id = None).is_err());
         assert!(check(|view| view.controller = None).is_err());

@@ -9,12 +9,12 @@ use std::time::Duration;
 use super::agreement;
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
-use crate::client::{Connection, http};
-use crate::model::{Invariant, NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
+use crate::client::http;
+use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
 use crate::scenarios::history::{ClientKind, TopicPartition};
-use crate::scenarios::workload::{LoadTopic, Replica, Workload, write_probe};
-use crate::supervisor::has_all_classes;
+use crate::scenarios::workload::{LoadTopic, Replica, Workload};
+use crate::supervisor::has_all_kinds;
 
 /// Time limit for replicas to appear and become complete, and for a node to seal a segment.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -22,11 +22,7 @@ const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(40);
 /// Bytes of a small segment, see `SMALL_SEGMENTS`.
 const SMALL_SEGMENT: usize = 1 << 20;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Partition 0 of the topic that [`ScenarioRun::wait_until_usable`] creates. A [`TopicPartition`] contains the
-/// topic's number in the history. This topic is not in the history, so `u32::MAX` stands for it.
-const NOT_RECORDED: TopicPartition = TopicPartition(u32::MAX, 0);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Identifies a partition; a topic that is created again has a new id.
 type PartitionKey = (TopicId, u32);
@@ -34,10 +30,10 @@ type PartitionKey = (TopicId, u32);
 impl ScenarioRun {
     /// Waits until every replica, also of internal topics, is in sync and has all records that were committed at the
     /// time of the call. Fails on a timeout.
-    pub async fn all_complete(&self) -> Result<(), ScenarioError> {
+    pub async fn await_full_replication(&self) -> Result<(), ScenarioError> {
         self.step("waiting until all replicas are complete");
         let mut goal = BTreeMap::new();
-        until(
+        poll_until(
             "every replica is complete",
             COMPLETION_TIMEOUT,
             async || {
@@ -53,13 +49,13 @@ impl ScenarioRun {
 
     /// Waits until `node` has a non-empty file of every kind that a disk fault can damage, including a sealed log
     /// segment. Fails on a timeout, or for an external cluster, whose files are not accessible.
-    pub async fn has_all_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
+    pub async fn wait_for_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
-        until_now(
+        until_sync(
             "the node has files of every class",
             COMPLETION_TIMEOUT,
-            || match has_all_classes(&dir) {
+            || match has_all_kinds(&dir) {
                 Ok(true) => Ok(()),
                 Ok(false) => Err(unmet!("{node} has not sealed a segment")),
                 Err(error) => Err(Unmet::observed(error)),
@@ -69,13 +65,13 @@ impl ScenarioRun {
     }
 
     /// Waits until `node` returns an intact record for every acked offset of `topic`. Fails on a timeout.
-    pub async fn returns_intact_records(
+    pub async fn wait_until_intact(
         &self,
         node: NodeId,
         topic: &LoadTopic,
     ) -> Result<(), ScenarioError> {
         self.step("reading the repaired replicas");
-        for partition in topic.all() {
+        for partition in topic.all_partitions() {
             let goal = self.acked_end(partition);
             let replica = Replica {
                 context: &self.context,
@@ -83,17 +79,22 @@ impl ScenarioRun {
                 topic: &topic.name,
                 partition,
             };
-            until("a repaired replica is intact", self.limit(), async || {
-                let read = replica.read(0..goal, self.timeout()).await;
-                let intact: i64 = read.records.values.iter().map(|run| i64::from(run.2)).sum();
-                let why = read
-                    .unread
-                    .as_deref()
-                    .unwrap_or("the others are damaged or missing");
-                let name = format!("{}-{}", topic.name, partition.1);
-                let last = || unmet!("{node} returns {intact} of {goal} records of {name}: {why}");
-                (intact >= goal).then_some(()).ok_or_else(last)
-            })
+            poll_until(
+                "a repaired replica is intact",
+                self.progress_timeout(),
+                async || {
+                    let read = replica.read(0..goal, self.timeout()).await;
+                    let intact: i64 = read.records.values.iter().map(|run| i64::from(run.2)).sum();
+                    let why = read
+                        .unread
+                        .as_deref()
+                        .unwrap_or("the others are damaged or missing");
+                    let name = format!("{}-{}", topic.name, partition.1);
+                    let last =
+                        || unmet!("{node} returns {intact} of {goal} records of {name}: {why}");
+                    (intact >= goal).then_some(()).ok_or_else(last)
+                },
+            )
             .await?;
         }
         Ok(())
@@ -103,7 +104,7 @@ impl ScenarioRun {
     /// `input` into `output` to keep a transaction open, then waits until another segment's worth of records is acked
     /// on partition 0 of `output`. Fails on a timeout.
     ///
-    /// Call [`Self::end_transactions`] to abort the transaction.
+    /// Call [`Self::abort_open_transactions`] to abort the transaction.
     pub async fn keep_transaction_open(
         &mut self,
         input: &LoadTopic,
@@ -114,8 +115,8 @@ impl ScenarioRun {
             TopicPartition(input.number, 0),
             TopicPartition(output.number, 0),
         );
-        let blocked = self.except_gaps("a transaction on partition 0 is kept open on purpose");
-        self.blocked = Some(blocked.only(&[
+        let blocked = self.allow_stalls("a transaction on partition 0 is kept open on purpose");
+        self.blocked = Some(blocked.restrict_to(&[
             (ClientKind::GroupReads, input),
             (ClientKind::GroupCommits, input),
             (ClientKind::ReadCommitted, partition),
@@ -123,14 +124,14 @@ impl ScenarioRun {
         let own = |workload: &&Workload| workload.topic == output.number;
         for workload in self.workloads.iter().filter(own) {
             workload.keep_transaction_open();
-            until_now("a transaction is open", self.limit(), || {
+            until_sync("a transaction is open", self.progress_timeout(), || {
                 let is_open = workload.has_open_transaction();
                 is_open.then_some(()).ok_or_else(|| unmet!("none is"))
             })
             .await?;
         }
         let goal = self.acked_end(partition) + (SMALL_SEGMENT / self.plan.size) as i64;
-        until_now("a segment is sealed", self.limit(), || {
+        until_sync("a segment is sealed", self.progress_timeout(), || {
             let end = self.acked_end(partition);
             let last = || unmet!("the last acked record has offset {}", end - 1);
             (end > goal).then_some(()).ok_or_else(last)
@@ -140,15 +141,17 @@ impl ScenarioRun {
 
     /// Tells the test clients to abort the transactions that [`Self::keep_transaction_open`] made them keep open. Does
     /// not wait for the aborts.
-    pub fn end_transactions(&mut self) {
-        self.workloads.iter().for_each(Workload::end_transaction);
+    pub fn abort_open_transactions(&mut self) {
+        self.workloads
+            .iter()
+            .for_each(Workload::abort_open_transaction);
         self.blocked = None;
     }
 
     /// Waits until retention has advanced the log start offset of every replica of the topic. Fails on a timeout.
-    pub async fn records_expire(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub async fn wait_for_retention(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until old records expire");
-        until("old records expire", EXPIRY_TIMEOUT, async || {
+        poll_until("old records expire", EXPIRY_TIMEOUT, async || {
             let nodes = self.node_statuses().await?;
             let partitions = nodes.iter().flat_map(|node| &node.partitions);
             let mut own = partitions.filter(|partition| partition.topic == *topic.name);
@@ -163,13 +166,13 @@ impl ScenarioRun {
 
     /// Waits until each of these nodes has a replica of every partition of a topic. The replicas may still lack
     /// records. Fails on a timeout.
-    pub async fn hosted_by(
+    pub async fn wait_until_hosted(
         &self,
         nodes: &[NodeId],
         topic: &LoadTopic,
     ) -> Result<(), ScenarioError> {
         self.step("waiting until the nodes have their replicas");
-        until(
+        poll_until(
             "restarted nodes have their replicas",
             COMPLETION_TIMEOUT,
             async || {
@@ -201,7 +204,11 @@ impl ScenarioRun {
 
     /// Checks that all replicas of `topic` on `nodes` are still behind: each must be missing at least one acked record.
     /// Fails if a replica has caught up, or if a node's status cannot be read.
-    pub async fn lack_records(&self, nodes: &[NodeId], topic: &LoadTopic) -> Result<(), Unmet> {
+    pub async fn check_replicas_behind(
+        &self,
+        nodes: &[NodeId],
+        topic: &LoadTopic,
+    ) -> Result<(), Unmet> {
         for replica in self.partitions_of(nodes, topic).await? {
             let partition = TopicPartition(topic.number, replica.partition);
             if replica.log_end >= self.acked_end(partition) {
@@ -228,18 +235,26 @@ impl ScenarioRun {
 
     /// Waits until `node` has left the ISR of every partition of `topic`. Use it for a node that runs but cannot
     /// append, for example because its disk is full. Fails on a timeout.
-    pub async fn falls_behind(&self, node: NodeId, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub async fn wait_until_lagging(
+        &self,
+        node: NodeId,
+        topic: &LoadTopic,
+    ) -> Result<(), ScenarioError> {
         self.step("waiting until the node falls behind");
-        until("a full node leaves the ISR", self.limit(), async || {
-            for (_, view) in self.views().await? {
-                let topic = view.topic(&topic.name).ok_or("the topic is missing")?;
-                let mut partitions = topic.partitions.iter();
-                if let Some(synced) = partitions.find(|one| one.isr.contains(&node)) {
-                    return Err(unmet!("the ISR of a partition is {:?}", synced.isr));
+        poll_until(
+            "a full node leaves the ISR",
+            self.progress_timeout(),
+            async || {
+                for (_, view) in self.fetch_metadata().await? {
+                    let topic = view.topic(&topic.name).ok_or("the topic is missing")?;
+                    let mut partitions = topic.partitions.iter();
+                    if let Some(synced) = partitions.find(|one| one.isr.contains(&node)) {
+                        return Err(unmet!("the ISR of a partition is {:?}", synced.isr));
+                    }
                 }
-            }
-            Ok(())
-        })
+                Ok(())
+            },
+        )
         .await
     }
 
@@ -292,157 +307,24 @@ fn is_complete(node: &NodeStatus, goal: &BTreeMap<PartitionKey, i64>) -> Result<
 }
 
 impl ScenarioRun {
-    /// Waits until a new cluster is usable: its nodes list all brokers, agree on the metadata leader, serve metrics,
-    /// and replicate a record in a temporary topic.
-    ///
-    /// If one of these waits times out, records a failed check in the history and continues. Fails on any other error,
-    /// for example if the topic cannot be created.
-    pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
-        self.step("trying the new cluster");
-        self.expect_in_time(self.all_listed().await)?;
-        self.expect_in_time(self.metadata_has_leader().await)?;
-        let topic = self.create("formation", 1, &[]).await?;
-        self.expect_in_time(self.serves(&topic).await)?;
-        self.expect_in_time(self.metrics_answer().await)?;
-        self.expect_in_time(self.remove(&topic).await)
-    }
-
-    async fn serves(&self, topic: &str) -> Result<(), ScenarioError> {
-        let view = self.in_sync(topic, 1).await?;
-        let partition = view.topic(topic).and_then(|topic| topic.partition(0));
-        let partition = partition.expect("it was just seen to be in sync");
-        until("a write with acks=all is acked", self.limit(), async || {
-            write_probe(
-                &self.context,
-                topic,
-                partition.leader.ok_or("it has no leader")?,
-            )
-            .await
-        })
-        .await?;
-        let file = self.plan.engine.file();
-        let is_leader_only = file.is_some_and(|file| {
-            file.not_applicable
-                .contains_key(&Invariant::ReplicasConverge)
-        });
-        let readable = partition
-            .replicas
-            .iter()
-            .filter(|node| !is_leader_only || Some(**node) == partition.leader);
-        until("replicas return the record", self.limit(), async || {
-            for node in readable.clone() {
-                let replica = Replica {
-                    context: &self.context,
-                    node: *node,
-                    topic,
-                    partition: NOT_RECORDED,
-                };
-                let read = replica.read(0..1, self.limit()).await;
-                let unread = read.unread.map(|why| unmet!("{node}: {why}"));
-                unread.map_or(Ok(()), Err)?;
-            }
-            Ok(())
-        })
-        .await
-    }
-
-    /// Waits until all nodes report the same leader and a complete ISR for each partition of `topic`, and returns that
-    /// metadata. `partitions` is the expected partition count. Fails on a timeout.
-    pub async fn in_sync(
+    /// Waits until all nodes report the same leader and a complete ISR for each of the `partition_count` partitions of
+    /// `topic`, and returns that metadata. Fails on a timeout.
+    pub async fn wait_until_synced(
         &self,
         topic: &str,
-        partitions: u32,
+        partition_count: u32,
     ) -> Result<ClusterView, ScenarioError> {
         let in_sync = async || {
-            let mut views = self.views().await?;
-            agreement::in_sync(&views, topic, partitions)?;
+            let mut views = self.fetch_metadata().await?;
+            agreement::check_in_sync(&views, topic, partition_count)?;
             let last = views.pop().map(|(_, view)| view);
             last.ok_or_else(|| unmet!("the cluster has no nodes"))
         };
-        until("all replicas are in sync again", self.limit(), in_sync).await
-    }
-
-    /// Waits until all nodes report the same cluster id and advertise reachable broker addresses. Fails on a timeout.
-    pub async fn addresses_work(&self) -> Result<(), ScenarioError> {
-        until(
-            "every node lists the right addresses",
-            self.limit(),
-            async || {
-                let views = self.views().await?;
-                for (node, addr) in agreement::other_addresses(&views, &self.context.brokers)? {
-                    let connected = Connection::open(addr, self.timeout()).await;
-                    connected.map_err(|error| {
-                        unmet!("{node} lists an address that does not work: {error}")
-                    })?;
-                }
-                Ok(())
-            },
+        poll_until(
+            "all replicas are in sync again",
+            self.progress_timeout(),
+            in_sync,
         )
-        .await
-    }
-
-    /// Waits until every broker lists all brokers in its Metadata response. Fails on a timeout.
-    pub async fn all_listed(&self) -> Result<(), ScenarioError> {
-        until("every broker lists all brokers", self.limit(), async || {
-            let nodes = self.nodes();
-            for (node, view) in self.views().await? {
-                let listed: Vec<_> = view.brokers.iter().map(|broker| broker.id).collect();
-                if listed != nodes {
-                    return Err(unmet!("{node} lists {listed:?}"));
-                }
-            }
-            Ok(())
-        })
-        .await
-    }
-
-    /// Waits until all nodes report the same leader of the metadata Raft group. Fails on a timeout.
-    ///
-    /// Reads each node's status, because the controller id in a Kafka Metadata response may name any broker (KIP-590).
-    pub async fn metadata_has_leader(&self) -> Result<(), ScenarioError> {
-        until("the metadata has one leader", self.limit(), async || {
-            self.same_leader().await
-        })
-        .await
-    }
-
-    /// Returns the leader of the metadata Raft group, as reported by the cluster's first node. Waits until that node
-    /// knows a leader, and fails on a timeout.
-    pub async fn metadata_leader(&self) -> Result<NodeId, ScenarioError> {
-        until("the metadata has a leader", self.limit(), async || {
-            let nodes = self.node_statuses().await?;
-            let leader = nodes.first().and_then(|node| node.metadata.leader);
-            leader.ok_or_else(|| unmet!("the first node reports none"))
-        })
-        .await
-    }
-
-    async fn same_leader(&self) -> Result<(), Unmet> {
-        let nodes = self.node_statuses().await?;
-        let leaders = nodes.iter().map(|node| (node.node, node.metadata.leader));
-        let leaders: Vec<_> = leaders.collect();
-        let first = leaders.first().map(|(_, leader)| *leader);
-        let agree = leaders
-            .iter()
-            .all(|(_, leader)| leader.is_some() && Some(*leader) == first);
-        if agree {
-            return Ok(());
-        }
-        Err(unmet!("the nodes report {leaders:?}"))
-    }
-
-    /// Waits until every node serves `/metrics`. Fails on a timeout.
-    pub async fn metrics_answer(&self) -> Result<(), ScenarioError> {
-        until("every metrics port answers", self.limit(), async || {
-            for (node, addr) in &self.cluster.metrics {
-                let answer = http::get(*addr, "/metrics", ANSWER_TIMEOUT).await;
-                let (code, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
-                if code != 200 || body.is_empty() {
-                    return Err(unmet!("{node} answers {code} with {} bytes", body.len()));
-                }
-            }
-            Ok(())
-        })
         .await
     }
 }

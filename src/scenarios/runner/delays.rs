@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use crate::scenarios::history::{DelaySource, Event, MachineDelay, Micros, extension};
+use crate::scenarios::history::{DelaySource, Event, MachineDelay, Micros, time_limit_extension};
 use crate::scenarios::machine;
 use crate::scenarios::workload::Recorder;
 
@@ -23,14 +23,14 @@ const ADJUST_EVERY: Duration = Duration::from_millis(50);
 /// The most that is added to a timeout. A client must still notice a paused broker within its limit.
 const LARGEST_SLOWDOWN: Duration = Duration::from_millis(700);
 
-/// Starts tasks that record this machine's timer and disk sync delays until they are aborted. `disk` is a directory on
+/// Starts tasks that record this machine's timer and disk sync delays until they are aborted. `directory` must be on
 /// the disk that the nodes write to; with `None`, only timers are measured.
-pub fn watch(recorder: &Recorder, disk: Option<PathBuf>) -> JoinSet<()> {
+pub fn start_recording(recorder: &Recorder, directory: Option<PathBuf>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(watch_timers(recorder.clone()));
     tasks.spawn(adjust_timeouts(recorder.clone()));
-    if let Some(disk) = disk {
-        tasks.spawn(watch_syncs(recorder.clone(), disk));
+    if let Some(directory) = directory {
+        tasks.spawn(watch_syncs(recorder.clone(), directory));
     }
     tasks
 }
@@ -39,7 +39,8 @@ async fn adjust_timeouts(recorder: Recorder) {
     loop {
         tokio::time::sleep(ADJUST_EVERY).await;
         let now = recorder.now();
-        let current = recorder.with_history(|history| extension(&history.delays, &(now..now)));
+        let current =
+            recorder.with_history(|history| time_limit_extension(&history.delays, &(now..now)));
         // A limit allows for two attempts, so each gets half of its extension.
         recorder.set_slowdown((current / 2).min(LARGEST_SLOWDOWN));
     }
@@ -65,7 +66,7 @@ async fn watch_syncs(recorder: Recorder, disk: PathBuf) {
     };
     loop {
         let file = Arc::clone(&file);
-        let took = tokio::task::spawn_blocking(move || machine::sync_once(&file));
+        let took = tokio::task::spawn_blocking(move || machine::measure_sync_latency(&file));
         let Ok(Ok(took)) = took.await else { return };
         record(&recorder, DelaySource::Sync, took);
         tokio::time::sleep(SYNC_PAUSE).await;

@@ -9,12 +9,12 @@ use futures::future::{try_join, try_join_all};
 use super::scenario_run::ScenarioRun;
 use crate::model::Capability;
 use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
 use crate::scenarios::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
-    ProduceAttempt, TopicPartition, extension, millis,
+    ProduceAttempt, TopicPartition, millis, time_limit_extension,
 };
-use crate::scenarios::workload::{NewGroup, Recorder, Workload, identity_from};
+use crate::scenarios::workload::{NewGroup, Recorder, Workload, request_producer_id};
 
 /// Records sent up to this time after a fault may still be acked without failing
 /// [`ScenarioRun::expect_no_acks`].
@@ -22,12 +22,12 @@ pub const IN_FLIGHT: Duration = Duration::from_millis(100);
 const UNSETTLED: &str = "the running group has not ended its rebalance with all members";
 
 impl ScenarioRun {
-    /// Records in the run's history whether a condition that the scenario requires was met. `what` describes the
-    /// condition. An error in `met` says why it was not met.
-    pub fn expect(&self, what: &str, met: Result<(), Unmet>) {
+    /// Records in the run's history whether `condition`, which the scenario requires, was met. An error in
+    /// `check_result` says why it was not.
+    pub fn expect(&self, condition: &str, check_result: Result<(), Unmet>) {
         self.note_expectation(
-            what,
-            match met {
+            condition,
+            match check_result {
                 Ok(()) => ExpectationResult::Satisfied,
                 Err(why) => ExpectationResult::Broken {
                     why: why.to_string(),
@@ -36,9 +36,9 @@ impl ScenarioRun {
         );
     }
 
-    /// Records that the scenario could not check the condition described by `what`, with the reason `why`.
-    pub fn not_observed(&self, what: &str, why: String) {
-        self.note_expectation(what, ExpectationResult::NotObserved { why });
+    /// Records that the scenario could not check `condition`, and why.
+    pub fn record_unchecked(&self, condition: &str, reason: String) {
+        self.note_expectation(condition, ExpectationResult::NotObserved { why: reason });
     }
 
     fn note_expectation(&self, what: &str, found: ExpectationResult) {
@@ -51,10 +51,13 @@ impl ScenarioRun {
         }));
     }
 
-    /// Lets the scenario continue after a timeout: if `waited` is a timeout error, records a failed check for the
+    /// Lets the scenario continue after a timeout: if `wait_result` is a timeout error, records a failed check for the
     /// report and returns `Ok`. Returns any other result unchanged.
-    pub fn expect_in_time(&self, waited: Result<(), ScenarioError>) -> Result<(), ScenarioError> {
-        match waited {
+    pub fn expect_in_time(
+        &self,
+        wait_result: Result<(), ScenarioError>,
+    ) -> Result<(), ScenarioError> {
+        match wait_result {
             Err(ScenarioError::TimedOut { what, within, last }) => {
                 self.record(missed_deadline(self.now(), &what, within, last).into());
                 Ok(())
@@ -64,8 +67,8 @@ impl ScenarioRun {
     }
 
     /// Checks that the cluster acked no record that was sent more than 100 ms ([`IN_FLIGHT`]) after `since`, a time on
-    /// the scenario's clock. Adds the result to the history, with `what` as the name of the check.
-    pub fn expect_no_acks(&self, what: &str, since: Micros) {
+    /// the scenario's clock. Adds the result to the history under `check_name`.
+    pub fn expect_no_acks(&self, check_name: &str, since: Micros) {
         let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
             let late = |at: Micros| at.since(since) > IN_FLIGHT;
@@ -80,7 +83,7 @@ impl ScenarioRun {
                 .find(|attempt| attempt.is_acked() && late(attempt.sent) && !is_old(attempt));
             ack.map(|ack| unmet!("{} acked a record sent at {}", ack.broker, ack.sent))
         });
-        self.expect(what, acked.map_or(Ok(()), Err));
+        self.expect(check_name, acked.map_or(Ok(()), Err));
     }
 
     /// Checks that a new producer and a new consumer group can start with each broker as their bootstrap server, and
@@ -88,23 +91,23 @@ impl ScenarioRun {
     ///
     /// If that takes longer than the scenario allows, records a failed check in the history instead of returning an
     /// error.
-    pub async fn new_clients_start(&self) -> Result<(), ScenarioError> {
+    pub async fn check_new_clients(&self) -> Result<(), ScenarioError> {
         let (recorder, brokers, since) =
             (&self.context.recorder, &self.context.brokers, self.now());
-        let topics = self.topics_left();
+        let topics = self.remaining_topics();
         let (what, last) = (
             "new clients start",
             RefCell::new(String::from("a request was slow")),
         );
         let note = |why: &Unmet| *last.borrow_mut() = why.to_string();
         let start = brokers.values().map(async |addr| {
-            let producer = until(what, self.limit(), async || {
-                let identity = identity_from(&self.context, *addr).await;
+            let producer = poll_until(what, self.progress_timeout(), async || {
+                let identity = request_producer_id(&self.context, *addr).await;
                 let started = identity.map(|_identity| self.now());
                 started.map_err(Unmet::from).inspect_err(note)
             });
             let mut group = NewGroup::new(recorder, &topics[0]);
-            let group = until(what, self.limit(), async || {
+            let group = poll_until(what, self.progress_timeout(), async || {
                 group.run_once(*addr).await.inspect_err(note)
             });
             try_join(producer, group)
@@ -124,7 +127,7 @@ impl ScenarioRun {
             .expect("a new history has limits")
             .consumers
             .duration();
-        let (took, extended) = (started.since(since), self.extended(limit, since));
+        let (took, extended) = (started.since(since), self.extended_timeout(limit, since));
         let why = format!(
             "it took {:.0} ms, and the limit is {:.0} ms; last status: {}",
             millis(took),
@@ -132,7 +135,7 @@ impl ScenarioRun {
             last.borrow()
         );
         if took > limit && (limit..extended).contains(&LONGEST_EXTENDED_LIMIT) {
-            self.not_observed(what, format!("the machine was too slow to judge: {why}"));
+            self.record_unchecked(what, format!("the machine was too slow to judge: {why}"));
         } else {
             self.expect(
                 what,
@@ -144,32 +147,36 @@ impl ScenarioRun {
 
     /// Waits until the running groups have ended their rebalances, and returns that time.
     async fn groups_settle(&self) -> Result<Micros, ScenarioError> {
-        until_now("a new member joins the running group", self.limit(), || {
-            let are_settled = self.workloads.iter().all(Workload::is_group_settled);
-            are_settled
-                .then(|| self.now())
-                .ok_or_else(|| UNSETTLED.into())
-        })
+        until_sync(
+            "a new member joins the running group",
+            self.progress_timeout(),
+            || {
+                let are_settled = self.workloads.iter().all(Workload::is_group_settled);
+                are_settled
+                    .then(|| self.now())
+                    .ok_or_else(|| UNSETTLED.into())
+            },
+        )
         .await
     }
 
-    /// Extends the timeout `limit`, so that a slow machine does not fail the scenario. The extra time depends on the
-    /// timer and disk delays measured from `since` until now.
-    pub fn extended(&self, limit: Duration, since: Micros) -> Duration {
-        let (recorder, wait) = (&self.context.recorder, since..self.now());
-        limit + recorder.with_history(|history| extension(&history.delays, &wait))
+    /// Returns `timeout` plus extra time, so that a slow machine does not fail the scenario. The extra time depends on
+    /// the timer and disk delays measured since `started_at`.
+    pub fn extended_timeout(&self, timeout: Duration, started_at: Micros) -> Duration {
+        let (recorder, wait) = (&self.context.recorder, started_at..self.now());
+        timeout + recorder.with_history(|history| time_limit_extension(&history.delays, &wait))
     }
 
-    /// Exempts all clients from the check for stalled progress until the returned guard is dropped. Reports show `why`
-    /// as the reason.
-    pub fn except_gaps(&self, why: &str) -> ActiveException {
+    /// Exempts all clients from the check for stalled progress until the returned guard is dropped. `reason` appears in
+    /// the report.
+    pub fn allow_stalls(&self, reason: &str) -> ActiveException {
         let now = self.now();
         ActiveException {
             recorder: self.context.recorder.clone(),
             exception: GapException {
                 began: now,
                 ended: now,
-                why: why.to_owned(),
+                why: reason.to_owned(),
                 only: None,
             },
         }
@@ -187,7 +194,7 @@ pub struct ActiveException {
 impl ActiveException {
     /// Restricts this exemption from the scenario's progress check to `clients`, each given by its kind and partition.
     /// They may stall without failing the scenario; all other clients must still make progress.
-    pub fn only(mut self, clients: &[(ClientKind, TopicPartition)]) -> Self {
+    pub fn restrict_to(mut self, clients: &[(ClientKind, TopicPartition)]) -> Self {
         self.exception.only = Some(clients.to_vec());
         self
     }
@@ -207,12 +214,16 @@ impl Drop for ActiveException {
     }
 }
 
-/// Builds the history entry for a failed scenario assertion: the condition `what` was not met within the timeout
-/// `within`. `at` is when the wait ended, and `last` is the last observed status.
-pub fn missed_deadline(at: Micros, what: &str, within: Duration, last: String) -> Expectation {
-    let what = format!("{what} within {} s", within.as_secs_f64());
+/// Builds the history entry for a failed scenario assertion: `condition` was not met within `timeout`.
+pub fn missed_deadline(
+    ended_at: Micros,
+    condition: &str,
+    timeout: Duration,
+    last_status: String,
+) -> Expectation {
+    let condition = format!("{condition} within {} s", timeout.as_secs_f64());
     Expectation {
-        began: Some(Micros::of(at.duration().saturating_sub(within))),
-        ..Expectation::broken(at, &what, last)
+        began: Some(Micros::of(ended_at.duration().saturating_sub(timeout))),
+        ..Expectation::broken(ended_at, &condition, last_status)
     }
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::agreement::{check_same_topic, other_addresses};
+use super::agreement::{addresses_to_probe, check_same_topic};
 use super::scenario_run::ScenarioRun;
 use crate::client::admin::ClusterView;
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, unmet, until};
+use crate::scenarios::error::{ScenarioError, poll_until, unmet};
 use crate::scenarios::history::{Event, History, TopicPartition};
 use crate::scenarios::workload::{
-    LoadTopic, Replica, Searcher, abort, committed_offsets, group_of, metadata_seen,
+    LoadTopic, Replica, Searcher, abort, committed_offsets, group_of, metadata_event,
 };
 
 /// How long a log end has to stay the same before replicas are compared.
@@ -23,13 +23,14 @@ impl ScenarioRun {
     /// Fails if the replicas do not get in sync in time, or if reading log ends or committed offsets times out.
     pub async fn run_final_checks(&mut self) -> Result<(), ScenarioError> {
         self.end_all_load().await?;
-        self.all_healed();
-        for topic in self.topics_left() {
-            self.in_sync(&topic.name, topic.partitions).await?;
+        self.record_all_healed();
+        for topic in self.remaining_topics() {
+            self.wait_until_synced(&topic.name, topic.partitions)
+                .await?;
             self.read_replicas(&topic).await?;
             self.expect_in_time(self.metadata_by_name_agrees(&topic.name).await)?;
         }
-        self.expect_in_time(self.addresses_work().await)?;
+        self.expect_in_time(self.wait_for_addresses().await)?;
         self.read_committed().await
     }
 
@@ -44,22 +45,23 @@ impl ScenarioRun {
         if failures.is_empty() {
             // Another such event would devalue the replicas that were read already.
             if !self.context.recorder.with_history(is_healed) {
-                self.all_healed();
+                self.record_all_healed();
             }
             // If a node does not answer, the checker notices the missing metadata.
-            drop(self.read_metadata().await);
+            drop(self.record_final_metadata().await);
         }
     }
 
     /// Waits until each node's Metadata for this topic matches its Metadata for all topics. The clients of
     /// a scenario request all topics; most real clients name theirs.
     async fn metadata_by_name_agrees(&self, topic: &str) -> Result<(), ScenarioError> {
-        until(
+        poll_until(
             "Metadata is the same for one topic and for all",
-            self.limit(),
+            self.progress_timeout(),
             async || {
                 let names = [topic];
-                let (all, one) = tokio::try_join!(self.views(), self.views_of(Some(&names)))?;
+                let (all, one) =
+                    tokio::try_join!(self.fetch_metadata(), self.views_of(Some(&names)))?;
                 for ((node, all), (_, one)) in all.iter().zip(&one) {
                     if all.brokers != one.brokers {
                         return Err(unmet!("{node} lists other brokers with {topic} alone"));
@@ -68,14 +70,14 @@ impl ScenarioRun {
                         return Err(unmet!("{node} describes {topic} in two ways"));
                     }
                 }
-                other_addresses(&[all, one].concat(), &self.context.brokers).map(drop)
+                addresses_to_probe(&[all, one].concat(), &self.context.brokers).map(drop)
             },
         )
         .await
     }
 
     /// The topics that were not deleted.
-    pub fn topics_left(&self) -> Vec<LoadTopic> {
+    pub fn remaining_topics(&self) -> Vec<LoadTopic> {
         self.context.recorder.with_history(|history| {
             let topics = self.topics.iter();
             let left = topics.filter(|topic| !history.is_deleted(topic.number));
@@ -116,17 +118,17 @@ impl ScenarioRun {
             topic: &topic.name,
             partition,
         };
-        let mut deadline = Instant::now() + self.limit();
+        let mut deadline = Instant::now() + self.progress_timeout();
         loop {
             // If the node does not report its log start, read from offset 0.
             let start = self.log_start(node, &topic.name, partition.1).await;
             let start = start.unwrap_or(0);
-            let read = replica.read(start..goal, self.limit()).await;
+            let read = replica.read(start..goal, self.progress_timeout()).await;
             // Retention excuses an incomplete read only if it has deleted the next record.
             let needed = read.unread.as_ref().map_or(start, |_| read.end);
             match self.log_start(node, &topic.name, partition.1).await {
                 // Records expired during the read: read again.
-                Ok(now) if now > needed => deadline = Instant::now() + self.limit(),
+                Ok(now) if now > needed => deadline = Instant::now() + self.progress_timeout(),
                 Err(_) if Instant::now() <= deadline => {}
                 _ => return self.record(Event::Replica(read)),
             }
@@ -139,7 +141,7 @@ impl ScenarioRun {
 
     /// Reads every replica of a topic concurrently with `read_committed`, and records the results for the checker.
     /// Fails if a partition's end offset cannot be determined in time.
-    pub async fn read_stable(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub async fn read_committed_records(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("reading committed transactions");
         let mut reads = Vec::new();
         for (partition, goal) in self.goals(topic).await? {
@@ -150,7 +152,7 @@ impl ScenarioRun {
                     topic: &topic.name,
                     partition,
                 };
-                replica.read_stable(goal, self.limit())
+                replica.read_stable(goal, self.progress_timeout())
             }));
         }
         for read in futures::future::join_all(reads).await {
@@ -160,9 +162,11 @@ impl ScenarioRun {
     }
 
     async fn goals(&self, topic: &LoadTopic) -> Result<Vec<(TopicPartition, i64)>, ScenarioError> {
-        let goals = topic.all().map(|partition| self.goal(topic, partition));
+        let goals = topic
+            .all_partitions()
+            .map(|partition| self.goal(topic, partition));
         let goals = futures::future::try_join_all(goals).await?;
-        Ok(topic.all().zip(goals).collect())
+        Ok(topic.all_partitions().zip(goals).collect())
     }
 
     /// The offset up to which replicas are read: the one after the last acked record, or the
@@ -173,20 +177,24 @@ impl ScenarioRun {
         topic: &LoadTopic,
         partition: TopicPartition,
     ) -> Result<i64, ScenarioError> {
-        let leader = self.leader(partition).await?;
+        let leader = self.wait_for_leader(partition).await?;
         let mut last = (None, Instant::now());
-        let end = until("the log end stays the same", self.limit(), async || {
-            let end = self.log_end(leader, &topic.name, partition).await?;
-            self.record(Event::LogEnd(end.clone()));
-            if last.0 != Some(end.end) {
-                last = (Some(end.end), Instant::now());
-            }
-            let is_stable = last.1.elapsed() >= STABLE_FOR;
-            let growing = || unmet!("the log of {leader} still grows");
-            is_stable.then_some(end).ok_or_else(growing)
-        });
+        let end = poll_until(
+            "the log end stays the same",
+            self.progress_timeout(),
+            async || {
+                let end = self.high_watermark(leader, &topic.name, partition).await?;
+                self.record(Event::LogEnd(end.clone()));
+                if last.0 != Some(end.end) {
+                    last = (Some(end.end), Instant::now());
+                }
+                let is_stable = last.1.elapsed() >= STABLE_FOR;
+                let growing = || unmet!("the log of {leader} still grows");
+                is_stable.then_some(end).ok_or_else(growing)
+            },
+        );
         let end = end.await?;
-        Ok(self.durable_end(partition).max(end.end))
+        Ok(self.required_end_offset(partition).max(end.end))
     }
 
     /// Returns the offset that the partition's log must reach when the scenario ends: one past the last acked record,
@@ -194,7 +202,7 @@ impl ScenarioRun {
     ///
     /// If the scenario allows data loss, only records sent in the scenario's latest phase count, because a fault may
     /// have destroyed earlier ones.
-    pub fn durable_end(&self, partition: TopicPartition) -> i64 {
+    pub fn required_end_offset(&self, partition: TopicPartition) -> i64 {
         if self.plan.allowed_loss().is_none() {
             return self.acked_end(partition);
         }
@@ -208,8 +216,8 @@ impl ScenarioRun {
                 .attempts
                 .iter()
                 .filter(|attempt| attempt.partition == partition && attempt.sent >= since);
-            let ends =
-                late.filter_map(|attempt| Some(attempt.acked()? + i64::from(attempt.values.1)));
+            let ends = late
+                .filter_map(|attempt| Some(attempt.acked_offset()? + i64::from(attempt.values.1)));
             ends.max().unwrap_or(0)
         })
     }
@@ -217,7 +225,7 @@ impl ScenarioRun {
     /// Asks every broker for the coordinator of each consumer group, and records the committed
     /// offsets that the coordinator returns. Skips groups that have not committed.
     async fn read_committed(&self) -> Result<(), ScenarioError> {
-        for topic in self.topics_left() {
+        for topic in self.remaining_topics() {
             let group = group_of(&topic);
             let has_committed = self.context.recorder.with_history(|history| {
                 let mut commits = history.commits.iter();
@@ -225,9 +233,11 @@ impl ScenarioRun {
             });
             let brokers = self.context.brokers.values();
             for addr in brokers.filter(|_| has_committed) {
-                let offsets = until("a group's offsets are read", self.limit(), async || {
-                    committed_offsets(&self.context.recorder, *addr, &topic).await
-                });
+                let offsets = poll_until(
+                    "a group's offsets are read",
+                    self.progress_timeout(),
+                    async || committed_offsets(&self.context.recorder, *addr, &topic).await,
+                );
                 for committed in offsets.await? {
                     self.record(Event::Committed(committed));
                 }
@@ -241,13 +251,13 @@ impl ScenarioRun {
     ///
     /// Waits for all nodes to report the same leaders and full ISRs. If that times out, the responses are recorded
     /// anyway, and the checker reports the differences.
-    pub async fn read_metadata(&mut self) -> Result<(), ScenarioError> {
+    pub async fn record_final_metadata(&mut self) -> Result<(), ScenarioError> {
         abort(&mut self.observers).await;
-        let alike = until(
+        let alike = poll_until(
             "all nodes report the same metadata",
-            self.limit(),
+            self.progress_timeout(),
             async || {
-                let views = self.views().await?;
+                let views = self.fetch_metadata().await?;
                 match differing(&views) {
                     None if is_degraded(&views, &self.topics) => {
                         Err(unmet!("a partition lacks a leader or a replica in sync"))
@@ -262,11 +272,14 @@ impl ScenarioRun {
             Ok(views) => views,
             Err(_late) => {
                 let what = "every node reports its metadata";
-                until(what, self.limit(), async || self.views().await).await?
+                poll_until(what, self.progress_timeout(), async || {
+                    self.fetch_metadata().await
+                })
+                .await?
             }
         };
         for (node, view) in views {
-            let seen = metadata_seen(&self.context.recorder, node, &view);
+            let seen = metadata_event(&self.context.recorder, node, &view);
             self.record(Event::Metadata(seen));
         }
         Ok(())
@@ -304,7 +317,7 @@ fn differing(views: &[(NodeId, ClusterView)]) -> Option<NodeId> {
 impl ScenarioRun {
     /// Starts background clients that keep searching `topic`, one for each node. Fails if search is disabled in the
     /// cluster.
-    pub fn search_along(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub fn start_searchers(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         let searchers = self.searchers(topic)?.into_iter();
         self.searchers = searchers.map(Searcher::run).collect();
         Ok(())
@@ -324,17 +337,16 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// Searches every node for all records of `topic`, and adds the hits to the history for the checker. `within` is
-    /// the time limit for the searches. Fails if search is disabled, or if looking up a partition's end offset times
-    /// out.
+    /// Searches every node for all records of `topic`, and adds the hits to the history for the checker. Fails if
+    /// search is disabled, or if looking up a partition's end offset times out.
     pub async fn search_all(
         &mut self,
         topic: &LoadTopic,
-        within: Duration,
+        search_timeout: Duration,
     ) -> Result<(), ScenarioError> {
         self.step("searching for every record");
         abort(&mut self.searchers).await;
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + search_timeout;
         let searchers = self.searchers(topic)?;
         let mut reads = Vec::new();
         for (partition, goal) in self.goals(topic).await? {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
 use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
-use crate::scenarios::metrics::{OffsetAtTime, available, is_down, reached};
+use crate::scenarios::metrics::{OffsetAtTime, is_source_down, reached_offsets, readable_offsets};
 use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};
 
 const DRAINED: &str = "every record is acked or rejected";
@@ -16,24 +16,24 @@ const DRAINED: &str = "every record is acked or rejected";
 const LIMITS_FOR_BACKLOG: u32 = 6;
 
 impl ScenarioRun {
-    /// Starts the test producers and consumers that `clients` specifies on `topic`. Fails if no broker returns a
+    /// Starts the test producers and consumers that `profile` specifies on `topic`. Fails if no broker returns a
     /// producer id in time.
-    pub async fn load(
+    pub async fn start_load(
         &mut self,
         topic: &LoadTopic,
-        clients: LoadProfile,
+        profile: LoadProfile,
     ) -> Result<(), ScenarioError> {
-        let mut workload = Workload::prepare(&self.context, topic, clients, self.plan.size).await?;
+        let mut workload = Workload::prepare(&self.context, topic, profile, self.plan.size).await?;
         workload.begin();
         self.workloads.push(workload);
-        if matches!(clients, LoadProfile::FullLoad | LoadProfile::ReducedLoad) {
+        if matches!(profile, LoadProfile::FullLoad | LoadProfile::ReducedLoad) {
             self.loaded.push(topic.clone());
         }
         Ok(())
     }
 
     /// Starts clients that poll the latest offset of each partition of `topic` with ListOffsets.
-    pub fn list_offsets(&mut self, topic: &LoadTopic) {
+    pub fn start_offset_polling(&mut self, topic: &LoadTopic) {
         let load = self
             .workloads
             .iter_mut()
@@ -42,25 +42,29 @@ impl ScenarioRun {
             .add_list_offsets(&self.context, topic);
     }
 
-    /// Waits until the pollers started by [`Self::list_offsets`] have received a new ListOffsets response for each
+    /// Waits until the pollers started by [`Self::start_offset_polling`] have received a new ListOffsets response for each
     /// partition of `topic`. Fails on a timeout.
-    pub async fn offsets_are_listed(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub async fn wait_for_offsets(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         let since = self.now();
-        until_now("each leader answers ListOffsets", self.limit(), || {
-            let missing = self.context.recorder.with_history(|history| {
-                let recent = history
-                    .listed_ends
-                    .iter()
-                    .rev()
-                    .take_while(|end| end.at >= since);
-                topic
-                    .all()
-                    .find(|partition| recent.clone().all(|end| end.partition != *partition))
-            });
-            missing.map_or(Ok(()), |partition| {
-                Err(unmet!("no answer for {}-{}", topic.name, partition.1))
-            })
-        })
+        until_sync(
+            "each leader answers ListOffsets",
+            self.progress_timeout(),
+            || {
+                let missing = self.context.recorder.with_history(|history| {
+                    let recent = history
+                        .listed_ends
+                        .iter()
+                        .rev()
+                        .take_while(|end| end.at >= since);
+                    topic
+                        .all_partitions()
+                        .find(|partition| recent.clone().all(|end| end.partition != *partition))
+                });
+                missing.map_or(Ok(()), |partition| {
+                    Err(unmet!("no answer for {}-{}", topic.name, partition.1))
+                })
+            },
+        )
         .await
     }
 
@@ -78,14 +82,14 @@ impl ScenarioRun {
     /// for another reason.
     pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
-        self.new_clients_start().await?;
+        self.check_new_clients().await?;
         self.add_new_producers().await
     }
 
     /// Adds producers with new ids to the load on the first topic.
     async fn add_new_producers(&mut self) -> Result<(), ScenarioError> {
         let topic = self.topics[0].clone();
-        let started = self.load(&topic, LoadProfile::NewProducers).await;
+        let started = self.start_load(&topic, LoadProfile::NewProducers).await;
         if started.is_ok() {
             // It has to end before a processor of its records.
             self.workloads.rotate_right(1);
@@ -94,8 +98,8 @@ impl ScenarioRun {
     }
 
     /// Starts clients that process the records of `input` in transactions and write to `output`.
-    pub fn process(&mut self, input: &LoadTopic, output: &LoadTopic) {
-        let workload = Workload::process(&self.context, input, output, self.plan.size);
+    pub fn start_processors(&mut self, input: &LoadTopic, output: &LoadTopic) {
+        let workload = Workload::start_transactional(&self.context, input, output, self.plan.size);
         self.workloads.push(workload);
         self.loaded.push(output.clone());
     }
@@ -132,7 +136,7 @@ impl ScenarioRun {
 
     /// Stops the producers, and waits until every pending record is acked or rejected.
     async fn drain(&mut self, is_ending: impl Fn(u32) -> bool) -> Result<(), ScenarioError> {
-        let (limit, recorder) = (self.limit(), &self.context.recorder);
+        let (limit, recorder) = (self.progress_timeout(), &self.context.recorder);
         // One after the other, because a processor ends only after the producers of its input.
         for workload in self
             .workloads
@@ -142,9 +146,12 @@ impl ScenarioRun {
             workload.stop_load();
             let topic = &self.topics[workload.topic as usize];
             let pending = || {
-                let acked: i64 = topic.all().map(|one| recorder.acked_end(one)).sum();
+                let acked: i64 = topic
+                    .all_partitions()
+                    .map(|one| recorder.acked_end(one))
+                    .sum();
                 let why = || String::from("some records were still pending");
-                (!workload.is_drained()).then(|| (acked, why()))
+                (!workload.producers_have_ended()).then(|| (acked, why()))
             };
             while_advancing(DRAINED, limit, pending).await?;
         }
@@ -166,8 +173,9 @@ impl ScenarioRun {
         self.context.recorder.with_history(|history| {
             let mut results = history.expectations.iter().map(|one| &one.found);
             let has_failed = results.any(|found| matches!(found, ExpectationResult::Broken { .. }));
-            goals
-                .retain(|goal| !has_failed && !is_excepted(goal) && !is_down(history, goal.client));
+            goals.retain(|goal| {
+                !has_failed && !is_excepted(goal) && !is_source_down(history, goal.client)
+            });
         });
         self.consumers_reach("a new record", &goals).await
     }
@@ -183,12 +191,13 @@ impl ScenarioRun {
             .flat_map(Workload::consumers)
             .map(|&(client, partition)| {
                 let recorder = &self.context.recorder;
-                let acked = recorder.with_history(|history| available(history, client, partition));
+                let acked =
+                    recorder.with_history(|history| readable_offsets(history, client, partition));
                 let end = choose(&acked).map_or(0, |position| position.end);
                 Goal {
                     client,
                     partition,
-                    end: end.min(self.durable_end(partition)),
+                    end: end.min(self.required_end_offset(partition)),
                 }
             });
         goals.collect()
@@ -205,7 +214,7 @@ impl ScenarioRun {
                 })
             })
         };
-        self.expect_in_time(while_advancing(&what, self.limit(), missed).await)
+        self.expect_in_time(while_advancing(&what, self.progress_timeout(), missed).await)
     }
 }
 
@@ -222,7 +231,7 @@ async fn while_advancing<P: PartialEq>(
             let what = what.to_owned();
             return Err(ScenarioError::TimedOut { what, within, last });
         }
-        until(what, limit, async || match missing() {
+        poll_until(what, limit, async || match missing() {
             Some((now, last)) if now == position => Err(Unmet::Observed(last)),
             _ => Ok(()),
         })
@@ -240,7 +249,7 @@ struct Goal {
 
 impl Goal {
     fn position(&self, history: &History) -> i64 {
-        let newest = reached(history, self.client, self.partition).next_back();
+        let newest = reached_offsets(history, self.client, self.partition).next_back();
         newest.map_or(0, |position| position.end)
     }
 

@@ -19,6 +19,7 @@ mod expectations;
 mod final_checks;
 mod load;
 mod moves;
+mod readiness;
 mod scenario;
 mod scenario_run;
 mod target;
@@ -121,7 +122,7 @@ impl RunPlan {
 
     /// The extra time that clients may go without progress because of network latency: twenty round trips. A consumer
     /// group needs about that many after a fault, to find its coordinator, rebalance, fetch and commit.
-    pub fn extra_gap(&self) -> Duration {
+    pub fn latency_allowance(&self) -> Duration {
         20 * self.round_trip
     }
 
@@ -195,7 +196,7 @@ pub async fn run(
     recorder.set_extra_timeout(plan.extra_timeout());
     let plan = &with_settings(plan, scenario);
     current_recorder.send_replace(Some(recorder.clone()));
-    recorder.step("starting the cluster");
+    recorder.set_step("starting the cluster");
     let opened = tokio::select! {
         biased;
         _stopped = interrupt.wait_for(|stop| *stop) => None,
@@ -204,7 +205,7 @@ pub async fn run(
     let cluster = match opened {
         Some(Ok(cluster)) => cluster,
         // Another engine that does not start is most likely installed or configured wrongly.
-        Some(Err(error)) if !plan.engine.is_own() => return Err(error),
+        Some(Err(error)) if !plan.engine.is_built_in() => return Err(error),
         Some(Err(error)) => {
             give_up(&recorder, error)?;
             return conclude(&recorder, began, EndReason::GaveUp);
@@ -230,7 +231,7 @@ async fn run_phases(scenario: Scenario, run: &mut ScenarioRun) -> Result<EndReas
             run.wait_until_usable().await?;
         }
         (scenario.phases)(run).await?;
-        run.read_metadata().await
+        run.record_final_metadata().await
     };
     let Err(error) = phases.await else {
         return Ok(EndReason::Complete);
@@ -247,14 +248,14 @@ async fn clean_up(
     (began, ended): (Instant, Result<EndReason, ScenarioError>),
 ) -> Result<RunResult, ScenarioError> {
     let recorder = run.context.recorder.clone();
-    recorder.step("cleaning up");
+    recorder.set_step("cleaning up");
     let mut warnings = match &mut run.nemesis {
         Some(nemesis) => nemesis.heal_all().await,
         None => Vec::new(),
     };
     run.stop_recording().await;
     if !matches!(run.plan.target, Target::Fresh(_)) {
-        warnings.extend(run.delete_all().await);
+        warnings.extend(run.delete_all_topics().await);
     }
     let mut result = ended.and_then(|ending| conclude(&recorder, began, ending));
     if let (Ok(result), Some(keep)) = (&mut result, &run.plan.keep) {
@@ -308,7 +309,11 @@ async fn keep_files(
     if let (Some(handle), Target::Fresh(nodes)) = (&run.cluster.handle, &run.plan.target) {
         if report.conclusion != Conclusion::Pass {
             // An error means that a node is already down, which is fine.
-            drop(handle.act(NodeAction::Kill, Selector::All, None).await);
+            drop(
+                handle
+                    .apply_action(NodeAction::Kill, Selector::All, None)
+                    .await,
+            );
         }
         let dir = handle.dir();
         for node in (1..=u64::from(*nodes)).map(NodeId) {
@@ -316,7 +321,7 @@ async fn keep_files(
             node_files.data.push((node, dir.node_data(node)));
         }
     }
-    report::keep(&keep.directory, keep.number, report, &node_files)
+    report::save_node_files(&keep.directory, keep.number, report, &node_files)
 }
 
 /// Adds the settings that the scenario needs, except those that the user has set.
@@ -391,8 +396,8 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
             ..scenario.minimum_evidence(nodes.len(), plan)
         },
         engine: plan.promises(),
-        limits: Some(scenario.limits(&plan.engine, plan.extra_gap())),
-        skipped: scenario.not_applicable(&plan.target, nodes.len()),
+        limits: Some(scenario.gap_limits(&plan.engine, plan.latency_allowance())),
+        skipped: scenario.inapplicable_invariants(&plan.target, nodes.len()),
         nodes,
         settings: settings.chain(set).collect(),
     };

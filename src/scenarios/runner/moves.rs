@@ -7,7 +7,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::CallError;
 use crate::client::admin::{Admin, ClusterView};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
 use crate::scenarios::workload::{Brokers, Recorder};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -23,7 +23,7 @@ pub struct Placement {
 impl Placement {
     /// Returns a copy of this placement that assigns the partition to `replicas`.
     #[must_use]
-    pub fn on(&self, replicas: &[NodeId]) -> Self {
+    pub fn with_replicas(&self, replicas: &[NodeId]) -> Self {
         Self {
             replicas: replicas.to_vec(),
             ..self.clone()
@@ -83,11 +83,16 @@ impl Mover {
             .await
     }
 
-    /// Polls `broker` until the reassignment of `partition` has finished, a request fails, or `within` has passed.
+    /// Polls `broker` until the reassignment of `partition` has finished, a request fails, or `timeout` has passed.
     /// Returns whether any poll showed the reassignment in progress.
     ///
     /// If the reassignment overlapped an injected fault, records that in the scenario's history.
-    pub async fn watch(&self, broker: NodeId, partition: &Placement, within: Duration) -> bool {
+    pub async fn wait_for_reassignment(
+        &self,
+        broker: NodeId,
+        partition: &Placement,
+        timeout: Duration,
+    ) -> bool {
         let name = format!("{}/{}", partition.topic, partition.partition);
         let (began, mut was_listed) = (self.recorder.now(), false);
         let ended = async {
@@ -99,7 +104,7 @@ impl Mover {
             }
             Some(())
         };
-        drop(tokio::time::timeout(within, ended).await);
+        drop(tokio::time::timeout(timeout, ended).await);
         if was_listed {
             self.recorder.record_operation(began);
         }
@@ -113,7 +118,7 @@ impl Mover {
 
 impl ScenarioRun {
     /// Returns an admin client that starts, cancels and watches partition reassignments.
-    pub fn mover(&self) -> Mover {
+    pub fn reassignment_client(&self) -> Mover {
         Mover {
             brokers: self.context.brokers.clone(),
             recorder: self.context.recorder.clone(),
@@ -124,9 +129,9 @@ impl ScenarioRun {
     /// The current replicas of each partition of these topics. Fails if a node does not return its metadata
     /// within [`Self::limit`].
     pub async fn placements(&self, topics: &[&str]) -> Result<Vec<Placement>, ScenarioError> {
-        let views = until(
+        let views = poll_until(
             "every node reports its metadata",
-            self.limit(),
+            self.progress_timeout(),
             async || self.views_of(Some(topics)).await,
         );
         let (_, view) = views.await?.swap_remove(0);
@@ -142,17 +147,18 @@ impl ScenarioRun {
         Ok(placements.collect())
     }
 
-    /// Asks `node` which Raft voters a partition has, according to that node's log. `of` identifies the partition.
-    /// Fails if the node does not respond, or has no replica of the partition.
-    pub async fn voters(&self, node: NodeId, of: &Placement) -> Result<Vec<NodeId>, Unmet> {
+    /// Asks `node` for the Raft voters of the partition that `placement` names. Fails if the node does not respond, or
+    /// has no replica of the partition.
+    pub async fn voters(&self, node: NodeId, placement: &Placement) -> Result<Vec<NodeId>, Unmet> {
         let mut replicas = node_status(node, self.cluster.metrics[&node])
             .await?
             .partitions
             .into_iter();
-        let replica =
-            replicas.find(|replica| replica.topic == of.topic && replica.partition == of.partition);
+        let replica = replicas.find(|replica| {
+            replica.topic == placement.topic && replica.partition == placement.partition
+        });
         Ok(replica
-            .ok_or_else(|| unmet!("{node} has no replica of {}", of.topic))?
+            .ok_or_else(|| unmet!("{node} has no replica of {}", placement.topic))?
             .voters)
     }
 
@@ -163,9 +169,9 @@ impl ScenarioRun {
         broker: NodeId,
         targets: &[Placement],
     ) -> Result<(), ScenarioError> {
-        let mover = self.mover();
+        let mover = self.reassignment_client();
         let starts = targets.iter().map(|target| {
-            until("a move begins", self.limit(), async || {
+            poll_until("a move begins", self.progress_timeout(), async || {
                 mover.start(broker, target).await.map_err(Unmet::from)
             })
         });
@@ -174,23 +180,27 @@ impl ScenarioRun {
 
     /// Waits until `broker` reports that all reassignments have finished, and that each partition in `targets` has its
     /// target replicas, all in sync. Fails after the timeout [`Self::limit`].
-    pub async fn moves_end(
+    pub async fn wait_for_reassignments(
         &self,
         broker: NodeId,
         targets: &[Placement],
     ) -> Result<(), ScenarioError> {
         self.step("waiting until the replicas have moved");
-        until("the replicas have moved", self.limit(), async || {
-            let admin = self.mover().connect(broker).await?;
-            let moving = admin.reassignments().await?;
-            if !moving.is_empty() {
-                return Err(unmet!("{broker} lists moves of {}", moving.join(", ")));
-            }
-            let view = admin.metadata(None).await?;
-            targets
-                .iter()
-                .try_for_each(|target| target.check(broker, &view))
-        })
+        poll_until(
+            "the replicas have moved",
+            self.progress_timeout(),
+            async || {
+                let admin = self.reassignment_client().connect(broker).await?;
+                let moving = admin.reassignments().await?;
+                if !moving.is_empty() {
+                    return Err(unmet!("{broker} lists moves of {}", moving.join(", ")));
+                }
+                let view = admin.metadata(None).await?;
+                targets
+                    .iter()
+                    .try_for_each(|target| target.check(broker, &view))
+            },
+        )
         .await
     }
 
@@ -202,6 +212,6 @@ impl ScenarioRun {
         targets: &[Placement],
     ) -> Result<(), ScenarioError> {
         self.start_moves(broker, targets).await?;
-        self.moves_end(broker, targets).await
+        self.wait_for_reassignments(broker, targets).await
     }
 }

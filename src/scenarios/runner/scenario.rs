@@ -81,7 +81,7 @@ impl Scenario {
             ],
             producer_gap: defaults::CLIENT_OUTAGE,
             skips: &[],
-            evidence: |_, _| MinimumEvidence::load(),
+            evidence: |_, _| MinimumEvidence::acks_only(),
             phases,
         }
     }
@@ -92,7 +92,7 @@ impl Scenario {
 
     /// Returns the reason why the scenario cannot run on the cluster that `plan` describes, such as too few nodes.
     /// Returns `None` if it can run.
-    pub fn obstacle(&self, plan: &RunPlan) -> Option<&'static str> {
+    pub fn why_not_runnable(&self, plan: &RunPlan) -> Option<&'static str> {
         if self.injects_faults() && matches!(plan.target, Target::Foreign(_, None)) {
             return Some(
                 "it injects faults, so it needs a cluster of chronik-dev or --fault-commands",
@@ -102,7 +102,7 @@ impl Scenario {
             return Some("it needs at least three nodes to keep a majority without one");
         }
         let unavailable = |kind: &FaultKind| match (&plan.target, kind) {
-            (Target::Foreign(_, Some(commands)), _) => commands.lacks(*kind),
+            (Target::Foreign(_, Some(commands)), _) => commands.missing_command_error(*kind),
             (_, FaultKind::Cut | FaultKind::Slow) => plan.engine.why_no_relays(),
             (_, FaultKind::Client) => Need::NewCluster.obstacle(plan),
             (
@@ -124,7 +124,9 @@ impl Scenario {
     pub fn check(&self, plan: &RunPlan) -> Result<(), ScenarioError> {
         let unsupported =
             |why| ScenarioError::Unsupported(format!("{} cannot run: {why}", self.name));
-        self.obstacle(plan).map(unsupported).map_or(Ok(()), Err)
+        self.why_not_runnable(plan)
+            .map(unsupported)
+            .map_or(Ok(()), Err)
     }
 
     /// Returns the evidence that a run on `nodes` nodes needs in order to pass, such as the kinds of clients and the
@@ -146,19 +148,22 @@ impl Scenario {
 
     /// Returns how long producers and consumers may go without progress when this scenario runs on `engine`.
     /// `extra_gap` is added to both limits, to allow for the latency of a remote cluster.
-    pub fn limits(&self, engine: &Engine, extra_gap: Duration) -> GapLimits {
+    pub fn gap_limits(&self, engine: &Engine, extra_gap: Duration) -> GapLimits {
         GapLimits {
-            producers: Micros::of(engine.outage(self.producer_gap) + extra_gap),
-            consumers: Micros::of(engine.outage(defaults::CLIENT_OUTAGE) + extra_gap),
+            producers: Micros::of(engine.max_outage(self.producer_gap) + extra_gap),
+            consumers: Micros::of(engine.max_outage(defaults::CLIENT_OUTAGE) + extra_gap),
         }
     }
 
-    /// Returns the invariants that this scenario cannot check on the cluster `target`, each with the reason. `nodes` is
-    /// the cluster's node count.
-    pub fn not_applicable(&self, target: &Target, nodes: usize) -> Vec<InapplicableInvariant> {
+    /// Returns the invariants that this scenario cannot check on the cluster `target`, each with the reason.
+    pub fn inapplicable_invariants(
+        &self,
+        target: &Target,
+        node_count: usize,
+    ) -> Vec<InapplicableInvariant> {
         let reasons = Invariant::ALL.into_iter().filter_map(|invariant| {
             let why = self
-                .why_not_applicable(invariant, target, nodes)?
+                .why_not_applicable(invariant, target, node_count)?
                 .to_owned();
             Some(InapplicableInvariant { invariant, why })
         });

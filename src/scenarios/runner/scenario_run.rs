@@ -12,14 +12,16 @@ use super::target::{Target, TargetCluster};
 use super::{RunPlan, delays};
 use crate::client::admin::{self, ClusterView};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until, until_now};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
 use crate::scenarios::history::{
     Event, FaultNumber, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
     TopicPartition,
 };
 use crate::scenarios::metrics::REJOINED;
 use crate::scenarios::nemesis::{Injector, Nemesis, RemoteNodes};
-use crate::scenarios::workload::{LoadTopic, Replica, RunContext, Workload, abort, observe};
+use crate::scenarios::workload::{
+    LoadTopic, Replica, RunContext, Workload, abort, start_metadata_observers,
+};
 
 /// If the cluster was running before the scenario, its supervisor ends each fault after this time,
 /// in case the scenario is killed. This is longer than any fault of a scenario.
@@ -42,7 +44,7 @@ pub struct ScenarioRun {
     /// The names of all topics of this run start with this prefix, which no other run uses.
     pub prefix: String,
     pub workloads: Vec<Workload>,
-    /// Topics under continuous load. [`ScenarioRun::acks`] waits for acks from each of their
+    /// Topics under continuous load. [`ScenarioRun::wait_for_acks`] waits for acks from each of their
     /// partitions.
     pub loaded: Vec<LoadTopic>,
     pub observers: JoinSet<()>,
@@ -56,10 +58,10 @@ pub struct ScenarioRun {
 
 impl ScenarioRun {
     /// Creates the state for one run of a scenario, and starts background tasks that monitor the cluster and the test
-    /// machine. The names of the run's topics start with `prefix`.
+    /// machine. The names of the run's topics start with `topic_prefix`.
     pub fn new(
         plan: &RunPlan,
-        prefix: String,
+        topic_prefix: String,
         context: RunContext,
         cluster: TargetCluster,
     ) -> Self {
@@ -79,13 +81,13 @@ impl ScenarioRun {
         Self {
             plan: plan.clone(),
             nemesis: injector.map(|injector| Nemesis::new(injector, &context, lasting)),
-            observers: observe(&context),
+            observers: start_metadata_observers(&context),
             searchers: JoinSet::new(),
-            delays: delays::watch(&context.recorder, disk),
+            delays: delays::start_recording(&context.recorder, disk),
             context,
             cluster,
             topics: Vec::new(),
-            prefix,
+            prefix: topic_prefix,
             workloads: Vec::new(),
             loaded: Vec::new(),
             blocked: None,
@@ -93,30 +95,30 @@ impl ScenarioRun {
     }
 
     /// The time within which the cluster must make progress whenever a quorum can communicate.
-    pub fn limit(&self) -> Duration {
-        self.plan.engine.progress_within() + 2 * self.plan.extra_gap()
+    pub fn progress_timeout(&self) -> Duration {
+        self.plan.engine.max_stall() + 2 * self.plan.latency_allowance()
     }
 
     /// Returns the timeout for the scenario's own requests, as opposed to those of the producers and consumers that
     /// generate load.
     pub fn timeout(&self) -> Duration {
-        self.context.recorder.timeout(ANSWER_TIMEOUT)
+        self.context.recorder.extend_timeout(ANSWER_TIMEOUT)
     }
 
     pub fn nodes(&self) -> Vec<NodeId> {
         self.context.brokers.keys().copied().collect()
     }
 
-    /// The nodes except those in `but`.
-    pub fn others(&self, but: &[NodeId]) -> Vec<NodeId> {
+    /// The nodes except those in `excluded_nodes`.
+    pub fn nodes_except(&self, excluded_nodes: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
-        nodes.retain(|node| !but.contains(node));
+        nodes.retain(|node| !excluded_nodes.contains(node));
         nodes
     }
 
     /// Picks a node that has a replica of `partition`, excluding the nodes in `leaders`. The scenario's random seed
     /// determines the choice. Fails if all replicas are excluded.
-    pub fn follower(
+    pub fn pick_follower(
         &self,
         partition: TopicPartition,
         leaders: &[NodeId],
@@ -140,7 +142,7 @@ impl ScenarioRun {
 
     /// Picks the largest possible minority of the cluster's nodes, such as 2 of 5, and prefers nodes that lead a
     /// partition. `leaders` lists the leader of each partition.
-    pub fn minority_of(&self, leaders: &[NodeId]) -> Vec<NodeId> {
+    pub fn pick_minority(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
         nodes.truncate(nodes.len().div_ceil(2) - 1);
@@ -164,7 +166,7 @@ impl ScenarioRun {
 
     /// Shows the current step in the progress display.
     pub fn step(&self, step: &str) {
-        self.context.recorder.step(step);
+        self.context.recorder.set_step(step);
     }
 
     /// Returns the `Nemesis`, which injects faults. Fails if this cluster does not support
@@ -177,7 +179,7 @@ impl ScenarioRun {
     }
 
     /// Asks every node for its current metadata. Fails if a node does not respond.
-    pub async fn views(&self) -> Result<Vec<(NodeId, ClusterView)>, Unmet> {
+    pub async fn fetch_metadata(&self) -> Result<Vec<(NodeId, ClusterView)>, Unmet> {
         self.views_of(None).await
     }
 
@@ -203,18 +205,22 @@ impl ScenarioRun {
         futures::future::try_join_all(views).await
     }
 
-    /// Records that the scenario enters `phase`. `quorum` is true if, during this phase, a majority of every
+    /// Records that the scenario enters `phase`. `has_quorum` is true if, during this phase, a majority of every
     /// partition's voters can reach each other.
-    pub fn phase(&self, phase: Phase, quorum: bool) {
+    pub fn enter_phase(&self, phase: Phase, has_quorum: bool) {
         let at = self.now();
-        self.record(Event::Phase(PhaseMark { at, phase, quorum }));
+        self.record(Event::Phase(PhaseMark {
+            at,
+            phase,
+            quorum: has_quorum,
+        }));
     }
 
     /// Begins the scenario's initial, fault-free phase, and waits until records are acked and consumed. If the wait
     /// times out, records a scenario failure but returns `Ok`, so that the later phases still run.
-    pub async fn before(&self) -> Result<(), ScenarioError> {
-        self.phase(Phase::Before, true);
-        self.expect_in_time(self.acks("load before the fault").await)
+    pub async fn begin_initial_phase(&self) -> Result<(), ScenarioError> {
+        self.enter_phase(Phase::Before, true);
+        self.expect_in_time(self.wait_for_acks("load before the fault").await)
     }
 
     /// Ends a scenario by checking that the cluster works again. Call it after all faults are healed.
@@ -222,16 +228,16 @@ impl ScenarioRun {
     /// Starts new clients, waits until new records are acked, and then records the replicas' final contents for the
     /// checker. Fails if one of these steps times out.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
-        self.all_healed();
-        self.phase(Phase::After, true);
+        self.record_all_healed();
+        self.enter_phase(Phase::After, true);
         self.add_new_clients().await?;
-        self.acks("load after healing").await?;
+        self.wait_for_acks("load after healing").await?;
         self.run_final_checks().await
     }
 
     /// Records that all faults are healed. The checker only compares replicas and metadata that
     /// were read after this.
-    pub fn all_healed(&self) {
+    pub fn record_all_healed(&self) {
         let at = self.now();
         self.record(Event::Healed(Healed { at }));
     }
@@ -240,17 +246,21 @@ impl ScenarioRun {
     /// to read them. With N partitions under load, each must ack at least 1/(2N) of that number, so that a stalled
     /// partition is noticed.
     ///
-    /// `step` is the progress text for the user. Fails if the acks time out.
-    pub async fn acks(&self, step: &str) -> Result<(), ScenarioError> {
-        self.step(step);
+    /// Fails if the acks time out.
+    pub async fn wait_for_acks(&self, progress_text: &str) -> Result<(), ScenarioError> {
+        self.step(progress_text);
         let wanted = self.plan.messages.max(LEAST_ACKS + LEAST_ACKS / 10);
         let since = self.now();
-        let partitions: Vec<_> = self.loaded.iter().flat_map(LoadTopic::all).collect();
+        let partitions: Vec<_> = self
+            .loaded
+            .iter()
+            .flat_map(LoadTopic::all_partitions)
+            .collect();
         let each = wanted / (2 * partitions.len().max(1) as u64);
         let within = self
-            .limit()
+            .progress_timeout()
             .max(3 * self.time_to_send(wanted, partitions.len()));
-        until_now("records are acked", within, || {
+        until_sync("records are acked", within, || {
             let acked = partitions
                 .iter()
                 .map(|partition| self.acked(*partition, since));
@@ -288,42 +298,50 @@ impl ScenarioRun {
         self.context.recorder.acked_end(partition)
     }
 
-    /// Waits until the scenario's producers have received acks for `wanted` records in total. Fails on a timeout, which
-    /// is [`Self::limit`] plus 1 ms for each wanted record.
-    pub async fn all_acked(&self, wanted: u64) -> Result<(), ScenarioError> {
+    /// Waits until the scenario's producers have received acks for `record_count` records in total. Fails on a timeout,
+    /// which is [`Self::progress_timeout`] plus 1 ms per record.
+    pub async fn wait_for_ack_count(&self, record_count: u64) -> Result<(), ScenarioError> {
         // The deadline assumes a rate of at least 1,000 acked records a second.
-        let within = self.limit() + Duration::from_millis(wanted);
-        until_now("every record is acked", within, || {
-            match self.context.recorder.acked() {
-                acked if acked >= wanted => Ok(()),
-                acked => Err(unmet!("{acked} of {wanted} records are acked")),
+        let within = self.progress_timeout() + Duration::from_millis(record_count);
+        until_sync("every record is acked", within, || {
+            match self.context.recorder.acked_count() {
+                acked if acked >= record_count => Ok(()),
+                acked => Err(unmet!("{acked} of {record_count} records are acked")),
             }
         })
         .await
     }
 
     /// Waits until a node's metadata names a leader of the partition, and returns the leader. Fails if that
-    /// takes longer than [`Self::limit`].
-    pub async fn leader(&self, partition: TopicPartition) -> Result<NodeId, ScenarioError> {
-        until_now("a partition has a leader", self.limit(), || {
-            let leader = self.context.leaders.of(partition);
+    /// takes longer than [`Self::progress_timeout`].
+    pub async fn wait_for_leader(
+        &self,
+        partition: TopicPartition,
+    ) -> Result<NodeId, ScenarioError> {
+        until_sync("a partition has a leader", self.progress_timeout(), || {
+            let leader = self.context.leaders.leader_of(partition);
             leader.ok_or_else(|| unmet!("no node reports one"))
         })
         .await
     }
 
-    /// Waits until every partition of `topic` has a leader that is not in `old`. Fails after the timeout
-    /// [`Self::limit`].
+    /// Waits until every partition of `topic` has a leader that is not in `old_leaders`. Fails after the timeout
+    /// [`Self::progress_timeout`].
     ///
-    /// A cluster that chronik-dev does not supervise may quickly move leadership back to a node in `old`. There it is
-    /// enough that the partition had a new leader at some time since the last fault.
-    pub async fn replaced(&self, topic: &LoadTopic, old: &[NodeId]) -> Result<(), ScenarioError> {
+    /// A cluster that chronik-dev does not supervise may quickly move leadership back to a node in `old_leaders`. There
+    /// it is enough that the partition had a new leader at some time since the last fault.
+    pub async fn await_new_leaders(
+        &self,
+        topic: &LoadTopic,
+        old_leaders: &[NodeId],
+    ) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
-        until_now("new leaders are elected", self.limit(), || {
-            for partition in topic.all() {
-                let has_changed = |history: &History| had_new_leader(history, partition, old);
-                match self.context.leaders.of(partition) {
-                    Some(leader) if !old.contains(&leader) => {}
+        until_sync("new leaders are elected", self.progress_timeout(), || {
+            for partition in topic.all_partitions() {
+                let has_changed =
+                    |history: &History| had_new_leader(history, partition, old_leaders);
+                match self.context.leaders.leader_of(partition) {
+                    Some(leader) if !old_leaders.contains(&leader) => {}
                     _ if !self.plan.target.is_supervised()
                         && self.context.recorder.with_history(has_changed) => {}
                     Some(leader) => {
@@ -344,26 +362,28 @@ impl ScenarioRun {
 
     /// Ends a fault and waits until the affected nodes or links work again. Fails if the cluster does not
     /// support faults, or the fault cannot be reverted.
-    pub async fn end(&mut self, fault: FaultNumber) -> Result<(), ScenarioError> {
+    pub async fn end_fault(&mut self, fault: FaultNumber) -> Result<(), ScenarioError> {
         self.step("ending the fault");
         self.nemesis()?.end(fault).await
     }
 
     /// Waits until a restarted node has caught up with every leader and is in every ISR again. Fails if a
-    /// partition takes longer than [`Self::limit`].
-    pub async fn rejoined(&self, node: NodeId) -> Result<(), ScenarioError> {
+    /// partition takes longer than [`Self::progress_timeout`].
+    pub async fn wait_for_rejoin(&self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for the node to catch up");
         for topic in &self.topics {
-            for partition in topic.all() {
-                let caught_up = until("a restarted node catches up", self.limit(), async || {
-                    self.caught_up(node, &topic.name, partition).await
-                });
+            for partition in topic.all_partitions() {
+                let caught_up = poll_until(
+                    "a restarted node catches up",
+                    self.progress_timeout(),
+                    async || self.caught_up(node, &topic.name, partition).await,
+                );
                 for end in caught_up.await? {
                     self.record(Event::LogEnd(end));
                 }
             }
         }
-        self.milestone(REJOINED, Some(node));
+        self.record_milestone(REJOINED, Some(node));
         Ok(())
     }
 
@@ -373,7 +393,7 @@ impl ScenarioRun {
         topic: &str,
         partition: TopicPartition,
     ) -> Result<[LogEnd; 2], Unmet> {
-        let leader = self.context.leaders.of(partition);
+        let leader = self.context.leaders.leader_of(partition);
         let leader = leader.ok_or("no leader is known")?;
         let addr = self.context.brokers[&leader];
         let view = admin::metadata(addr, Some(&[topic]), self.timeout()).await?;
@@ -384,8 +404,8 @@ impl ScenarioRun {
             return Err(unmet!("the ISR of partition {} is {isr:?}", partition.1));
         }
         // Read the leader's log end first: the node must have all records below that offset.
-        let led = self.log_end(leader, topic, partition).await?;
-        let own = self.log_end(node, topic, partition).await?;
+        let led = self.high_watermark(leader, topic, partition).await?;
+        let own = self.high_watermark(node, topic, partition).await?;
         if own.end < led.end {
             return Err(unmet!("{node} is at {}, {leader} at {}", own.end, led.end));
         }
@@ -394,7 +414,7 @@ impl ScenarioRun {
 
     /// Asks `node` for the high watermark of its replica of `partition`. `topic` is the name of the partition's topic.
     /// Fails if the node returns an error or does not respond.
-    pub async fn log_end(
+    pub async fn high_watermark(
         &self,
         node: NodeId,
         topic: &str,
@@ -410,25 +430,31 @@ impl ScenarioRun {
         replica.log_end(start).await
     }
 
-    /// Records in the run's history that the event `what`, such as [`REJOINED`], happened now. `node` is the node that
+    /// Records in the run's history that the event `name`, such as [`REJOINED`], happened now. `node` is the node that
     /// it concerns, if any. Timing metrics use these events as their end points.
-    pub fn milestone(&self, what: &str, node: Option<NodeId>) {
+    pub fn record_milestone(&self, name: &str, node: Option<NodeId>) {
         self.record(Event::Milestone(Milestone {
             at: self.now(),
-            what: what.to_owned(),
+            what: name.to_owned(),
             node,
         }));
     }
 
-    /// Waits until the scenario's clock reaches `since + length`. That clock counts from the start of the scenario.
-    /// Does not fail in practice.
-    pub async fn until_after(&self, since: Micros, length: Duration) -> Result<(), ScenarioError> {
-        until_now("time passes", length + self.limit(), || {
-            match self.now().since(since) {
-                passed if passed >= length => Ok(()),
+    /// Waits until `duration` has passed since `started_at`, which is measured from the start of the scenario. Fails
+    /// only on a timeout, which is longer than `duration`.
+    pub async fn wait_until_elapsed(
+        &self,
+        started_at: Micros,
+        duration: Duration,
+    ) -> Result<(), ScenarioError> {
+        until_sync(
+            "time passes",
+            duration + self.progress_timeout(),
+            || match self.now().since(started_at) {
+                passed if passed >= duration => Ok(()),
                 passed => Err(unmet!("{} ms have passed", passed.as_millis())),
-            }
-        })
+            },
+        )
         .await
     }
 

@@ -21,7 +21,7 @@ use crate::scenarios::metrics::FORMED;
 use crate::scenarios::workload::{Brokers, Recorder, brokers};
 use crate::supervisor::{
     ClusterEvent, ClusterEvents, ClusterHandle, ClusterName, ControlError, ControlErrorCode,
-    FaultGuard, LaunchRequest, Spawner, SupervisorProcess, launch, locate, register_profiles,
+    FaultGuard, LaunchRequest, Spawner, SupervisorProcess, launch, load_spec, register_profiles,
 };
 
 /// Time limit for a running cluster to respond when the scenario connects to it.
@@ -77,9 +77,9 @@ pub struct TargetCluster {
 pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
     match &plan.target {
         Target::Fresh(nodes) => Ok((1..=u64::from(*nodes)).map(NodeId).collect()),
-        Target::Named(name) => Ok(locate(&plan.user_dirs, name)?.node_ids().collect()),
+        Target::Named(name) => Ok(load_spec(&plan.user_dirs, name)?.node_ids().collect()),
         Target::Foreign(addrs, _) => {
-            let (_, view) = bootstrap::any(addrs, ANSWER_TIMEOUT).await?;
+            let (_, view) = bootstrap::connect_any(addrs, ANSWER_TIMEOUT).await?;
             Ok(view.brokers.iter().map(|broker| broker.id).collect())
         }
     }
@@ -94,10 +94,10 @@ impl RunPlan {
             Target::Fresh(_) => return Ok(()),
             Target::Named(name) => {
                 let handle = ClusterHandle::connect(&self.user_dirs, name).await?;
-                let status = handle.nodes().await?;
+                let status = handle.quick_status().await?;
                 status.require_all_running()?;
                 handle.require_links(&status).await?;
-                let spec = locate(&self.user_dirs, name)?;
+                let spec = load_spec(&self.user_dirs, name)?;
                 register_profiles(&spec, None);
                 spec.node_ids()
                     .map(|node| local(spec.advertised_port(node)))
@@ -110,7 +110,7 @@ impl RunPlan {
                 };
                 let register = |addr: &SocketAddr| profile.clone().register(*addr);
                 addrs.iter().for_each(register);
-                let (_, view) = bootstrap::any(addrs, ANSWER_TIMEOUT).await?;
+                let (_, view) = bootstrap::connect_any(addrs, ANSWER_TIMEOUT).await?;
                 let listed = view.brokers.iter().filter_map(|broker| broker.addr);
                 listed.inspect(register).collect()
             }
@@ -149,8 +149,8 @@ impl TargetCluster {
                 for node in &status.nodes {
                     note(recorder, node.id, NodeChange::Ready);
                 }
-                let spec = locate(&plan.user_dirs, name)?;
-                let guard = handle.guard().await?;
+                let spec = load_spec(&plan.user_dirs, name)?;
+                let guard = handle.fault_guard().await?;
                 let cluster = Self::ours(&spec, handle, None, recorder).await?;
                 Ok(Self {
                     guard: Some(guard),
@@ -167,25 +167,26 @@ impl TargetCluster {
             nodes: Some(nodes),
             ports: plan.ports,
             client_links: plan.client_links,
-            timeout: plan.engine.ready_within(),
+            timeout: plan.engine.ready_timeout(),
             settings: plan.settings.clone(),
             engine: Some(plan.engine.clone()),
             ..LaunchRequest::ephemeral(name.clone())
         };
         let log = plan.user_dirs.open_supervisor_log(&name);
         let log = log.map_err(|error| ControlError::unusable_directory(&error))?;
-        let refused =
-            |error: std::io::Error| ControlError::of(ControlErrorCode::Precondition, &error);
-        let spawner = Spawner::own().map_err(refused)?;
+        let refused = |error: std::io::Error| {
+            ControlError::from_error(ControlErrorCode::Precondition, &error)
+        };
+        let spawner = Spawner::for_current_exe().map_err(refused)?;
         let mut launched = launch(&spawner, &request, log).await.map_err(refused)?;
-        launched.ready(|event| record(recorder, event)).await?;
+        launched.wait_ready(|event| record(recorder, event)).await?;
         recorder.record(Event::Milestone(Milestone {
             at: recorder.now(),
             what: FORMED.to_owned(),
             node: None,
         }));
         let handle = ClusterHandle::connect(&plan.user_dirs, &name).await?;
-        let spec = locate(&plan.user_dirs, &name)?;
+        let spec = load_spec(&plan.user_dirs, &name)?;
         Self::ours(&spec, handle, Some(launched), recorder).await
     }
 
@@ -221,7 +222,7 @@ impl TargetCluster {
     }
 
     async fn foreign(addrs: &[SocketAddr]) -> Result<Self, ScenarioError> {
-        let (_, view) = bootstrap::any(addrs, ANSWER_TIMEOUT).await?;
+        let (_, view) = bootstrap::connect_any(addrs, ANSWER_TIMEOUT).await?;
         let known = view.brokers.iter();
         let known = known.filter_map(|broker| Some((broker.id, broker.addr?)));
         Ok(Self {
@@ -244,7 +245,7 @@ impl TargetCluster {
     /// if the supervisor does not respond or exit.
     pub async fn close(self) -> Result<(), ControlError> {
         if let Some(guard) = self.guard {
-            guard.release().await?;
+            guard.keep_faults().await?;
         }
         match self.launched {
             Some(launched) => launched.stop().await,

@@ -6,7 +6,7 @@ use super::scenario_run::ScenarioRun;
 use crate::client::admin::NewTopic;
 use crate::client::{ErrorCode, bootstrap};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
 use crate::scenarios::history::{Event, Topic, TopicDeleted};
 use crate::scenarios::workload::LoadTopic;
 
@@ -20,7 +20,7 @@ enum Replicas {
 impl ScenarioRun {
     /// Creates a topic whose name ends in `suffix`, and records it in the run's history. Waits until every node reports
     /// the topic's leaders and all replicas are in sync. Fails if the creation fails or the wait times out.
-    pub async fn topic(
+    pub async fn create_topic(
         &mut self,
         suffix: &str,
         partitions: u32,
@@ -33,7 +33,7 @@ impl ScenarioRun {
 
     /// Creates a topic whose name ends in `suffix`, and waits until all replicas are in sync. The scenario may reassign
     /// its replicas later. Fails if the creation fails or the wait times out.
-    pub async fn movable_topic(
+    pub async fn create_movable_topic(
         &mut self,
         suffix: &str,
         partitions: u32,
@@ -49,7 +49,7 @@ impl ScenarioRun {
         partitions: u32,
         plan: Replicas,
     ) -> Result<LoadTopic, ScenarioError> {
-        let view = self.in_sync(&name, partitions).await?;
+        let view = self.wait_until_synced(&name, partitions).await?;
         let seen = view.topic(&name).expect("it was just seen to be in sync");
         let replicas = seen.partitions.iter();
         self.record(Event::Topic(Topic {
@@ -65,9 +65,11 @@ impl ScenarioRun {
             name: Arc::from(name),
             partitions,
         };
-        for (seen, partition) in seen.partitions.iter().zip(topic.all()) {
+        for (seen, partition) in seen.partitions.iter().zip(topic.all_partitions()) {
             if let Some(leader) = seen.leader {
-                self.context.leaders.note(partition, seen.epoch, leader);
+                self.context
+                    .leaders
+                    .record_leader(partition, seen.epoch, leader);
             }
         }
         self.topics.push(topic.clone());
@@ -93,26 +95,26 @@ impl ScenarioRun {
             configs: configs.iter().map(own).collect(),
         };
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
-        let controller = bootstrap::controller(&addrs, self.limit()).await?;
+        let controller = bootstrap::connect_to_controller(&addrs, self.progress_timeout()).await?;
         controller.create_topic(topic).await?;
         Ok(name)
     }
 
-    /// Lengthens the metadata log by creating and deleting temporary topics. `topics` is their number. Fails if one
-    /// cannot be created or deleted.
-    pub async fn create_older_topics(&self, topics: usize) -> Result<(), ScenarioError> {
+    /// Lengthens the metadata log by creating and deleting `topic_count` temporary topics. Fails if one cannot be
+    /// created or deleted.
+    pub async fn grow_metadata_log(&self, topic_count: usize) -> Result<(), ScenarioError> {
         self.step("creating and deleting topics");
-        for number in 0..topics {
+        for number in 0..topic_count {
             let name = self.create(&format!("older-{number}"), 1, &[]).await?;
-            self.remove(&name).await?;
+            self.delete_topic(&name).await?;
         }
         Ok(())
     }
 
     /// Deletes a topic, waits until no node lists it, and records that in the history. Fails if the deletion
     /// fails or the wait times out.
-    pub async fn delete(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
-        self.remove(&topic.name).await?;
+    pub async fn delete_and_record(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+        self.delete_topic(&topic.name).await?;
         self.note_deleted(topic);
         Ok(())
     }
@@ -127,7 +129,7 @@ impl ScenarioRun {
     /// saves its records in the history.
     ///
     /// Returns the new topic. Fails if a step is rejected or times out.
-    pub async fn create_again(
+    pub async fn recreate_topic(
         &mut self,
         topic: &LoadTopic,
         node: NodeId,
@@ -137,16 +139,16 @@ impl ScenarioRun {
         self.read_replicas(topic).await?;
         let kill = self.nemesis()?.kill(&[node]).await?;
         self.ask_to_delete(&topic.name).await?;
-        self.end(kill).await?;
+        self.end_fault(kill).await?;
         self.unlisted(&topic.name).await?;
         self.note_deleted(topic);
         let suffix = topic.name.strip_prefix(&self.prefix).unwrap_or_default();
         let suffix = suffix.trim_start_matches('-').to_owned();
-        self.topic(&suffix, topic.partitions, &[]).await
+        self.create_topic(&suffix, topic.partitions, &[]).await
     }
 
     /// Deletes a topic, and waits until no node lists it. Fails if the deletion fails or the wait times out.
-    pub async fn remove(&self, name: &str) -> Result<(), ScenarioError> {
+    pub async fn delete_topic(&self, name: &str) -> Result<(), ScenarioError> {
         self.ask_to_delete(name).await?;
         self.unlisted(name).await
     }
@@ -155,8 +157,9 @@ impl ScenarioRun {
     /// an earlier request may have deleted it.
     async fn ask_to_delete(&self, name: &str) -> Result<(), ScenarioError> {
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
-        until("a topic is deleted", self.limit(), async || {
-            let controller = bootstrap::controller(&addrs, self.limit()).await?;
+        poll_until("a topic is deleted", self.progress_timeout(), async || {
+            let controller =
+                bootstrap::connect_to_controller(&addrs, self.progress_timeout()).await?;
             match controller.delete_topic(name).await {
                 Err(error) if error.code() != Some(ErrorCode::UNKNOWN_TOPIC) => {
                     Err(Unmet::observed(error))
@@ -168,21 +171,26 @@ impl ScenarioRun {
     }
 
     async fn unlisted(&self, name: &str) -> Result<(), ScenarioError> {
-        until("no node lists a deleted topic", self.limit(), async || {
-            let views = self.views().await?;
-            let found = views.iter().find(|(_, view)| view.topic(name).is_some());
-            found.map_or(Ok(()), |(node, _)| Err(unmet!("{node} lists {name}")))
-        })
+        poll_until(
+            "no node lists a deleted topic",
+            self.progress_timeout(),
+            async || {
+                let views = self.fetch_metadata().await?;
+                let found = views.iter().find(|(_, view)| view.topic(name).is_some());
+                found.map_or(Ok(()), |(node, _)| Err(unmet!("{node} lists {name}")))
+            },
+        )
         .await
     }
 
     /// Deletes the scenario's topics, and returns a message for each one that could not be deleted.
-    pub async fn delete_all(&self) -> Vec<String> {
+    pub async fn delete_all_topics(&self) -> Vec<String> {
         let mut failures = Vec::new();
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
-        for topic in self.topics_left() {
+        for topic in self.remaining_topics() {
             let deleted = async {
-                let controller = bootstrap::controller(&addrs, self.limit()).await?;
+                let controller =
+                    bootstrap::connect_to_controller(&addrs, self.progress_timeout()).await?;
                 controller.delete_topic(&topic.name).await?;
                 Ok::<_, ScenarioError>(())
             };

@@ -10,27 +10,26 @@ use crate::scenarios::history::{ValueHeader, ValueId, encode_value};
 /// Name of the header that contains the record's timestamp in ms.
 const SENT_MS: &[u8] = b"sent-ms";
 
-/// Builds a batch of test records with consecutive ids. `records` is their number, and `size` is the length of each
-/// value in bytes. Each value starts with a header that holds the record's id; `first` is that header for the first
-/// record.
-pub fn batch(first: ValueHeader, records: u32, size: usize) -> BatchBuilder {
+/// Builds a batch of `record_count` test records with consecutive ids. Each value is `value_bytes` long and starts with
+/// a header that holds the record's id. The first record gets `first_header`.
+pub fn batch(first_header: ValueHeader, record_count: u32, value_bytes: usize) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
-    for number in 0..u64::from(records) {
+    for number in 0..u64::from(record_count) {
         let value_header = ValueHeader {
-            value: ValueId(first.value.0 + number),
-            ..first
+            value: ValueId(first_header.value.0 + number),
+            ..first_header
         };
-        let value = encode_value(&value_header, size);
-        let (key, now) = (key(value_header.value), now_ms());
+        let value = encode_value(&value_header, value_bytes);
+        let (key, now) = (record_key(value_header.value), now_ms());
         builder.push(now, Some(key.as_bytes()), Some(&value), &[header(now)]);
     }
     builder
 }
 
-/// Formats `value`, the unique id of a test record, as the record's Kafka key, such as `v3.17`. Scenarios use the key
-/// to recognize the record in search hits.
-pub fn key(value: ValueId) -> String {
-    value.to_string()
+/// Formats `value_id`, the unique id of a test record, as the record's Kafka key, such as `v3.17`. Scenarios use the
+/// key to recognize the record in search hits.
+pub fn record_key(value_id: ValueId) -> String {
+    value_id.to_string()
 }
 
 /// Builds the header of a test record: a copy of its `timestamp` (in ms) as decimal text. Readers compare the two to
@@ -40,17 +39,17 @@ pub fn header(timestamp: i64) -> Header {
     (Bytes::from_static(SENT_MS), Some(text))
 }
 
-/// Whether a test record still has the key and the header that it was produced with. The key must match `value`, the
+/// Whether a test record still has the key and the header that it was produced with. The key must match `value_id`, the
 /// record's unique id. The header must hold a copy of the record's timestamp.
 ///
-/// If `stamped` is `LogAppendTime`, the broker has replaced the timestamp, so the copy is not compared.
-pub fn are_intact(record: &Record, value: ValueId, stamped: TimestampType) -> bool {
-    let headers_fit = match (&record.headers[..], stamped) {
+/// If `timestamp_type` is `LogAppendTime`, the broker has replaced the timestamp, so the copy is not compared.
+pub fn are_intact(record: &Record, value_id: ValueId, timestamp_type: TimestampType) -> bool {
+    let headers_fit = match (&record.headers[..], timestamp_type) {
         ([only], TimestampType::CreateTime) => *only == header(record.timestamp),
         ([only], TimestampType::LogAppendTime) => only.0 == SENT_MS,
         _ => false,
     };
-    headers_fit && record.key.as_deref() == Some(key(value).as_bytes())
+    headers_fit && record.key.as_deref() == Some(record_key(value_id).as_bytes())
 }
 
 #[cfg(test)]
@@ -63,7 +62,7 @@ mod tests {
         let sent = Record {
             offset: 3,
             timestamp: 1_000,
-            key: Some(Bytes::from(key(value))),
+            key: Some(Bytes::from(record_key(value))),
             value: None,
             headers: vec![header(1_000)],
         };
@@ -71,7 +70,7 @@ mod tests {
         assert!(says(&sent));
         let changes: [fn(&mut Record); 5] = [
             |record| record.key = None,
-            |record| record.key = Some(Bytes::from(key(ValueId(8)))),
+            |record| record.key = Some(Bytes::from(record_key(ValueId(8)))),
             |record| record.timestamp += 1,
             |record| record.headers.clear(),
             |record| record.headers.push(header(1_000)),

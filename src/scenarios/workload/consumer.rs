@@ -9,7 +9,7 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
 
-use super::contents::{Bounds, fetched, last_stable_lag, read};
+use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
 use super::route::{BrokerRotation, RETRY_PAUSE};
 use super::{LoadTopic, RunContext};
 use crate::client::ClientError;
@@ -56,31 +56,31 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// A reader of one partition whose first fetch is at the offset `position`.
+    /// Creates a reader of one partition that begins at `start_offset`.
     pub fn new(
         context: &RunContext,
         topic: &LoadTopic,
         partition: TopicPartition,
-        position: i64,
+        start_offset: i64,
     ) -> Self {
-        let leader = context.leaders.of(partition);
+        let leader = context.leaders.leader_of(partition);
         Self {
             context: context.clone(),
             topic: Arc::clone(&topic.name),
             partition,
             route: context.route(leader, 0),
-            position,
+            position: start_offset,
         }
     }
 
     /// Consumes the partition without a consumer group, starting at [`Self::position`]. Retries failed fetches, and
     /// runs until the task is aborted. The fetches are recorded in the history, where `client` identifies this
     /// consumer.
-    pub async fn read_on(mut self, client: ClientId) {
+    pub async fn consume_forever(mut self, client: ClientId) {
         let assignment = AssignmentId::Own(0);
         let reader = ReaderIdentity { client, assignment };
         loop {
-            self.step(&reader, LARGE_FETCH).await;
+            self.fetch_once(&reader, LARGE_FETCH).await;
         }
     }
 
@@ -100,7 +100,7 @@ impl Cursor {
             };
             let assignment = AssignmentId::Own(number);
             self.position = 0;
-            self.step(&ReaderIdentity { client, assignment }, SMALL_FETCH)
+            self.fetch_once(&ReaderIdentity { client, assignment }, SMALL_FETCH)
                 .await;
             if is_last {
                 return;
@@ -111,9 +111,9 @@ impl Cursor {
     /// Fetches once from the partition's leader, and moves the cursor past the returned records. Adds the fetch to the
     /// scenario's history as a read by `reader`. Backs off before returning if no leader is known, the fetch fails, or
     /// the broker throttles the client.
-    pub async fn step(&mut self, reader: &ReaderIdentity, options: FetchOptions) {
-        match self.context.leaders.of(self.partition) {
-            Some(leader) => self.route.go_to(leader),
+    pub async fn fetch_once(&mut self, reader: &ReaderIdentity, options: FetchOptions) {
+        match self.context.leaders.leader_of(self.partition) {
+            Some(leader) => self.route.switch_to(leader),
             // Wait until a leader is known. Other replicas could return an older high watermark
             // than this client has seen.
             None => return tokio::time::sleep(RETRY_PAUSE).await,
@@ -124,20 +124,21 @@ impl Cursor {
             offset,
         };
         let request = fetch_request(&self.topic, &[position], options);
-        let Ok(line) = self.route.line().await else {
+        let Ok(line) = self.route.get_or_connect().await else {
             return tokio::time::sleep(RETRY_PAUSE).await;
         };
         let sent = self.context.recorder.now();
-        let timeout = self.context.recorder.timeout(options.wait + GRACE);
+        let timeout = self.context.recorder.extend_timeout(options.wait + GRACE);
         let response = line.connection.call(request, timeout).await;
         let answered = self.context.recorder.now();
         if let Err(error) = &response {
-            self.route.note_failure(error);
+            self.route.record_failure(error);
         }
-        let pause = response
-            .as_ref()
-            .ok()
-            .and_then(|answer| self.context.recorder.throttle(answer.throttle_time_ms));
+        let pause = response.as_ref().ok().and_then(|answer| {
+            self.context
+                .recorder
+                .throttle_pause(answer.throttle_time_ms)
+        });
         let answer = self.take(response);
         let failed = !matches!(answer, ReadAnswer::Records { .. });
         self.context.recorder.record(Event::Read(Read {
@@ -157,21 +158,22 @@ impl Cursor {
 
     /// Converts a response for the history, and moves the position to the offset after its records.
     fn take(&mut self, response: Result<FetchResponse, ClientError>) -> ReadAnswer {
-        let data = match response.map(|answer| fetched(answer, &self.topic, self.partition.1)) {
-            Ok(Ok(data)) => data,
-            Ok(Err(code)) => return ReadAnswer::Error { code },
-            Err(error) => {
-                let why = error.to_string();
-                return ReadAnswer::Lost { why };
-            }
-        };
+        let data =
+            match response.map(|answer| partition_data(answer, &self.topic, self.partition.1)) {
+                Ok(Ok(data)) => data,
+                Ok(Err(code)) => return ReadAnswer::Error { code },
+                Err(error) => {
+                    let why = error.to_string();
+                    return ReadAnswer::Lost { why };
+                }
+            };
         let (high_watermark, log_start) = (data.high_watermark, data.log_start_offset);
         let last_stable_lag = Some(last_stable_lag(&data));
         let bounds = Bounds {
             from: self.position,
             to: NO_END,
         };
-        let fetched = read(data, bounds, self.context.run, 0);
+        let fetched = decode_records(data, bounds, self.context.run, 0);
         self.position = fetched.next;
         ReadAnswer::Records {
             high_watermark,

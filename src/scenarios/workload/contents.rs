@@ -23,7 +23,7 @@ pub struct FetchedRecords {
     /// The offset to continue from.
     pub next: i64,
     /// A hash of the offset, leader epoch, timestamp, key, value and headers of each record.
-    /// [`read`] continues the hash that it is given, so one hash can cover several responses.
+    /// [`decode_records`] continues the hash that it is given, so one hash can cover several responses.
     pub hash: u64,
 }
 
@@ -36,9 +36,13 @@ pub struct Bounds {
 
 /// Returns the requested partition of a fetch response, or the error code of the partition or of the
 /// whole response.
-pub fn fetched(answer: FetchResponse, topic: &str, partition: u32) -> Result<PartitionData, i16> {
-    ErrorCode::check(answer.error_code).map_err(|code| code.0)?;
-    let topic = answer
+pub fn partition_data(
+    response: FetchResponse,
+    topic: &str,
+    partition: u32,
+) -> Result<PartitionData, i16> {
+    ErrorCode::check(response.error_code).map_err(|code| code.0)?;
+    let topic = response
         .responses
         .into_iter()
         .find(|one| one.topic.as_str() == topic);
@@ -55,23 +59,28 @@ pub fn last_stable_lag(data: &PartitionData) -> i64 {
     data.high_watermark.saturating_sub(data.last_stable_offset)
 }
 
-/// Decodes one partition's records from a Fetch response. `run` is the id that marks this test run's records. `hash` is
-/// the hash of all records read so far; the result holds its updated value.
+/// Decodes one partition's records from a Fetch response. `run_id` is the id that marks this test run's records.
+/// `running_hash` is the hash of all records read so far; the result holds its updated value.
 ///
 /// Skips aborted transactions, records past the end of `bounds`, and the first batch's records before `bounds.from`. In
 /// later batches, such low offsets are a broker bug, so they are kept for the checker. A corrupt batch is returned as
 /// one corrupt record.
-pub fn read(data: PartitionData, mut bounds: Bounds, run: u64, hash: u64) -> FetchedRecords {
+pub fn decode_records(
+    data: PartitionData,
+    mut bounds: Bounds,
+    run_id: u64,
+    running_hash: u64,
+) -> FetchedRecords {
     let mut fetched = FetchedRecords {
         records: Records::default(),
         next: bounds.from,
-        hash,
+        hash: running_hash,
     };
     let mut aborted = AbortedBatches::new(data.aborted_transactions);
     for batch in Batches::new(data.records.unwrap_or_default()) {
         match batch {
-            Ok(batch) if aborted.has(&batch) => fetched.skip(&batch, bounds),
-            Ok(batch) => fetched.take(&batch, bounds, run),
+            Ok(batch) if aborted.is_aborted(&batch) => fetched.skip(&batch, bounds),
+            Ok(batch) => fetched.take(&batch, bounds, run_id),
             Err(error) => fetched.push_corrupt(fetched.next, error.to_string().as_bytes()),
         }
         bounds.from = i64::MIN;
@@ -98,7 +107,7 @@ impl AbortedBatches {
     }
 
     /// Whether a batch belongs to an aborted transaction. Call it for each batch in offset order.
-    pub fn has(&mut self, batch: &Bytes) -> bool {
+    pub fn is_aborted(&mut self, batch: &Bytes) -> bool {
         let Ok(header) = BatchHeader::parse(batch) else {
             return false;
         };
@@ -257,7 +266,10 @@ mod tests {
                 producer: ClientId(1),
                 value: ValueId(value),
             };
-            let (key, header) = (attributes::key(value_header.value), attributes::header(1));
+            let (key, header) = (
+                attributes::record_key(value_header.value),
+                attributes::header(1),
+            );
             let value = encode_value(&value_header, 64);
             builder.push(1, Some(key.as_bytes()), Some(&value), &[header]);
         }
@@ -265,7 +277,7 @@ mod tests {
     }
 
     fn look(bytes: &BytesMut, from: i64, to: i64) -> FetchedRecords {
-        read(data(bytes), Bounds { from, to }, RUN, 0)
+        decode_records(data(bytes), Bounds { from, to }, RUN, 0)
     }
 
     fn data(bytes: &BytesMut) -> PartitionData {
@@ -289,7 +301,7 @@ mod tests {
         both.extend_from_slice(&two);
         let first = look(&one, 0, 8);
         let bounds = Bounds { from: 4, to: 8 };
-        let apart = read(data(&two), bounds, RUN, first.hash);
+        let apart = decode_records(data(&two), bounds, RUN, first.hash);
         assert_eq!(look(&both, 0, 8).hash, apart.hash);
         assert_ne!(first.hash, apart.hash);
     }
@@ -329,7 +341,7 @@ mod tests {
     fn the_workload_skips_fetched_records_of_an_aborted_transaction() {
         let bytes = transactions(TransactionResult::Abort);
         let values = |data| {
-            let fetched = read(data, Bounds { from: 0, to: 9 }, RUN, 0);
+            let fetched = decode_records(data, Bounds { from: 0, to: 9 }, RUN, 0);
             assert_eq!(fetched.next, 6);
             let runs = fetched.records.values.iter();
             runs.flat_map(|run| run.pairs())

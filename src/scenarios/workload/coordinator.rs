@@ -36,12 +36,12 @@ pub struct FinalAnswer<A> {
 }
 
 impl CoordinatorClient {
-    /// Creates a client for the coordinator of `key`. `of` says whether `key` is a consumer group id or a transactional
-    /// id. The client connects on first use.
-    pub fn new(context: &RunContext, of: CoordinatorOf, key: Arc<str>) -> Self {
+    /// Creates a client for the coordinator of `key`. `key_type` says whether `key` is a consumer group id or a
+    /// transactional id. The client connects on first use.
+    pub fn new(context: &RunContext, key_type: CoordinatorOf, key: Arc<str>) -> Self {
         Self {
             context: context.clone(),
-            of,
+            of: key_type,
             key,
             connected: None,
             attempts: 0,
@@ -49,25 +49,27 @@ impl CoordinatorClient {
     }
 
     /// Sends `request` to the coordinator, and returns the first response that is a success or a non-retriable error.
-    /// Retries without limit after connection failures, timeouts and retriable errors. `code` extracts the Kafka error
-    /// code from a response.
+    /// Retries without limit after connection failures, timeouts and retriable errors. `error_code_of` extracts the
+    /// Kafka error code from a response.
     pub async fn call<R: Api + Clone>(
         &mut self,
         request: R,
-        code: impl Fn(&R::Answer) -> i16,
+        error_code_of: impl Fn(&R::Answer) -> i16,
     ) -> FinalAnswer<R::Answer> {
         let mut is_repeated = false;
         loop {
-            let timeout = self.context.recorder.timeout(ANSWER_TIMEOUT);
+            let timeout = self.context.recorder.extend_timeout(ANSWER_TIMEOUT);
             if let Ok((broker, connection)) = self.connection().await {
                 let answer = connection.call(request.clone(), timeout).await;
-                let known = answer.map(|answer| (code(&answer), answer));
+                let known = answer.map(|answer| (error_code_of(&answer), answer));
                 match known {
-                    Ok((code, _)) if WAITS.contains(&code) => {}
-                    Ok((code, answer)) if !ErrorCode(code).is_retriable() || code == 0 => {
+                    Ok((error_code_of, _)) if WAITS.contains(&error_code_of) => {}
+                    Ok((error_code_of, answer))
+                        if !ErrorCode(error_code_of).is_retriable() || error_code_of == 0 =>
+                    {
                         return FinalAnswer {
                             answer,
-                            code,
+                            code: error_code_of,
                             broker,
                             is_repeated,
                         };
@@ -79,15 +81,15 @@ impl CoordinatorClient {
         }
     }
 
-    /// Sends `request` to the coordinator until the response has no error, without a time limit. `code` extracts the
-    /// error code from a response.
+    /// Sends `request` to the coordinator until the response has no error, without a time limit. `error_code_of`
+    /// extracts the error code from a response.
     pub async fn call_until_ok<R: Api + Clone>(
         &mut self,
         request: R,
-        code: impl Fn(&R::Answer) -> i16,
+        error_code_of: impl Fn(&R::Answer) -> i16,
     ) -> FinalAnswer<R::Answer> {
         loop {
-            let answer = self.call(request.clone(), &code).await;
+            let answer = self.call(request.clone(), &error_code_of).await;
             if answer.code == 0 {
                 return answer;
             }
@@ -99,7 +101,7 @@ impl CoordinatorClient {
     async fn connection(&mut self) -> Result<(NodeId, &Connection), CallError> {
         if self.connected.is_none() {
             self.attempts += 1;
-            let timeout = self.context.recorder.timeout(ANSWER_TIMEOUT);
+            let timeout = self.context.recorder.extend_timeout(ANSWER_TIMEOUT);
             let brokers = &self.context.brokers;
             let next = brokers.values().nth(self.attempts % brokers.len());
             let admin = Admin::connect(*next.expect("a cluster has a broker"), timeout).await?;

@@ -7,14 +7,14 @@ use crate::client::admin::{Admin, ProducerIdentity};
 use crate::client::producer::Acks;
 use crate::client::{CallError, ClientError};
 use crate::model::defaults::PROGRESS_TIMEOUT;
-use crate::scenarios::error::{ScenarioError, Unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until};
 
 /// Gets a new producer id for an idempotent producer. Returns `None` if the test run uses acks=1, which rules out
 /// idempotence.
 ///
 /// Tries `brokers` in rotation, and fails if none returns an id in time. Retries are needed because an Apache Kafka
 /// broker rejects its first request while it fetches a block of ids.
-pub async fn identity(
+pub async fn new_producer_id(
     context: &RunContext,
     brokers: impl IntoIterator<Item = &SocketAddr>,
 ) -> Result<Option<ProducerIdentity>, ScenarioError> {
@@ -23,12 +23,14 @@ pub async fn identity(
     }
     let brokers: Vec<SocketAddr> = brokers.into_iter().copied().collect();
     let mut brokers = brokers.into_iter().cycle();
-    until(
+    poll_until(
         "a broker returns a producer id",
-        context.recorder.timeout(PROGRESS_TIMEOUT),
+        context.recorder.extend_timeout(PROGRESS_TIMEOUT),
         async move || {
             let addr = brokers.next().ok_or("there are no brokers")?;
-            identity_from(context, addr).await.map_err(Unmet::from)
+            request_producer_id(context, addr)
+                .await
+                .map_err(Unmet::from)
         },
     )
     .await
@@ -36,11 +38,11 @@ pub async fn identity(
 }
 
 /// Sends InitProducerId to one broker. Fails if the request fails, or returns a negative id or epoch.
-pub async fn identity_from(
+pub async fn request_producer_id(
     context: &RunContext,
     addr: SocketAddr,
 ) -> Result<ProducerIdentity, CallError> {
-    let admin = Admin::connect(addr, context.recorder.timeout(ANSWER_TIMEOUT)).await?;
+    let admin = Admin::connect(addr, context.recorder.extend_timeout(ANSWER_TIMEOUT)).await?;
     let identity = admin.init_producer_id().await?;
     if identity.id < 0 || identity.epoch < 0 {
         return Err(ClientError::malformed(addr, "a negative producer id or epoch").into());
@@ -49,7 +51,7 @@ pub async fn identity_from(
         let why = format!("{addr} returned the id {} of another producer", identity.id);
         context
             .recorder
-            .record_broken("each producer gets its own id", why);
+            .record_failed_check("each producer gets its own id", why);
     }
     Ok(identity)
 }

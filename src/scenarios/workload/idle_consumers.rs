@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::tasks::resume_panic;
-use super::{ANSWER_TIMEOUT, RunContext, fetched, write_probe};
+use super::{ANSWER_TIMEOUT, RunContext, partition_data, write_probe};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use crate::client::{ClientError, Connection};
-use crate::scenarios::error::{ScenarioError, unmet, until};
+use crate::scenarios::error::{ScenarioError, poll_until, unmet};
 
 /// Their largest responses are three times the memory that a node has for responses.
 const PER_NODE: usize = 24;
@@ -45,27 +45,31 @@ impl IdleConsumers {
     }
 
     /// Writes one record to the topic on which the idle consumers wait, and waits until each has received it. Fails if
-    /// either step takes longer than `limit`.
-    pub async fn wake(mut self, limit: Duration) -> Result<(), ScenarioError> {
+    /// either step takes longer than `timeout`.
+    pub async fn wake(mut self, timeout: Duration) -> Result<(), ScenarioError> {
         let mut nodes = self.context.brokers.keys().cycle();
-        until(
+        poll_until(
             &format!("{} accepts a record", self.topic),
-            limit,
+            timeout,
             async || {
                 let node = nodes.next().expect("a cluster has a broker");
                 write_probe(&self.context, &self.topic, *node).await
             },
         )
         .await?;
-        until("each idle consumer gets a new record", limit, async || {
-            while let Some(ended) = self.waiting.try_join_next() {
-                resume_panic(ended);
-            }
-            match self.waiting.len() {
-                0 => Ok(()),
-                count => Err(unmet!("{count} of them still wait")),
-            }
-        })
+        poll_until(
+            "each idle consumer gets a new record",
+            timeout,
+            async || {
+                while let Some(ended) = self.waiting.try_join_next() {
+                    resume_panic(ended);
+                }
+                match self.waiting.len() {
+                    0 => Ok(()),
+                    count => Err(unmet!("{count} of them still wait")),
+                }
+            },
+        )
         .await
     }
 }
@@ -87,7 +91,7 @@ async fn fetch_first_record(broker: SocketAddr, topic: &str) -> Result<(), Clien
         let response = connection
             .call(request, FETCH.wait + ANSWER_TIMEOUT)
             .await?;
-        match fetched(response, topic, 0).map(|data| data.records.unwrap_or_default()) {
+        match partition_data(response, topic, 0).map(|data| data.records.unwrap_or_default()) {
             Ok(records) if records.is_empty() => {}
             Ok(_) => return Ok(()),
             Err(_code) => tokio::time::sleep(BACKOFF).await,

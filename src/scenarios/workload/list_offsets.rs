@@ -21,16 +21,19 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 pub async fn poll(context: RunContext, node: NodeId, topic: Arc<str>, partition: TopicPartition) {
     let mut ticks = interval(POLL_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while context.leaders.of(partition) != Some(node) {
+    while context.leaders.leader_of(partition) != Some(node) {
         ticks.tick().await;
     }
     let (recorder, mut connected) = (&context.recorder, None);
     loop {
         ticks.tick().await;
         let Some(broker) = &connected else {
-            connected = Admin::connect(context.brokers[&node], recorder.timeout(ANSWER_TIMEOUT))
-                .await
-                .ok();
+            connected = Admin::connect(
+                context.brokers[&node],
+                recorder.extend_timeout(ANSWER_TIMEOUT),
+            )
+            .await
+            .ok();
             continue;
         };
         let sent = recorder.now();

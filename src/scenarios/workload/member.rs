@@ -176,11 +176,11 @@ impl Member {
         }
         let membership = self.membership.clone();
         let timeouts = MemberTimeouts {
-            answer: self.context.recorder.timeout(TIMEOUTS.answer),
-            join: self.context.recorder.timeout(TIMEOUTS.join),
+            answer: self.context.recorder.extend_timeout(TIMEOUTS.answer),
+            join: self.context.recorder.extend_timeout(TIMEOUTS.join),
             ..TIMEOUTS
         };
-        let found = group::Member::find(*addr, &self.group, membership, timeouts).await;
+        let found = group::Member::connect(*addr, &self.group, membership, timeouts).await;
         found.ok()
     }
 
@@ -202,7 +202,7 @@ impl Member {
             match next {
                 NextAction::Join => tokio::time::sleep(RETRY_PAUSE).await,
                 NextAction::Restart => {
-                    self.former_id = Some(member.who().id.clone());
+                    self.former_id = Some(member.membership().id.clone());
                     member.restart();
                 }
                 NextAction::Find | NextAction::Leave => return next,
@@ -222,7 +222,7 @@ impl Member {
             let why = format!("{} accepted a heartbeat of {id}", member.coordinator());
             self.context
                 .recorder
-                .record_broken("the restart of a static member fences its former id", why);
+                .record_failed_check("the restart of a static member fences its former id", why);
         }
         Ok(partitions)
     }
@@ -233,14 +233,14 @@ impl Member {
             client: self.client,
             assignment: AssignmentId::Group {
                 group: Arc::clone(&self.group),
-                generation: member.who().generation,
+                generation: member.membership().generation,
             },
         };
         let mut cursors = match self.cursors(member, &partitions).await {
             Ok(cursors) => cursors,
             Err(next) => return next,
         };
-        let generation = member.who().generation;
+        let generation = member.membership().generation;
         let next = self.read_on(member, &reader, &mut cursors).await;
         self.last = (generation, positions(&cursors));
         self.interrupted_at = (next == NextAction::Find).then(|| member.coordinator());
@@ -257,12 +257,12 @@ impl Member {
         let mut committed = BTreeMap::new();
         let mut next_heartbeat = Instant::now();
         let restart_at = member
-            .who()
+            .membership()
             .instance_id()
             .map(|_| Instant::now() + RESTART_AFTER);
         while !*self.stop.borrow() {
             for cursor in &mut *cursors {
-                cursor.step(reader, FETCH).await;
+                cursor.fetch_once(reader, FETCH).await;
             }
             if cursors.is_empty() {
                 tokio::time::sleep(FETCH.wait).await;
@@ -273,7 +273,7 @@ impl Member {
                     self.keep_up(member, cursors, &mut committed).await,
                     restart_at,
                 ) {
-                    (Err(NextAction::Join), Some(_)) if member.who().generation % 2 == 0 => {
+                    (Err(NextAction::Join), Some(_)) if member.membership().generation % 2 == 0 => {
                         return NextAction::Restart;
                     }
                     (Ok(()), Some(at)) if at <= Instant::now() => return NextAction::Restart,
@@ -295,7 +295,9 @@ impl Member {
             return Ok(Vec::new());
         }
         let sent = self.context.recorder.now();
-        let committed = member.committed(&self.topic.name, partitions).await?;
+        let committed = member
+            .committed_offsets(&self.topic.name, partitions)
+            .await?;
         let answered = self.context.recorder.now();
         let mut cursors = Vec::new();
         for (partition, offset) in committed {
@@ -322,7 +324,7 @@ impl Member {
     fn position(&self, member: &group::Member, partition: u32, committed: Option<i64>) -> i64 {
         let (generation, positions) = &self.last;
         let last = positions.get(&partition).copied();
-        let last = last.filter(|_| *generation == member.who().generation);
+        let last = last.filter(|_| *generation == member.membership().generation);
         last.or(committed).unwrap_or(0)
     }
 
@@ -336,7 +338,8 @@ impl Member {
         let heartbeat = member.heartbeat().await;
         match heartbeat {
             Ok(()) => {
-                self.settled_in.send_replace(Some(member.who().generation));
+                self.settled_in
+                    .send_replace(Some(member.membership().generation));
             }
             Err(MembershipError::Seek(_)) => return Err(NextAction::Find),
             Err(_) => {}
@@ -365,7 +368,7 @@ impl Member {
             self.context.recorder.record(Event::Commit(Commit {
                 client: self.client,
                 group: Arc::clone(&self.group),
-                generation: member.who().generation,
+                generation: member.membership().generation,
                 partition: TopicPartition(self.topic.number, *partition),
                 offset: *offset,
                 sent,
@@ -374,7 +377,7 @@ impl Member {
                 outcome: commit_outcome(&answer, &self.topic.name, *partition),
             }));
         }
-        member.settle(&answer)
+        member.check_commit(&answer)
     }
 }
 
@@ -429,7 +432,7 @@ pub async fn committed_offsets(
     topic: &LoadTopic,
 ) -> Result<Vec<CommittedOffset>, Unmet> {
     let group = group_of(topic);
-    let timeout = recorder.timeout(ANSWER_TIMEOUT);
+    let timeout = recorder.extend_timeout(ANSWER_TIMEOUT);
     let admin = Admin::connect(broker, timeout).await?;
     let found = admin.find_coordinator(CoordinatorOf::Group, &group).await?;
     let coordinator = Connection::open(found.addr, timeout).await?;
@@ -440,7 +443,7 @@ pub async fn committed_offsets(
     let (client, sent) = (recorder.next_client(), recorder.now());
     let answer = coordinator.call(request, timeout).await?;
     let answered = recorder.now();
-    let offsets = offsets::committed(&answer, &topic.name)
+    let offsets = offsets::committed_offsets(&answer, &topic.name)
         .map_err(|code| Unmet::observed(ErrorCode(code)))?;
     let committed = offsets
         .into_iter()

@@ -55,12 +55,19 @@ impl MetadataObserver {
         let admin = match admin {
             Some(admin) => admin,
             None => {
-                Admin::connect(self.addr, self.context.recorder.timeout(ANSWER_TIMEOUT)).await?
+                Admin::connect(
+                    self.addr,
+                    self.context.recorder.extend_timeout(ANSWER_TIMEOUT),
+                )
+                .await?
             }
         };
         let view = admin.metadata(None).await?;
         self.note_leaders(&view);
-        Ok((admin, seen(&self.context.recorder, self.node, &view)))
+        Ok((
+            admin,
+            metadata_event(&self.context.recorder, self.node, &view),
+        ))
     }
 
     fn note_leaders(&self, view: &ClusterView) {
@@ -76,7 +83,9 @@ impl MetadataObserver {
                     .filter(|node| self.has_address(view, *node))
                 {
                     let place = TopicPartition(number, partition.index);
-                    self.context.leaders.note(place, partition.epoch, leader);
+                    self.context
+                        .leaders
+                        .record_leader(place, partition.epoch, leader);
                 }
             }
         }
@@ -91,12 +100,12 @@ impl MetadataObserver {
 }
 
 /// Converts the Metadata response of `node` to an event for the scenario's history, stamped with the current time.
-pub fn seen(recorder: &Recorder, node: NodeId, view: &ClusterView) -> MetadataSeen {
+pub fn metadata_event(recorder: &Recorder, node: NodeId, metadata: &ClusterView) -> MetadataSeen {
     MetadataSeen {
         at: recorder.now(),
         node,
-        brokers: view.brokers.iter().map(|broker| broker.id).collect(),
-        topics: view.topics.iter().map(topic_seen).collect(),
+        brokers: metadata.brokers.iter().map(|broker| broker.id).collect(),
+        topics: metadata.topics.iter().map(topic_seen).collect(),
     }
 }
 
@@ -133,7 +142,7 @@ pub struct Leaders(Arc<Mutex<ObservedLeaders>>);
 
 impl Leaders {
     /// Stores `leader` as the partition's leader, unless the same or a higher leader epoch is known.
-    pub fn note(&self, partition: TopicPartition, epoch: i32, leader: NodeId) {
+    pub fn record_leader(&self, partition: TopicPartition, epoch: i32, leader: NodeId) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = table.entry(partition).or_insert((epoch, Some(leader)));
         // The epoch is -1 if the broker does not report it.
@@ -143,13 +152,13 @@ impl Leaders {
     }
 
     /// The partition's current leader; `None` if none is known.
-    pub fn of(&self, partition: TopicPartition) -> Option<NodeId> {
+    pub fn leader_of(&self, partition: TopicPartition) -> Option<NodeId> {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         table.get(&partition).and_then(|(_, leader)| *leader)
     }
 
     /// Records that the process of `node` has exited: the partitions that it led now have no known leader.
-    pub fn exited(&self, node: NodeId) {
+    pub fn record_exit(&self, node: NodeId) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (_, leader) in table.values_mut() {
             if *leader == Some(node) {
@@ -166,23 +175,23 @@ mod tests {
     #[test]
     fn the_metadata_observer_ignores_a_partition_leader_with_a_stale_epoch() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
-        assert_eq!(leaders.of(partition), None);
+        assert_eq!(leaders.leader_of(partition), None);
         for (epoch, leader) in [(2, 1), (3, 2), (2, 1), (3, 3)] {
-            leaders.note(partition, epoch, NodeId(leader));
+            leaders.record_leader(partition, epoch, NodeId(leader));
         }
-        assert_eq!(leaders.of(partition), Some(NodeId(2)));
+        assert_eq!(leaders.leader_of(partition), Some(NodeId(2)));
     }
 
     #[test]
     fn the_workload_ignores_stale_metadata_that_names_an_exited_node_as_leader() {
         let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
-        leaders.note(partition, 2, NodeId(1));
-        leaders.exited(NodeId(2));
-        assert_eq!(leaders.of(partition), Some(NodeId(1)));
-        leaders.exited(NodeId(1));
-        leaders.note(partition, 2, NodeId(1));
-        assert_eq!(leaders.of(partition), None);
-        leaders.note(partition, 3, NodeId(1));
-        assert_eq!(leaders.of(partition), Some(NodeId(1)));
+        leaders.record_leader(partition, 2, NodeId(1));
+        leaders.record_exit(NodeId(2));
+        assert_eq!(leaders.leader_of(partition), Some(NodeId(1)));
+        leaders.record_exit(NodeId(1));
+        leaders.record_leader(partition, 2, NodeId(1));
+        assert_eq!(leaders.leader_of(partition), None);
+        leaders.record_leader(partition, 3, NodeId(1));
+        assert_eq!(leaders.leader_of(partition), Some(NodeId(1)));
     }
 }

@@ -36,7 +36,6 @@ mod spans;
 mod tasks;
 mod window;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
@@ -50,7 +49,7 @@ use super::history::{History, LoadClient, TopicPartition, ValueHeader, ValueId, 
 use crate::client::producer::Acks;
 use crate::model::NodeId;
 use consumer::Cursor;
-use identity::identity;
+use identity::new_producer_id;
 use member::Member;
 use metadata_observer::MetadataObserver;
 use pace::{LoadRate, LoadState};
@@ -61,18 +60,18 @@ use session::ProcessorConfig;
 use spans::ClientSpans;
 use tasks::{join, resume_panic};
 
-pub use contents::{AbortedBatches, fetched};
-pub use identity::identity_from;
+pub use contents::{AbortedBatches, partition_data};
+pub use identity::request_producer_id;
 pub use idle_consumers::IdleConsumers;
 pub use load_profile::LoadProfile;
 pub use member::{GroupKind, committed_offsets, group_of};
-pub use metadata_observer::{Leaders, seen as metadata_seen};
+pub use metadata_observer::{Leaders, metadata_event};
 pub use new_group::NewGroup;
 pub use operator::{Operator, Removal};
 pub use protocol_check::check_responses;
 pub use recorder::{HistorySink, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
-pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers};
+pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers, brokers};
 pub use searcher::Searcher;
 pub use tasks::abort;
 
@@ -114,7 +113,7 @@ impl RunContext {
     fn route(&self, first: Option<NodeId>, base: u32) -> BrokerRotation {
         let mut route =
             BrokerRotation::new(Arc::clone(&self.brokers), self.silent.clone(), first, base);
-        route.connect_within = self.recorder.timeout(ATTEMPT_TIMEOUT);
+        route.connect_within = self.recorder.extend_timeout(ATTEMPT_TIMEOUT);
         route
     }
 }
@@ -129,7 +128,7 @@ pub struct LoadTopic {
 
 impl LoadTopic {
     /// The topic's partitions.
-    pub fn all(&self) -> impl Iterator<Item = TopicPartition> + use<> {
+    pub fn all_partitions(&self) -> impl Iterator<Item = TopicPartition> + use<> {
         let number = self.number;
         (0..self.partitions).map(move |partition| TopicPartition(number, partition))
     }
@@ -172,29 +171,29 @@ impl Workload {
     }
 
     /// Starts a transactional consume-transform-produce workload from `input` to `output`, with one client per input
-    /// partition. Also starts a `read_committed` consumer for each replica of `output`. `size` is the size of an output
-    /// value in bytes.
-    pub fn process(
+    /// partition. Also starts a `read_committed` consumer for each replica of `output`. `value_bytes` is the size of an
+    /// output value in bytes.
+    pub fn start_transactional(
         context: &RunContext,
         input: &LoadTopic,
         output: &LoadTopic,
-        size: usize,
+        value_bytes: usize,
     ) -> Self {
         let mut workload = Self::new(context, output);
         workload.spans.add_group(input);
-        for partition in input.all() {
+        for partition in input.all_partitions() {
             let config = ProcessorConfig {
                 context: context.clone(),
                 input_topic: input.clone(),
                 input: partition,
                 output: output.clone(),
-                size,
+                size: value_bytes,
             };
             let (load, keep_open) = (workload.load.subscribe(), workload.keep_open.clone());
             let processor = Processor::new(config, load, keep_open);
             workload.producers.spawn(processor.run());
         }
-        for partition in output.all() {
+        for partition in output.all_partitions() {
             for node in context.brokers.keys().copied() {
                 workload
                     .spans
@@ -215,38 +214,40 @@ impl Workload {
         workload
     }
 
-    /// Creates the producers and consumers that put load on `topic`, with records of `size` bytes. They send no records
-    /// before [`Workload::begin`]. Fails if no broker returns a producer id in time.
+    /// Creates the producers and consumers that put load on `topic`, with records of `record_size` bytes. They send no
+    /// records before [`Workload::begin`]. Fails if no broker returns a producer id in time.
     pub async fn prepare(
         context: &RunContext,
         topic: &LoadTopic,
-        clients: LoadProfile,
-        size: usize,
+        profile: LoadProfile,
+        record_size: usize,
     ) -> Result<Self, ScenarioError> {
         let mut workload = Self::new(context, topic);
         let plain = ProducerOptions {
             identity: None,
             acks: context.acks,
-            size,
+            size: record_size,
             timeout: ATTEMPT_TIMEOUT,
             broker_choice: BrokerChoice::Next,
         };
         let idempotent = ProducerOptions {
-            identity: identity(context, context.brokers.values()).await?,
+            identity: new_producer_id(context, context.brokers.values()).await?,
             ..plain
         };
         // All replicas share one machine, so more nodes get fewer records.
         let reduced = 750.0 / context.brokers.len().max(3) as f64;
-        let most = match clients {
+        let most = match profile {
             LoadProfile::ReducedLoad => reduced,
             // Each of these records is written once more, and larger, by a transaction.
-            LoadProfile::ReducedIdempotent => pace::per_second(size).min(reduced) / 2.0,
+            LoadProfile::ReducedIdempotent => {
+                pace::max_produce_rate(record_size).min(reduced) / 2.0
+            }
             _ => f64::MAX,
         };
-        let rate = pace::per_second(size).min(most);
+        let rate = pace::max_produce_rate(record_size).min(most);
         workload.per_second = rate;
         let endless = |share| move |_partition| pace(rate * share, u64::MAX);
-        match clients {
+        match profile {
             LoadProfile::FullLoad | LoadProfile::ReducedLoad => {
                 workload.add_producer(context, topic, idempotent, endless(0.75));
                 workload.add_producer(context, topic, plain, endless(0.25));
@@ -264,7 +265,7 @@ impl Workload {
                 let parts = u64::from(topic.partitions);
                 let share = |partition: u32| {
                     let extra = u64::from(u64::from(partition) < total % parts);
-                    pace(pace::per_second(size), total / parts + extra)
+                    pace(pace::max_produce_rate(record_size), total / parts + extra)
                 };
                 workload.add_producer(context, topic, idempotent, share);
                 workload.add_consumers(context, topic);
@@ -292,7 +293,7 @@ impl Workload {
         let identities = context
             .brokers
             .values()
-            .map(|broker| identity(context, [broker]));
+            .map(|broker| new_producer_id(context, [broker]));
         for identity in try_join_all(identities).await? {
             let few = |_partition| pace(NEW_PRODUCER_RATE, u64::MAX);
             self.add_producer(context, topic, ProducerOptions { identity, ..plain }, few);
@@ -325,9 +326,9 @@ impl Workload {
             client: context.recorder.next_client(),
             attempts: AtomicU64::new(0),
         });
-        for partition in topic.all() {
+        for partition in topic.all_partitions() {
             let first = match producer_options.broker_choice {
-                BrokerChoice::Next => context.leaders.of(partition),
+                BrokerChoice::Next => context.leaders.leader_of(partition),
                 BrokerChoice::Fixed(node) if !holds(context, partition, node) => continue,
                 BrokerChoice::Fixed(node) => Some(node),
             };
@@ -376,11 +377,11 @@ impl Workload {
             context.recorder.next_client(),
             context.recorder.next_client(),
         );
-        for partition in topic.all() {
+        for partition in topic.all_partitions() {
             let cursor = || Cursor::new(context, topic, partition, 0);
             self.spans
                 .add_consumer(LoadClient::Consumer(reader), partition);
-            self.consumers.spawn(cursor().read_on(reader));
+            self.consumers.spawn(cursor().consume_forever(reader));
             let stop = self.stop.subscribe();
             self.pollers
                 .spawn(cursor().poll_high_watermark(poller, stop));
@@ -389,7 +390,7 @@ impl Workload {
 
     /// Adds clients that ask the present and former leaders for the ends of their logs.
     pub fn add_list_offsets(&mut self, context: &RunContext, topic: &LoadTopic) {
-        for partition in topic.all() {
+        for partition in topic.all_partitions() {
             for node in context.brokers.keys() {
                 let name = Arc::clone(&topic.name);
                 self.consumers
@@ -400,12 +401,12 @@ impl Workload {
 
     /// Lets the prepared producers start sending, and starts measuring the clients' progress.
     pub fn begin(&mut self) {
-        self.spans.begin();
+        self.spans.record_start();
         self.load.send_replace(LoadState::On(Instant::now()));
     }
 
     /// Asks the workload's transactional client to postpone its next planned abort. That transaction then stays open
-    /// until [`Self::end_transaction`] is called.
+    /// until [`Self::abort_open_transaction`] is called.
     pub fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
@@ -432,14 +433,14 @@ impl Workload {
 
     /// Undoes [`Self::keep_transaction_open`]: signals the workload's transactional client to abort its open
     /// transaction. Does not wait for the abort.
-    pub fn end_transaction(&self) {
+    pub fn abort_open_transaction(&self) {
         self.keep_open.send_replace(KeepOpen::No);
     }
 
     /// Stops generating new records. The producers keep running until each pending record is acked or abandoned.
     pub fn stop_load(&mut self) {
-        self.end_transaction();
-        self.spans.stop_load();
+        self.abort_open_transaction();
+        self.spans.record_load_stop();
         self.load.send_modify(|load| {
             if let LoadState::On(since) = *load {
                 *load = LoadState::Stopped(since);
@@ -448,7 +449,7 @@ impl Workload {
     }
 
     /// Whether all producers have ended.
-    pub fn is_drained(&mut self) -> bool {
+    pub fn producers_have_ended(&mut self) -> bool {
         while let Some(ended) = self.producers.try_join_next() {
             resume_panic(ended);
         }
@@ -476,7 +477,7 @@ impl Workload {
 }
 
 /// Starts one background task per node that polls the node's Kafka metadata.
-pub fn observe(context: &RunContext) -> JoinSet<()> {
+pub fn start_metadata_observers(context: &RunContext) -> JoinSet<()> {
     let observers = context.brokers.iter().map(|(node, addr)| MetadataObserver {
         context: context.clone(),
         node: *node,
@@ -492,9 +493,4 @@ fn pace(per_second: f64, most: u64) -> LoadRate {
 fn holds(context: &RunContext, partition: TopicPartition, node: NodeId) -> bool {
     let holds = |history: &History| history.replicas_of(partition).contains(&node);
     context.recorder.with_history(holds)
-}
-
-/// Collects the nodes' Kafka addresses into a shared map.
-pub fn brokers(nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>) -> Brokers {
-    Arc::new(nodes.into_iter().collect())
 }

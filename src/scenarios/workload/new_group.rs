@@ -45,12 +45,12 @@ impl NewGroup {
     pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.
-            answer: self.recorder.timeout(ANSWER_TIMEOUT),
-            join: self.recorder.timeout(TIMEOUTS.join),
+            answer: self.recorder.extend_timeout(ANSWER_TIMEOUT),
+            join: self.recorder.extend_timeout(TIMEOUTS.join),
             ..TIMEOUTS
         };
         let mut member =
-            Member::find(broker, &self.name, self.membership.clone(), timeouts).await?;
+            Member::connect(broker, &self.name, self.membership.clone(), timeouts).await?;
         let served = self.use_coordinator(&mut member).await;
         self.membership = member.next_membership();
         let started = served.map_err(|error| unmet!("group {}: {error}", self.name))?;
@@ -66,10 +66,10 @@ impl NewGroup {
         if assigned != all {
             let why = format!("it got {assigned:?} of {} partitions", all.len());
             self.recorder
-                .record_broken("the only member of a group gets all partitions", why);
+                .record_failed_check("the only member of a group gets all partitions", why);
         }
         if self.started.is_none() {
-            let found = member.committed(topic, &all).await?;
+            let found = member.committed_offsets(topic, &all).await?;
             self.expect_offsets("a new group has no offsets", &found, None);
         }
         let started = *self.started.get_or_insert(self.recorder.now());
@@ -79,8 +79,8 @@ impl NewGroup {
             .map(|partition| (*partition, COMMITTED))
             .collect();
         let answer = member.commit(topic, &offsets).await;
-        member.settle(&answer)?;
-        let found = member.committed(topic, &all).await?;
+        member.check_commit(&answer)?;
+        let found = member.committed_offsets(topic, &all).await?;
         self.expect_offsets(
             "a new group gets the offsets that it committed",
             &found,
@@ -97,7 +97,7 @@ impl NewGroup {
     ) {
         if let Some(wrong) = wrong_offset(found, self.topic.partitions, expected) {
             self.recorder
-                .record_broken(what, format!("OffsetFetch for group {} {wrong}", self.name));
+                .record_failed_check(what, format!("OffsetFetch for group {} {wrong}", self.name));
         }
     }
 }

@@ -47,8 +47,12 @@ pub enum AttemptDecision {
 
 /// The error code and the base offset of the requested partition in a produce response. `None` if the
 /// response lacks the partition.
-pub fn produced(answer: &ProduceResponse, topic: &str, partition: u32) -> Option<(i16, i64)> {
-    let topic = answer
+pub fn partition_result(
+    response: &ProduceResponse,
+    topic: &str,
+    partition: u32,
+) -> Option<(i16, i64)> {
+    let topic = response
         .responses
         .iter()
         .find(|one| one.name.as_str() == topic)?;
@@ -60,12 +64,12 @@ pub fn produced(answer: &ProduceResponse, topic: &str, partition: u32) -> Option
 /// Classifies the result of a produce request for one partition. Returns the outcome to record in the run's history,
 /// and what the producer should do next.
 pub fn classify(
-    answer: &Result<ProduceResponse, ClientError>,
+    result: &Result<ProduceResponse, ClientError>,
     topic: &str,
     partition: u32,
 ) -> (ProduceOutcome, AttemptDecision) {
-    match answer {
-        Ok(answer) => match produced(answer, topic, partition) {
+    match result {
+        Ok(result) => match partition_result(result, topic, partition) {
             Some((0, base)) if base >= 0 => {
                 (ProduceOutcome::Ok { base }, AttemptDecision::Appended)
             }
@@ -130,9 +134,9 @@ mod tests {
         let partition = PartitionProduceResponse::default();
         let topic = TopicProduceResponse::default().with_partition_responses(vec![partition]);
         let answer = ProduceResponse::default().with_responses(vec![topic]);
-        assert_eq!(produced(&answer, "", 0), Some((0, 0)));
-        assert_eq!(produced(&answer, "", 7), None);
-        assert_eq!(produced(&answer, "other", 0), None);
+        assert_eq!(partition_result(&answer, "", 0), Some((0, 0)));
+        assert_eq!(partition_result(&answer, "", 7), None);
+        assert_eq!(partition_result(&answer, "other", 0), None);
     }
 
     #[test]

@@ -52,11 +52,10 @@ impl Output {
         }
     }
 
-    /// Allocates unique ids for the test records that a transaction will write to this partition. `all` is the
-    /// transaction's total number of records, which are spread evenly over the topic's partitions. Returns `None` if
-    /// this partition gets no records.
-    pub fn take_share(&mut self, all: u32) -> Option<ValueRange> {
-        let records = (all + self.partition.1) / self.config.output.partitions;
+    /// Allocates unique ids for the test records that a transaction will write to this partition. The transaction's
+    /// `total_records` are spread evenly over the topic's partitions. Returns `None` if this partition gets none.
+    pub fn allocate_ids(&mut self, total_records: u32) -> Option<ValueRange> {
+        let records = (total_records + self.partition.1) / self.config.output.partitions;
         let first = ValueId::of(self.lane, self.sent);
         self.sent += u64::from(records);
         (records > 0).then_some(ValueRange(first, records))
@@ -79,7 +78,7 @@ impl Output {
             .transactional()
             .build();
         loop {
-            let request = producer.produce(self.request(batch.clone()));
+            let request = producer.produce_request(self.request(batch.clone()));
             match self.try_to_write(request, identity, values).await {
                 Some((AttemptDecision::Retry, _)) | None => tokio::time::sleep(RETRY_PAUSE).await,
                 Some((AttemptDecision::Appended, _)) => return 0,
@@ -106,7 +105,7 @@ impl Output {
             &self.config.output.name,
             batches,
             Acks::All,
-            self.config.context.recorder.timeout(ANSWER_TIMEOUT),
+            self.config.context.recorder.extend_timeout(ANSWER_TIMEOUT),
         )
     }
 
@@ -118,11 +117,11 @@ impl Output {
         values: ValueRange,
     ) -> Option<(AttemptDecision, i16)> {
         let context = &self.config.context;
-        if let Some(leader) = context.leaders.of(self.partition) {
-            self.route.go_to(leader);
+        if let Some(leader) = context.leaders.leader_of(self.partition) {
+            self.route.switch_to(leader);
         }
         let broker = self.route.broker();
-        let line = self.route.line().await.ok()?;
+        let line = self.route.get_or_connect().await.ok()?;
         let sent = context.recorder.now();
         let attempt = ProduceAttempt {
             client: self.producer.client,
@@ -143,13 +142,13 @@ impl Output {
         let mut pending = PendingEntry::new(&context.recorder, attempt);
         let answer = line
             .connection
-            .call(request, context.recorder.timeout(ANSWER_TIMEOUT))
+            .call(request, context.recorder.extend_timeout(ANSWER_TIMEOUT))
             .await;
         let (outcome, decision) =
             outcome::classify(&answer, &self.config.output.name, self.partition.1);
         (pending.entry.answered, pending.entry.outcome) = (context.recorder.now(), outcome);
         if let Err(error) = &answer {
-            self.route.note_failure(error);
+            self.route.record_failure(error);
         }
         Some((decision, pending.entry.code().unwrap_or_default()))
     }

@@ -14,9 +14,10 @@ const PER_SECOND: f64 = if cfg!(debug_assertions) {
 /// replicas.
 const MAX_BYTES: f64 = 2_097_152.0;
 
-/// Returns the workload's maximum produce rate for one partition, in records per second, for values of `size` bytes.
-pub fn per_second(size: usize) -> f64 {
-    PER_SECOND.min(MAX_BYTES / size as f64)
+/// Returns the workload's maximum produce rate for one partition, in records per second, for values of `value_size`
+/// bytes.
+pub fn max_produce_rate(value_size: usize) -> f64 {
+    PER_SECOND.min(MAX_BYTES / value_size as f64)
 }
 
 /// Whether records become due; shared by all producers of a workload.
@@ -42,7 +43,7 @@ pub struct LoadRate {
 impl LoadRate {
     /// Returns how many records a producer at this rate should have sent between the start of `load` and `now`. Returns
     /// 0 if `load` is not running.
-    pub fn due(self, load: LoadState, now: Instant) -> u64 {
+    pub fn records_due(self, load: LoadState, now: Instant) -> u64 {
         let LoadState::On(since) = load else {
             return 0;
         };
@@ -53,7 +54,7 @@ impl LoadRate {
 
     /// Returns when record `number`, counted from 0, must be sent to keep this rate. `load` supplies the workload's
     /// start time. `None` if the workload has not started.
-    pub fn moment(self, load: LoadState, number: u64) -> Option<Instant> {
+    pub fn send_time(self, load: LoadState, number: u64) -> Option<Instant> {
         let (LoadState::On(since) | LoadState::Stopped(since)) = load else {
             return None;
         };
@@ -61,12 +62,12 @@ impl LoadRate {
         since.checked_add(Duration::from_secs_f64(after))
     }
 
-    /// Whether a test producer should stop creating records, because `load` was stopped or the record limit is reached.
-    /// `sealed` is the number of records that the producer has put into batches so far.
-    pub fn is_over(self, load: LoadState, sealed: u64) -> bool {
+    /// Whether a test producer that has created `record_count` records should stop, because `load` was stopped or the
+    /// record limit is reached.
+    pub fn should_stop(self, load: LoadState, record_count: u64) -> bool {
         match load {
             LoadState::Off => false,
-            LoadState::On(_) => sealed >= self.most,
+            LoadState::On(_) => record_count >= self.most,
             LoadState::Stopped(_) => true,
         }
     }
@@ -85,20 +86,20 @@ mod tests {
     fn the_workload_schedules_records_at_a_constant_rate() {
         let since = Instant::now();
         let at = |ms| since + Duration::from_millis(ms);
-        assert_eq!(PACE.due(LoadState::Off, at(5)), 0);
-        assert_eq!(PACE.due(LoadState::On(since), at(0)), 1);
-        assert_eq!(PACE.due(LoadState::On(since), at(100)), 76);
-        assert_eq!(PACE.due(LoadState::On(since), at(10_000)), 1_000);
-        assert_eq!(PACE.due(LoadState::Stopped(since), at(100)), 0);
-        let moment = PACE.moment(LoadState::On(since), 75).unwrap();
+        assert_eq!(PACE.records_due(LoadState::Off, at(5)), 0);
+        assert_eq!(PACE.records_due(LoadState::On(since), at(0)), 1);
+        assert_eq!(PACE.records_due(LoadState::On(since), at(100)), 76);
+        assert_eq!(PACE.records_due(LoadState::On(since), at(10_000)), 1_000);
+        assert_eq!(PACE.records_due(LoadState::Stopped(since), at(100)), 0);
+        let moment = PACE.send_time(LoadState::On(since), 75).unwrap();
         assert_eq!(moment, at(100));
     }
 
     #[test]
     fn a_workload_ends_when_it_is_stopped_or_has_sent_all_its_records() {
         let since = Instant::now();
-        assert!(PACE.is_over(LoadState::Stopped(since), 75));
-        assert!(!PACE.is_over(LoadState::On(since), 999));
-        assert!(PACE.is_over(LoadState::On(since), 1_000));
+        assert!(PACE.should_stop(LoadState::Stopped(since), 75));
+        assert!(!PACE.should_stop(LoadState::On(since), 999));
+        assert!(PACE.should_stop(LoadState::On(since), 1_000));
     }
 }

@@ -155,7 +155,7 @@ impl PartitionProducer {
 
     fn is_over(&self) -> bool {
         let load = *self.config.load.borrow();
-        self.window.is_empty() && self.config.pace.is_over(load, self.sealed)
+        self.window.is_empty() && self.config.pace.should_stop(load, self.sealed)
     }
 
     async fn send_what_may_be_sent(&mut self) {
@@ -164,7 +164,7 @@ impl PartitionProducer {
         }
         self.again_at = None;
         while self.again_at.is_none() {
-            if let Some(batch) = self.window.launch() {
+            if let Some(batch) = self.window.next_to_send() {
                 self.send(batch).await;
             } else if self.window.has_room()
                 && let Some(batch) = self.seal()
@@ -181,7 +181,7 @@ impl PartitionProducer {
         let due = self
             .config
             .pace
-            .due(*self.config.load.borrow(), Instant::now());
+            .records_due(*self.config.load.borrow(), Instant::now());
         let most = (MAX_BATCH_BYTES / self.config.options.size).max(1) as u64;
         let records = due.saturating_sub(self.sealed).min(most);
         if records == 0 {
@@ -212,7 +212,7 @@ impl PartitionProducer {
         let broker = self.route.broker();
         let Some((response, connection, sent)) = self.put_on_the_wire(&batch).await else {
             // Nothing was sent: there is no connection, or its queue is full.
-            let turn = self.window.withdraw(first);
+            let turn = self.window.requeue_unsent(first);
             return self.take(turn).await;
         };
         let number = self
@@ -225,7 +225,7 @@ impl PartitionProducer {
         let recorder = self.config.recorder.clone();
         let after = self.timeout();
         self.landings.push(Box::pin(async move {
-            let answer = response.within(after).await;
+            let answer = response.wait(after).await;
             AttemptResult {
                 number,
                 first,
@@ -238,7 +238,10 @@ impl PartitionProducer {
     /// The timeout of the next attempt. After two timeouts it doubles with each one, so that a broker
     /// that is slow, but not paused, gets the time to answer.
     fn timeout(&self) -> Duration {
-        let plain = self.config.recorder.timeout(self.config.options.timeout);
+        let plain = self
+            .config
+            .recorder
+            .extend_timeout(self.config.options.timeout);
         match self.config.options.broker_choice {
             BrokerChoice::Next => plain * (1 << self.timeouts.saturating_sub(1).min(MAX_DOUBLINGS)),
             BrokerChoice::Fixed(_) => plain,
@@ -282,7 +285,7 @@ impl PartitionProducer {
         let batches = [(self.config.partition.1, batch.bytes.clone())];
         let (acks, timeout) = (self.config.options.acks, self.timeout());
         let request = produce_request(&self.config.topic, batches, acks, timeout);
-        let line = self.route.line().await.ok()?;
+        let line = self.route.get_or_connect().await.ok()?;
         let sent = self.config.recorder.now();
         let response = line.connection.try_send(request).ok()?;
         Some((response, line.number, sent))
@@ -292,9 +295,14 @@ impl PartitionProducer {
     /// producer that sends only to one broker, this is the actual send time, so that latencies do
     /// not include the wait until that broker leads.
     fn intended(&self, number: u64, sent: Micros) -> Micros {
-        let moment = self.config.pace.moment(*self.config.load.borrow(), number);
+        let moment = self
+            .config
+            .pace
+            .send_time(*self.config.load.borrow(), number);
         match (self.config.options.broker_choice, moment) {
-            (BrokerChoice::Next, Some(moment)) => self.config.recorder.at(moment).min(sent),
+            (BrokerChoice::Next, Some(moment)) => {
+                self.config.recorder.scenario_time(moment).min(sent)
+            }
             (BrokerChoice::Fixed(_), _) | (BrokerChoice::Next, None) => sent,
         }
     }
@@ -312,7 +320,7 @@ impl PartitionProducer {
             if let Err(error) = &landing.answer
                 && attempt.broker == self.route.broker()
             {
-                self.route.note_failure(error);
+                self.route.record_failure(error);
             }
             self.config.recorder.record(Event::Produce(ProduceAttempt {
                 answered: landing.answered,
@@ -320,12 +328,12 @@ impl PartitionProducer {
                 ..attempt
             }));
         }
-        let turn = self.window.settle(landing.first, next);
+        let turn = self.window.finish_attempt(landing.first, next);
         self.take(turn).await;
         if let Some(pause) = landing
             .answer
             .ok()
-            .and_then(|answer| self.config.recorder.throttle(answer.throttle_time_ms))
+            .and_then(|answer| self.config.recorder.throttle_pause(answer.throttle_time_ms))
         {
             self.again_at = self.again_at.max(Some(Instant::now() + pause));
         }
@@ -342,7 +350,7 @@ impl PartitionProducer {
             self.again_at = Some(Instant::now() + STAYING_PAUSE);
         } else {
             self.route
-                .follow(self.config.leaders.of(self.config.partition));
+                .choose_broker(self.config.leaders.leader_of(self.config.partition));
             self.again_at = Some(Instant::now() + RETRY_PAUSE);
         }
     }
@@ -350,12 +358,12 @@ impl PartitionProducer {
     /// Gets a new producer id and restarts the sequence numbers at 0. If that fails, nothing
     /// changes.
     async fn begin_anew(&mut self) {
-        let Ok(line) = self.route.line().await else {
+        let Ok(line) = self.route.get_or_connect().await else {
             return;
         };
         let addr = line.connection.addr();
         let asked = async {
-            Admin::connect(addr, self.config.recorder.timeout(ATTEMPT_TIMEOUT))
+            Admin::connect(addr, self.config.recorder.extend_timeout(ATTEMPT_TIMEOUT))
                 .await?
                 .init_producer_id()
                 .await

@@ -109,7 +109,7 @@ impl Processor {
     /// Whether the first write of a transaction took longer than a request may. An open transaction that the
     /// scenario waits for is never slow.
     fn is_slow(&self, began: Instant) -> bool {
-        let limit = self.config.context.recorder.timeout(ATTEMPT_TIMEOUT);
+        let limit = self.config.context.recorder.extend_timeout(ATTEMPT_TIMEOUT);
         began.elapsed() > limit && *self.keep_open.borrow() == KeepOpen::No
     }
 
@@ -148,7 +148,7 @@ impl Processor {
 
     /// Reads the next records. Returns false once there are none left.
     async fn has_more(&self, session: &mut Session) -> bool {
-        while !session.read().await {
+        while !session.fetch_input().await {
             if self.is_stopped() && session.has_processed_all() {
                 return false;
             }

@@ -71,7 +71,7 @@ impl ResponseObserver for ProtocolCheck {
         };
         let record = || {
             self.recorder
-                .record_broken("each response fits its request", error);
+                .record_failed_check("each response fits its request", error);
         };
         self.first.call_once(record);
     }
@@ -144,7 +144,7 @@ fn check(request: &RequestKind, response: &ResponseKind) -> Result<(), String> {
             check_join(request, response)
         }
         (_, ResponseKind::SyncGroup(response)) if response.error_code == 0 => {
-            let assigned = assign::assigned(response.assignment.clone(), "");
+            let assigned = assign::assigned_partitions(response.assignment.clone(), "");
             assigned
                 .map(drop)
                 .map_err(|error| format!("SyncGroup: {error}"))
@@ -197,7 +197,7 @@ fn check_offsets(
 
 fn check_join(request: &JoinGroupRequest, response: &JoinGroupResponse) -> Result<(), String> {
     for member in &response.members {
-        assign::subscribed(member.metadata.clone())
+        assign::subscribed_topics(member.metadata.clone())
             .map_err(|error| format!("JoinGroup: {error}"))?;
     }
     let chosen = response.protocol_name.as_deref().unwrap_or_default();
@@ -297,7 +297,7 @@ mod tests {
             error(produce, ProduceResponse::default()).unwrap(),
             "Produce lacks t-0"
         );
-        let commit = offsets::commit("g", &Membership::default(), "t", &[(1, 5)].into());
+        let commit = offsets::commit_request("g", &Membership::default(), "t", &[(1, 5)].into());
         assert_eq!(
             error(commit, OffsetCommitResponse::default()).unwrap(),
             "OffsetCommit lacks t-1"

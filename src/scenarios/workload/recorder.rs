@@ -77,30 +77,34 @@ impl Recorder {
         Micros::of(self.0.began.elapsed())
     }
 
-    /// Converts a moment to the scenario's clock; a moment before the start becomes 0.
-    pub fn at(&self, moment: Instant) -> Micros {
+    /// Converts `moment` to microseconds since the start of the scenario. An earlier moment becomes 0.
+    pub fn scenario_time(&self, moment: Instant) -> Micros {
         Micros::of(moment.saturating_duration_since(self.0.began))
     }
 
-    /// Extends the base timeout `plain` to allow for a slow or remote cluster and for an overloaded local machine.
-    /// Otherwise clients would time out on responses that are merely slow.
-    pub fn timeout(&self, plain: Duration) -> Duration {
+    /// Extends `base_timeout` to allow for a slow or remote cluster and for an overloaded local machine. Otherwise
+    /// clients would time out on responses that are merely slow.
+    pub fn extend_timeout(&self, base_timeout: Duration) -> Duration {
         let state = self.state();
-        plain + state.extra_timeout + state.slowdown
+        base_timeout + state.extra_timeout + state.slowdown
     }
 
-    /// Records a failed check in the run's history. `what` is the condition that the scenario expected, and `why`
-    /// explains how it was violated.
-    pub fn record_broken(&self, what: &str, why: String) {
-        self.record(Expectation::broken(self.now(), what, why).into());
+    /// Records a failed check in the run's history. `expectation` is the condition that the scenario expected, and
+    /// `reason` explains how it was violated.
+    pub fn record_failed_check(&self, expectation: &str, reason: String) {
+        self.record(Expectation::broken(self.now(), expectation, reason).into());
     }
 
     /// Adds an event to the history if an admin operation overlapped an injected fault, so that the metrics can count
-    /// such operations. Call this when the operation finishes. `began` is its start time, from [`Self::now`].
-    pub fn record_operation(&self, began: Micros) {
+    /// such operations. Call this when the operation finishes. `started_at` is its start time, from [`Self::now`].
+    pub fn record_operation(&self, started_at: Micros) {
         let at = self.now();
-        if self.with_history(|history| history.faults.iter().any(|fault| fault.overlaps(began, at)))
-        {
+        if self.with_history(|history| {
+            history
+                .faults
+                .iter()
+                .any(|fault| fault.overlaps(started_at, at))
+        }) {
             let what = OVERLAPPED.to_owned();
             self.record(Event::Milestone(Milestone {
                 at,
@@ -119,7 +123,7 @@ impl Recorder {
     /// the client is not throttled.
     ///
     /// Also records a scenario failure if the pause is longer than the scenario allows a consumer to stall.
-    pub fn throttle(&self, throttle_time_ms: i32) -> Option<Duration> {
+    pub fn throttle_pause(&self, throttle_time_ms: i32) -> Option<Duration> {
         let millis = u64::try_from(throttle_time_ms)
             .ok()
             .filter(|millis| *millis > 0)?;
@@ -127,7 +131,7 @@ impl Recorder {
         let limits = self.with_history(|history| history.header.limits);
         if limits.is_some_and(|limits| pause > limits.consumers.duration()) {
             let why = format!("a response has a throttle time of {millis} ms");
-            self.record_broken(
+            self.record_failed_check(
                 "no client is throttled for longer than the limit of a gap",
                 why,
             );
@@ -135,13 +139,13 @@ impl Recorder {
         Some(pause)
     }
 
-    /// Sets the extra time that [`Self::timeout`] adds to each client timeout. Use it to allow for a slow cluster or
+    /// Sets the extra time that [`Self::extend_timeout`] adds to each client timeout. Use it to allow for a slow cluster or
     /// high network latency.
     pub fn set_extra_timeout(&self, extra_timeout: Duration) {
         self.state().extra_timeout = extra_timeout;
     }
 
-    /// Sets the extra time that [`Self::timeout`] adds to each client timeout, to compensate for a slow test machine.
+    /// Sets the extra time that [`Self::extend_timeout`] adds to each client timeout, to compensate for a slow test machine.
     pub fn set_slowdown(&self, slowdown: Duration) {
         self.state().slowdown = slowdown;
     }
@@ -193,21 +197,21 @@ impl Recorder {
     }
 
     /// The number of records acked so far.
-    pub fn acked(&self) -> u64 {
+    pub fn acked_count(&self) -> u64 {
         self.0.acked.load(Ordering::Relaxed)
     }
 
     /// Sets the current step for the progress display.
-    pub fn step(&self, step: impl Into<String>) {
+    pub fn set_step(&self, step: impl Into<String>) {
         self.state().step = step.into();
     }
 
     /// The current step, the elapsed time and the number of acked records, for the progress display.
-    pub fn glance(&self) -> ProgressSnapshot {
+    pub fn progress_snapshot(&self) -> ProgressSnapshot {
         ProgressSnapshot {
             step: self.state().step.clone(),
             elapsed: self.0.began.elapsed(),
-            acked: self.acked(),
+            acked: self.acked_count(),
         }
     }
 
@@ -308,12 +312,12 @@ mod tests {
             [true, true, false]
         );
         let broken = || recorder.with_history(|history| history.expectations.len());
-        assert_eq!(recorder.throttle(0), None);
+        assert_eq!(recorder.throttle_pause(0), None);
         assert_eq!(
-            (recorder.throttle(2_000), broken()),
+            (recorder.throttle_pause(2_000), broken()),
             (Some(limit.duration()), 0)
         );
-        recorder.throttle(2_001);
+        recorder.throttle_pause(2_001);
         assert_eq!(broken(), 1);
     }
 }

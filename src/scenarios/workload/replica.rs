@@ -13,8 +13,8 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::time::Instant;
 
-use super::contents::{Bounds, fetched, last_stable_lag, read};
-use super::outcome::produced;
+use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
+use super::outcome::partition_result;
 use super::route::RETRY_PAUSE;
 use super::{RunContext, holds};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
@@ -54,21 +54,20 @@ pub struct Replica<'a> {
 }
 
 impl Replica<'_> {
-    /// Reads a range of offsets. Stops early if no records arrive within `patience`, or if retention has deleted the
-    /// next ones. [`ReplicaRead::unread`] then gives the reason.
-    pub async fn read(self, offsets: Range<i64>, patience: Duration) -> ReplicaRead {
+    /// Reads a range of offsets. Stops early if no records arrive within `idle_timeout`, or if retention has deleted
+    /// the next ones. [`ReplicaRead::unread`] then gives the reason.
+    pub async fn read(self, offsets: Range<i64>, idle_timeout: Duration) -> ReplicaRead {
         let reading = ReplicaReadState::new(self, offsets, READ_UNCOMMITTED);
-        reading.run(self, patience).await
+        reading.run(self, idle_timeout).await
     }
 
-    /// Reads this replica's records at the offsets `0..goal` with `read_committed`, retrying failed fetches. `patience`
-    /// is the longest wait for more records.
+    /// Reads this replica's records at the offsets `0..end_offset` with `read_committed`, retrying failed fetches.
     ///
-    /// Stops early if that wait times out, or if retention deletes records before they are read. The result's `unread`
-    /// field then gives the reason.
-    pub async fn read_stable(self, goal: i64, patience: Duration) -> StableRead {
-        let reading = ReplicaReadState::new(self, 0..goal, READ_COMMITTED);
-        let read = reading.run(self, patience).await;
+    /// Stops early if no more records arrive within `idle_timeout`, or if retention deletes records before they are
+    /// read. The result's `unread` field then gives the reason.
+    pub async fn read_stable(self, end_offset: i64, idle_timeout: Duration) -> StableRead {
+        let reading = ReplicaReadState::new(self, 0..end_offset, READ_COMMITTED);
+        let read = reading.run(self, idle_timeout).await;
         StableRead {
             node: read.node,
             partition: read.partition,
@@ -76,7 +75,7 @@ impl Replica<'_> {
             answered: read.ended,
             high_watermark: None,
             last_stable_lag: None,
-            goal: Some(goal),
+            goal: Some(end_offset),
             unread: read.unread,
             records: read.records,
         }
@@ -104,19 +103,19 @@ impl Replica<'_> {
         }
     }
 
-    /// Reads this replica's high watermark with a single Fetch request. `start` is the offset to fetch from; pass the
-    /// replica's log start offset. Fails if the request gets an error or no response.
-    pub async fn log_end(self, start: i64) -> Result<LogEnd, Unmet> {
+    /// Reads this replica's high watermark with a single Fetch request at `log_start`, its log start offset. Fails if
+    /// the request gets an error or no response.
+    pub async fn log_end(self, log_start: i64) -> Result<LogEnd, Unmet> {
         let connection = dial(self.context, self.node).await?;
         let sent = self.context.recorder.now();
         let answer = connection
             .call(
-                self.request(start, SMALL_FETCH),
-                self.context.recorder.timeout(ANSWER_TIMEOUT),
+                self.request(log_start, SMALL_FETCH),
+                self.context.recorder.extend_timeout(ANSWER_TIMEOUT),
             )
             .await?;
-        let data = fetched(answer, self.topic, self.partition.1)
-            .map_err(|code| self.check_fetch_error(start, 0, ErrorCode(code)))?;
+        let data = partition_data(answer, self.topic, self.partition.1)
+            .map_err(|code| self.check_fetch_error(log_start, 0, ErrorCode(code)))?;
         Ok(self.end_in(&data, sent))
     }
 
@@ -133,7 +132,7 @@ impl Replica<'_> {
         if code == ErrorCode::OFFSET_OUT_OF_RANGE && offset <= served_end && !may_lack_records {
             let (node, topic, index) = (self.node, self.topic, self.partition.1);
             let why = format!("{node} rejected offset {offset} of {topic}-{index} as out of range");
-            recorder.record_broken("each replica accepts the offsets of its log", why);
+            recorder.record_failed_check("each replica accepts the offsets of its log", why);
         }
         unmet!("at offset {offset}: {code}")
     }
@@ -236,16 +235,19 @@ impl ReplicaReadState {
         let request = request.with_isolation_level(self.isolation_level);
         let sent = replica.context.recorder.now();
         let answer = connection
-            .call(request, replica.context.recorder.timeout(ANSWER_TIMEOUT))
+            .call(
+                request,
+                replica.context.recorder.extend_timeout(ANSWER_TIMEOUT),
+            )
             .await?;
         self.connection = Some(connection);
-        let data = fetched(answer, replica.topic, replica.partition.1).map_err(|code| {
+        let data = partition_data(answer, replica.topic, replica.partition.1).map_err(|code| {
             self.out_of_range = ErrorCode(code) == ErrorCode::OFFSET_OUT_OF_RANGE;
             replica.check_fetch_error(from, self.served_end, ErrorCode(code))
         })?;
         self.found.log_start = data.log_start_offset.max(0);
         let end = replica.end_in(&data, sent);
-        let fetched = read(
+        let fetched = decode_records(
             data,
             Bounds { from, to },
             replica.context.run,
@@ -274,7 +276,7 @@ fn append(all: &mut Records, more: &Records) {
 async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
     let addr = context.brokers.get(&node).copied();
     let addr = addr.ok_or_else(|| unmet!("{node} is not a known broker"))?;
-    let dialed = Connection::open(addr, context.recorder.timeout(ANSWER_TIMEOUT)).await;
+    let dialed = Connection::open(addr, context.recorder.extend_timeout(ANSWER_TIMEOUT)).await;
     dialed.map_err(Unmet::from)
 }
 
@@ -302,15 +304,15 @@ pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> R
         topic,
         [(0, builder.build())],
         Acks::All,
-        context.recorder.timeout(ANSWER_TIMEOUT),
+        context.recorder.extend_timeout(ANSWER_TIMEOUT),
     );
     let connection = dial(context, leader).await;
     let connection = connection.map_err(|error| unmet!("{leader}: {error}"))?;
     let answer = connection
-        .call(request, context.recorder.timeout(ANSWER_TIMEOUT))
+        .call(request, context.recorder.extend_timeout(ANSWER_TIMEOUT))
         .await;
     let answer = answer.map_err(|error| unmet!("{leader}: {error}"))?;
-    match produced(&answer, topic, 0) {
+    match partition_result(&answer, topic, 0) {
         Some((0, _)) => Ok(()),
         Some((code, _)) => Err(unmet!("{leader}: {}", ErrorCode(code))),
         None => Err(unmet!("the response of {leader} lacks the partition")),

@@ -72,21 +72,26 @@ pub struct BrokerRotation {
 }
 
 impl BrokerRotation {
-    /// Creates the state with which a client tries `brokers` in turn. The client starts at `first` if that is one of
-    /// them, and otherwise at the lowest broker id. `silent` tracks the brokers that recently timed out. The
-    /// connections that it opens get ids from `base + 1` upward.
-    pub fn new(brokers: Brokers, silent: SilentBrokers, first: Option<NodeId>, base: u32) -> Self {
-        let known = first.filter(|node| brokers.contains_key(node));
+    /// Creates the state with which a client tries `brokers` in turn. It starts at `first_broker` if that is one of
+    /// them, and otherwise at the lowest broker id. `silent_brokers` tracks those that recently timed out. Connection
+    /// ids start at `connection_id_base + 1`.
+    pub fn new(
+        brokers: Brokers,
+        silent_brokers: SilentBrokers,
+        first_broker: Option<NodeId>,
+        connection_id_base: u32,
+    ) -> Self {
+        let known = first_broker.filter(|node| brokers.contains_key(node));
         let any = brokers.keys().next().copied().unwrap_or_default();
         Self {
             at: known.unwrap_or(any),
             last_leader: known,
             brokers,
             lines: BTreeMap::new(),
-            silent,
+            silent: silent_brokers,
             connect_within: ATTEMPT_TIMEOUT,
             dialed: 0,
-            base,
+            base: connection_id_base,
         }
     }
 
@@ -97,7 +102,7 @@ impl BrokerRotation {
 
     /// The connection to the current broker; connects if there is none or it is broken. Fails if connecting
     /// fails or times out, in which case no request was sent.
-    pub async fn line(&mut self) -> Result<&NumberedConnection, ClientError> {
+    pub async fn get_or_connect(&mut self) -> Result<&NumberedConnection, ClientError> {
         let at = self.at;
         if self
             .lines
@@ -108,7 +113,7 @@ impl BrokerRotation {
         }
         if !self.lines.contains_key(&at) {
             let connection = Connection::open(self.brokers[&at], self.connect_within).await;
-            let connection = connection.inspect_err(|error| self.note_failure(error))?;
+            let connection = connection.inspect_err(|error| self.record_failure(error))?;
             self.dialed += 1;
             let number = self.base + self.dialed;
             self.lines
@@ -119,13 +124,13 @@ impl BrokerRotation {
 
     /// Drops the connection to the current broker after a request got no response. If `error` is a timeout, the
     /// rotation skips that broker for up to one second.
-    pub fn note_failure(&mut self, error: &ClientError) {
+    pub fn record_failure(&mut self, error: &ClientError) {
         self.lines.remove(&self.at);
         self.silent.note_failure(self.at, error);
     }
 
     /// Switches to the next broker, skipping those that did not respond recently.
-    pub fn turn(&mut self) {
+    pub fn advance(&mut self) {
         let after = self.brokers.range(self.at..).skip(1);
         let ring = after.chain(self.brokers.range(..self.at));
         let mut nodes = ring.map(|(node, _)| *node);
@@ -144,18 +149,18 @@ impl BrokerRotation {
     ///
     /// Moves on to the next broker in the rotation if `leader` is `None` or has recently timed out. Also moves on if
     /// that leader was already tried and has not changed since, because the metadata may be stale.
-    pub fn follow(&mut self, leader: Option<NodeId>) {
+    pub fn choose_broker(&mut self, leader: Option<NodeId>) {
         match leader.filter(|node| leader != self.last_leader && !self.silent.contains(*node)) {
             Some(node) => {
                 self.last_leader = leader;
-                self.go_to(node);
+                self.switch_to(node);
             }
-            None => self.turn(),
+            None => self.advance(),
         }
     }
 
     /// Makes `node` the broker that gets the next request. Does nothing if `node` is not in the rotation.
-    pub fn go_to(&mut self, node: NodeId) {
+    pub fn switch_to(&mut self, node: NodeId) {
         if self.brokers.contains_key(&node) {
             self.at = node;
         }
@@ -164,8 +169,13 @@ impl BrokerRotation {
 
 impl NumberedConnection {
     fn is_broken(&self) -> bool {
-        self.connection.ended().is_some()
+        self.connection.close_reason().is_some()
     }
+}
+
+/// Collects the nodes' Kafka addresses into a shared map.
+pub fn brokers(nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>) -> Brokers {
+    Arc::new(nodes.into_iter().collect())
 }
 
 #[cfg(test)]
@@ -189,7 +199,7 @@ mod tests {
         let mut seen = Vec::new();
         for _ in 0..4 {
             seen.push(route.broker().0);
-            route.turn();
+            route.advance();
         }
         assert_eq!(seen, [2, 3, 1, 2]);
     }
@@ -200,18 +210,18 @@ mod tests {
         let silence = |route: &mut BrokerRotation| {
             let addr = SocketAddr::from(([127, 0, 0, 1], 1));
             let after = ATTEMPT_TIMEOUT;
-            route.note_failure(&ClientError::Timeout { addr, after });
-            route.turn();
+            route.record_failure(&ClientError::Timeout { addr, after });
+            route.advance();
         };
         silence(&mut route);
-        route.turn();
-        route.turn();
+        route.advance();
+        route.advance();
         assert_eq!(route.broker(), NodeId(3));
         silence(&mut route);
         silence(&mut route);
         assert_eq!(route.broker(), NodeId(2), "all are silent: the next one");
         route.silent.note_response(NodeId(1));
-        route.turn();
+        route.advance();
         assert_eq!(route.broker(), NodeId(1));
     }
 
@@ -219,12 +229,12 @@ mod tests {
     fn a_client_tries_the_other_brokers_in_turn_if_the_partition_leader_fails() {
         let mut route = route();
         let mut next = |leader| {
-            route.follow(Some(NodeId(leader)));
+            route.choose_broker(Some(NodeId(leader)));
             route.broker().0
         };
         assert_eq!([1, 1, 1].map(&mut next), [1, 2, 3]);
         route.note_ack();
-        route.follow(Some(NodeId(3)));
+        route.choose_broker(Some(NodeId(3)));
         assert_eq!(route.broker(), NodeId(1), "node 3 has just failed");
     }
 }

@@ -106,7 +106,13 @@ impl Searcher {
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(SAMPLE_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        for partition in self.topic.all().collect::<Vec<_>>().into_iter().cycle() {
+        for partition in self
+            .topic
+            .all_partitions()
+            .collect::<Vec<_>>()
+            .into_iter()
+            .cycle()
+        {
             ticks.tick().await;
             self.sample(partition, SAMPLE_TIMEOUT).await;
         }
@@ -124,7 +130,7 @@ impl Searcher {
                 tokio::time::sleep(AGAIN).await;
             }
         };
-        join_all(self.topic.all().map(read)).await;
+        join_all(self.topic.all_partitions().map(read)).await;
     }
 
     /// Searches for the newest records of a partition, and returns whether the node may have newer
@@ -153,18 +159,18 @@ impl Searcher {
         response.timed_out || response.index.lag > 0
     }
 
-    /// Reads a partition's records below offset `goal` through the search API, page by page. Retries an incomplete page
-    /// until `deadline`, then returns the hits so far with the reason for stopping.
+    /// Reads a partition's records below offset `end_offset` through the search API, page by page. Retries an
+    /// incomplete page until `deadline`, then returns the hits so far with the reason for stopping.
     pub async fn read(
         &self,
         partition: TopicPartition,
-        goal: i64,
+        end_offset: i64,
         deadline: Instant,
     ) -> SearchRead {
         let sent = self.recorder.now();
         let (mut hits, mut unread) = (Vec::new(), None);
-        for from in (0..goal).step_by(PAGE) {
-            match self.page(partition, from..goal, deadline).await {
+        for from in (0..end_offset).step_by(PAGE) {
+            match self.page(partition, from..end_offset, deadline).await {
                 Ok(found) => hits.extend(found),
                 Err(why) => {
                     unread = Some(why.to_string());
@@ -177,7 +183,7 @@ impl Searcher {
             partition,
             sent,
             answered: self.recorder.now(),
-            goal: Some(goal),
+            goal: Some(end_offset),
             unread,
             hits: records(partition, hits),
         }
@@ -232,7 +238,7 @@ fn records(partition: TopicPartition, mut hits: Vec<Hit>) -> Records {
     hits.sort_by_key(|hit| hit.offset);
     let mut records = Records::default();
     for hit in hits {
-        let named = hit.key.as_deref().and_then(ValueId::named);
+        let named = hit.key.as_deref().and_then(ValueId::parse);
         match named {
             Some(value) if hit.partition == partition.1 => records.push(hit.offset, value),
             _ => records.unexpected.push(UnexpectedRecord {

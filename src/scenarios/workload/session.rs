@@ -138,7 +138,7 @@ impl Session {
         let position = committed(config, client, &mut offsets).await;
         let attempts = AtomicU64::new(0);
         let sender = Arc::new(Producer { client, attempts });
-        let outputs = config.output.all();
+        let outputs = config.output.all_partitions();
         let outputs = outputs.map(|partition| Output::new(config, &sender, partition));
         Self {
             client,
@@ -156,14 +156,14 @@ impl Session {
 
     /// Fetches input records for the session's next transaction. Returns whether any are ready to process. A failed
     /// fetch adds no records, and the caller can try again.
-    pub async fn read(&mut self) -> bool {
+    pub async fn fetch_input(&mut self) -> bool {
         let assignment = AssignmentId::Group {
             group: Arc::from(group_of(&self.config.input_topic)),
             generation: self.generation,
         };
         let client = self.client;
         let reader = ReaderIdentity { client, assignment };
-        self.cursor.step(&reader, self.config.fetch()).await;
+        self.cursor.fetch_once(&reader, self.config.fetch()).await;
         self.cursor.position > self.position
     }
 
@@ -214,7 +214,9 @@ impl Session {
             codes.find(|code| *code != 0).unwrap_or(0)
         });
         open.note("AddPartitionsToTxn", added.await.code);
-        let request = self.producer.add_group(&group_of(&self.config.input_topic));
+        let request = self
+            .producer
+            .add_offsets_request(&group_of(&self.config.input_topic));
         let added = self.transactions.call(request, |answer| answer.error_code);
         open.note("AddOffsetsToTxn", added.await.code);
     }
@@ -224,33 +226,41 @@ impl Session {
     /// Do not use this session again after a failure.
     pub async fn end_transaction(
         &mut self,
-        mut open: OpenTransaction,
+        mut open_transaction: OpenTransaction,
         ending: Ending,
     ) -> Result<(), Unmet> {
-        let position = (self.config.input.1, open.pending.entry.end);
+        let position = (self.config.input.1, open_transaction.pending.entry.end);
         let (group, topic) = (
             group_of(&self.config.input_topic),
             &self.config.input_topic.name,
         );
-        let request = self.producer.commit_offset(&group, topic, position);
+        let request = self.producer.offset_commit_request(&group, topic, position);
         let ((), offset) = tokio::join!(
-            write(&mut self.outputs[1..], &self.producer, &mut open),
+            write(
+                &mut self.outputs[1..],
+                &self.producer,
+                &mut open_transaction
+            ),
             self.offsets.call(request, offset_code),
         );
-        open.note("TxnOffsetCommit", offset.code);
+        open_transaction.note("TxnOffsetCommit", offset.code);
         let result = match ending {
-            Ending::Commit if open.failure.is_some() => TransactionResult::Abort,
+            Ending::Commit if open_transaction.failure.is_some() => TransactionResult::Abort,
             Ending::Commit | Ending::CommitAnyway => TransactionResult::Commit,
             Ending::Abort => TransactionResult::Abort,
         };
-        self.end(&mut open, result).await;
-        if open.pending.entry.outcome == TransactionOutcome::Committed {
+        self.end(&mut open_transaction, result).await;
+        if open_transaction.pending.entry.outcome == TransactionOutcome::Committed {
             self.position = self.cursor.position;
         } else {
             self.cursor.position = self.position;
             self.generation += 1;
         }
-        open.failure.take().map(Unmet::Observed).map_or(Ok(()), Err)
+        open_transaction
+            .failure
+            .take()
+            .map(Unmet::Observed)
+            .map_or(Ok(()), Err)
     }
 
     async fn end(&mut self, open: &mut OpenTransaction, result: TransactionResult) {
@@ -262,7 +272,7 @@ impl Session {
             transaction.outcome = TransactionOutcome::Unknown { why: why.into() };
             PendingEntry::new(recorder, self.commit(transaction.sent, why))
         });
-        let request = self.producer.end(result);
+        let request = self.producer.end_request(result);
         let ended = self
             .transactions
             .call(request, |response| response.error_code)
@@ -308,7 +318,7 @@ async fn write(
     let transaction = &mut open.pending.entry;
     let processed = (transaction.end - transaction.from) as u32;
     let writes = outputs.iter_mut().filter_map(|output| {
-        let values = output.take_share(processed)?;
+        let values = output.allocate_ids(processed)?;
         transaction.values.push(values);
         Some(output.write(producer, values))
     });
@@ -350,7 +360,7 @@ async fn committed(
     let partition = config.input;
     let question = offsets::fetch_request(&group, &config.input_topic.name, &[partition.1]);
     let code = |answer: &OffsetFetchResponse| {
-        offsets::committed(answer, &config.input_topic.name)
+        offsets::committed_offsets(answer, &config.input_topic.name)
             .err()
             .unwrap_or(0)
     };
@@ -358,7 +368,8 @@ async fn committed(
     let sent = recorder.now();
     let question = question.with_require_stable(true);
     let found = coordinator.call_until_ok(question, code).await;
-    let offsets = offsets::committed(&found.answer, &config.input_topic.name).unwrap_or_default();
+    let offsets =
+        offsets::committed_offsets(&found.answer, &config.input_topic.name).unwrap_or_default();
     let offset = offsets.get(&partition.1).copied().flatten();
     recorder.record(Event::Committed(CommittedOffset {
         client,

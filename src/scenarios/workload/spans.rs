@@ -59,7 +59,7 @@ impl ClientSpans {
     /// Registers the consumer group of `topic` as a client that is expected to read and commit on every partition while
     /// the workload runs.
     pub fn add_group(&mut self, topic: &LoadTopic) {
-        for partition in topic.all() {
+        for partition in topic.all_partitions() {
             self.add_consumer(LoadClient::GroupReads, partition);
             self.add_consumer(LoadClient::GroupCommits, partition);
         }
@@ -71,17 +71,17 @@ impl ClientSpans {
     }
 
     /// Records that all clients of the workload start running now.
-    pub fn begin(&mut self) {
+    pub fn record_start(&mut self) {
         self.began = Some(self.recorder.now());
     }
 
     /// Records when the load stopped. Only the first call counts.
-    pub fn stop_load(&mut self) {
+    pub fn record_load_stop(&mut self) {
         self.load_stopped.get_or_insert(self.recorder.now());
     }
 
-    /// Records in the history when each test client was active: consumers from [`Self::begin`] until now, and producers
-    /// from [`Self::begin`] until they stopped producing. Does nothing if [`Self::begin`] was not called.
+    /// Records in the history when each test client was active: consumers from [`Self::record_start`] until now, and producers
+    /// from [`Self::record_start`] until they stopped producing. Does nothing if [`Self::record_start`] was not called.
     pub fn record(&self) {
         let Some(began) = self.began else { return };
         let now = self.recorder.now();

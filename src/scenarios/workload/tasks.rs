@@ -11,8 +11,8 @@ pub async fn join(clients: &mut JoinSet<()>) {
 
 /// Propagates the panic of a finished client task, if it panicked. Such a panic is a bug in this program, so it must
 /// end the scenario.
-pub fn resume_panic(ended: Result<(), JoinError>) {
-    if let Err(error) = ended
+pub fn resume_panic(result: Result<(), JoinError>) {
+    if let Err(error) = result
         && error.is_panic()
     {
         std::panic::resume_unwind(error.into_panic());

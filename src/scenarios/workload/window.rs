@@ -28,14 +28,14 @@ enum State {
 }
 
 impl Batch {
-    /// Creates an unsent batch of `records` records, encoded in `bytes`. `first` is the number of records that the
-    /// producer generated for the partition before this batch. `sequence` is the batch's base sequence number.
-    pub fn new(bytes: Bytes, first: u64, records: u32, sequence: i32) -> Self {
+    /// Creates an unsent batch from its encoded `bytes`. `first_record` is the zero-based position of its first record
+    /// among all that the producer generated for the partition.
+    pub fn new(bytes: Bytes, first_record: u64, record_count: u32, base_sequence: i32) -> Self {
         Self {
             bytes,
-            first,
-            records,
-            sequence,
+            first: first_record,
+            records: record_count,
+            sequence: base_sequence,
             state: State::Waiting,
         }
     }
@@ -66,11 +66,11 @@ pub struct Window {
 const MAX_SEQUENCE_ERRORS: u32 = 40;
 
 impl Window {
-    /// Creates an empty queue for a producer's unacked batches. Up to `most` of them may be in flight at once.
-    pub fn new(most: usize) -> Self {
+    /// Creates an empty queue for a producer's unacked batches. Up to `max_in_flight` of them may be in flight at once.
+    pub fn new(max_in_flight: usize) -> Self {
         Self {
             batches: VecDeque::new(),
-            most,
+            most: max_in_flight,
             probing: false,
             failed: false,
             sequence_errors: 0,
@@ -82,11 +82,11 @@ impl Window {
         self.batches.is_empty()
     }
 
-    /// Whether the oldest pending batch is the one that begins at record number `first`.
-    pub fn is_oldest(&self, first: u64) -> bool {
+    /// Whether the oldest pending batch is the one that begins at record number `first_record`.
+    pub fn is_oldest(&self, first_record: u64) -> bool {
         self.batches
             .front()
-            .is_some_and(|batch| batch.first == first)
+            .is_some_and(|batch| batch.first == first_record)
     }
 
     fn flying(&self) -> usize {
@@ -107,7 +107,7 @@ impl Window {
 
     /// Returns the next batch to send and marks it as in flight. Returns `None` if no batch is queued. After a failed
     /// request, also returns `None` until the outstanding responses have arrived.
-    pub fn launch(&mut self) -> Option<Batch> {
+    pub fn next_to_send(&mut self) -> Option<Batch> {
         if self.failed || (self.probing && self.flying() > 0) {
             return None;
         }
@@ -117,21 +117,25 @@ impl Window {
         Some(next.clone())
     }
 
-    /// Queues a batch for a retry after it could not be sent. `first` is the number of the batch's first record.
+    /// Queues a batch for a retry after it could not be sent. `first_record` is the number of the batch's first record.
     /// Returns what the producer should do next.
-    pub fn withdraw(&mut self, first: u64) -> NextStep {
-        self.settle(first, AttemptDecision::Retry)
+    pub fn requeue_unsent(&mut self, first_record: u64) -> NextStep {
+        self.finish_attempt(first_record, AttemptDecision::Retry)
     }
 
-    /// Updates the producer's pending batches after an attempt to send one of them. `first` identifies that batch by
-    /// the number of its first record. `next` says whether to remove the batch or keep it for a retry.
+    /// Updates the producer's pending batches after an attempt to send one of them. `first_record` identifies that
+    /// batch by the number of its first record. `decision` says whether to remove the batch or keep it for a retry.
     ///
     /// Returns the producer's next step: switch brokers, get a new producer id, or continue.
-    pub fn settle(&mut self, first: u64, next: AttemptDecision) -> NextStep {
-        let Some(place) = self.batches.iter().position(|batch| batch.first == first) else {
+    pub fn finish_attempt(&mut self, first_record: u64, decision: AttemptDecision) -> NextStep {
+        let Some(place) = self
+            .batches
+            .iter()
+            .position(|batch| batch.first == first_record)
+        else {
             return NextStep::None;
         };
-        match next {
+        match decision {
             AttemptDecision::Appended => {
                 self.batches.remove(place);
                 (self.probing, self.sequence_errors) = (false, 0);
@@ -144,7 +148,7 @@ impl Window {
                 self.batches[place].state = State::Waiting;
                 self.failed = true;
                 self.sequence_errors +=
-                    u32::from(place == 0 && next == AttemptDecision::NewIdentity);
+                    u32::from(place == 0 && decision == AttemptDecision::NewIdentity);
             }
         }
         self.turn()
@@ -173,7 +177,7 @@ mod tests {
         for number in 0..batches {
             assert!(window.has_room());
             window.push(Batch::new(Bytes::new(), number, 1, number as i32));
-            assert_eq!(window.launch().map(|batch| batch.first), Some(number));
+            assert_eq!(window.next_to_send().map(|batch| batch.first), Some(number));
         }
         window
     }
@@ -182,26 +186,38 @@ mod tests {
     fn the_workload_producer_keeps_at_most_five_batches_in_flight() {
         let mut window = window(5);
         assert!(!window.has_room());
-        assert!(window.launch().is_none());
-        assert_eq!(window.settle(0, AttemptDecision::Appended), NextStep::None);
+        assert!(window.next_to_send().is_none());
+        assert_eq!(
+            window.finish_attempt(0, AttemptDecision::Appended),
+            NextStep::None
+        );
         assert!(window.has_room());
     }
 
     #[test]
     fn after_a_failed_send_the_producer_holds_later_batches_until_the_oldest_is_acked() {
         let mut window = window(3);
-        assert_eq!(window.settle(1, AttemptDecision::Retry), NextStep::None);
-        assert!(window.launch().is_none(), "two are still under way");
-        assert_eq!(window.settle(0, AttemptDecision::Appended), NextStep::None);
         assert_eq!(
-            window.settle(2, AttemptDecision::Retry),
+            window.finish_attempt(1, AttemptDecision::Retry),
+            NextStep::None
+        );
+        assert!(window.next_to_send().is_none(), "two are still under way");
+        assert_eq!(
+            window.finish_attempt(0, AttemptDecision::Appended),
+            NextStep::None
+        );
+        assert_eq!(
+            window.finish_attempt(2, AttemptDecision::Retry),
             NextStep::Elsewhere
         );
-        assert_eq!(window.launch().map(|batch| batch.first), Some(1));
-        assert!(window.launch().is_none());
+        assert_eq!(window.next_to_send().map(|batch| batch.first), Some(1));
+        assert!(window.next_to_send().is_none());
         assert!(!window.has_room());
-        assert_eq!(window.settle(1, AttemptDecision::Appended), NextStep::None);
-        assert_eq!(window.launch().map(|batch| batch.first), Some(2));
+        assert_eq!(
+            window.finish_attempt(1, AttemptDecision::Appended),
+            NextStep::None
+        );
+        assert_eq!(window.next_to_send().map(|batch| batch.first), Some(2));
         assert!(window.has_room());
     }
 
@@ -210,13 +226,13 @@ mod tests {
         let mut window = window(1);
         for _ in 1..MAX_SEQUENCE_ERRORS {
             assert_eq!(
-                window.settle(0, AttemptDecision::NewIdentity),
+                window.finish_attempt(0, AttemptDecision::NewIdentity),
                 NextStep::Elsewhere
             );
-            assert!(window.launch().is_some());
+            assert!(window.next_to_send().is_some());
         }
         assert_eq!(
-            window.settle(0, AttemptDecision::NewIdentity),
+            window.finish_attempt(0, AttemptDecision::NewIdentity),
             NextStep::NewProducerId
         );
         assert!(window.is_empty() && window.has_room());
@@ -225,7 +241,7 @@ mod tests {
     #[test]
     fn abandoning_a_batch_frees_room_in_the_producers_send_window() {
         let mut window = window(1);
-        let next = window.settle(0, AttemptDecision::GiveUp);
+        let next = window.finish_attempt(0, AttemptDecision::GiveUp);
         assert_eq!(next, NextStep::Elsewhere);
         assert!(window.is_empty() && window.has_room());
     }
@@ -233,9 +249,9 @@ mod tests {
     #[test]
     fn the_producer_keeps_its_batches_on_sequence_errors_while_it_retries_an_earlier_batch() {
         let mut window = window(2);
-        window.settle(0, AttemptDecision::Retry);
+        window.finish_attempt(0, AttemptDecision::Retry);
         for _ in 0..2 * MAX_SEQUENCE_ERRORS {
-            window.settle(1, AttemptDecision::NewIdentity);
+            window.finish_attempt(1, AttemptDecision::NewIdentity);
         }
         assert!(!window.is_empty());
     }

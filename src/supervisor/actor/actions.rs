@@ -22,11 +22,11 @@ impl Supervisor {
         match command {
             Command::Act(action, nodes) => nodes
                 .into_iter()
-                .try_for_each(|node| self.act(action, node)),
+                .try_for_each(|node| self.apply_action(action, node)),
             Command::End(id) => self.end_fault(id),
             Command::StartAll => self.spec.node_ids().try_for_each(|node| {
                 self.resume(node);
-                self.act(NodeAction::Start, node)
+                self.apply_action(NodeAction::Start, node)
             }),
             Command::Down => {
                 self.stop_all(SupervisorExit::Asked);
@@ -50,12 +50,12 @@ impl Supervisor {
     /// in the requested state. Fails if the signal number is unknown, or the node cannot be started.
     ///
     /// Panics on [`NodeAction::Restart`], which the caller must split into a stop and a start.
-    pub fn act(&mut self, action: NodeAction, id: NodeId) -> Result<(), ControlError> {
+    pub fn apply_action(&mut self, action: NodeAction, id: NodeId) -> Result<(), ControlError> {
         let node = &mut self.nodes[id.position()];
         match action {
             NodeAction::Kill => node.kill(),
             NodeAction::Signal(number) => {
-                let invalid = |error| ControlError::of(ControlErrorCode::Usage, &error);
+                let invalid = |error| ControlError::from_error(ControlErrorCode::Usage, &error);
                 node.signal(Signal::try_from(number).map_err(invalid)?);
                 if action.ends_process() {
                     node.expect_exit(node.kill_at());
@@ -74,10 +74,10 @@ impl Supervisor {
             }
             NodeAction::Pause => node.signal(Signal::SIGSTOP),
             NodeAction::Resume => self.resume(id),
-            NodeAction::Start if node.runs() => {}
+            NodeAction::Start if node.has_process() => {}
             NodeAction::Start => self
                 .start(id)
-                .map_err(|error| error.in_cluster(&self.spec))?,
+                .map_err(|error| error.to_control_error(&self.spec))?,
             NodeAction::Restart => unreachable!("a restart arrives as a stop and a start"),
         }
         Ok(())

@@ -34,9 +34,9 @@ pub struct ControlContext {
 
 impl ControlContext {
     /// The last published cluster status, with the remaining time of each fault brought up to date.
-    pub fn current(&self) -> ClusterStatus {
+    pub fn current_status(&self) -> ClusterStatus {
         let mut status = ClusterStatus::clone(&self.status.borrow());
-        status.count_down(Instant::now());
+        status.update_remaining_times(Instant::now());
         status
     }
 
@@ -46,20 +46,20 @@ impl ControlContext {
         self.ask(|answer| Event::Command { command, answer }).await
     }
 
-    /// Sends a request to the supervisor's event loop and waits for the reply. `event` receives the reply channel and
-    /// builds the request. Fails if the reply is an error, or the loop has ended.
+    /// Sends a request to the supervisor's event loop and waits for the reply. `build_request` receives the reply
+    /// channel and builds the request. Fails if the reply is an error, or the loop has ended.
     pub async fn ask<T>(
         &self,
-        event: impl FnOnce(oneshot::Sender<Result<T, ControlError>>) -> Event,
+        build_request: impl FnOnce(oneshot::Sender<Result<T, ControlError>>) -> Event,
     ) -> Result<T, ControlError> {
         let (answer, answered) = oneshot::channel();
-        let sent = self.events.send(event(answer)).await;
-        sent.map_err(|_| Self::closed())?;
-        answered.await.map_err(|_| Self::closed())?
+        let sent = self.events.send(build_request(answer)).await;
+        sent.map_err(|_| Self::shutdown_error())?;
+        answered.await.map_err(|_| Self::shutdown_error())?
     }
 
     /// Builds the "supervisor is shutting down" error for a command that arrives after the event loop has ended.
-    pub fn closed() -> ControlError {
+    pub fn shutdown_error() -> ControlError {
         let message = "the supervisor is shutting down";
         ControlError::new(ControlErrorCode::NotRunning, message)
     }

@@ -19,7 +19,7 @@ const MAX_FAULTS: usize = 64;
 const RETRY: Duration = Duration::from_millis(50);
 
 impl Supervisor {
-    /// Injects `faults`, and returns those that took effect. If `lasting` is set, they end after that time. Skips
+    /// Injects `faults`, and returns those that took effect. If `duration` is set, they end after that time. Skips
     /// faults that would change nothing, such as killing a node that is down or pausing a paused node.
     ///
     /// Fails if the cluster is not running or a fault is impossible: for example, it names an unknown node, or would
@@ -27,15 +27,15 @@ impl Supervisor {
     pub fn inject(
         &mut self,
         faults: Vec<Fault>,
-        lasting: Option<Duration>,
+        duration: Option<Duration>,
     ) -> Result<Vec<ActiveFault>, ControlError> {
         self.require_running()?;
-        let end = |lasting| {
+        let end = |duration| {
             Instant::now()
-                .checked_add(lasting)
-                .ok_or(FaultError::TooLong(lasting))
+                .checked_add(duration)
+                .ok_or(FaultError::TooLong(duration))
         };
-        let ends_at = lasting
+        let ends_at = duration
             .map(end)
             .transpose()
             .map_err(|error| self.refused(&error))?;
@@ -73,7 +73,7 @@ impl Supervisor {
             .count();
         match fault {
             Fault::Link(_) if self.relays.is_none() => Err(match engine.why_no_relays() {
-                Some(why) => unavailable("net").fact(why),
+                Some(why) => unavailable("net").with_detail(why),
                 None => self.refused(&FaultError::NoRelays),
             }),
             Fault::Client(_) | Fault::Application(_) if self.client_links().is_none() => {
@@ -96,7 +96,7 @@ impl Supervisor {
             (_, Some(active)) => Err(FaultError::DiskInUse(id, active.id)),
             (DiskFault::Full, _) if node.state() == NodeState::Ready => Ok(()),
             (DiskFault::Full, _) => Err(FaultError::NotReady(id)),
-            _ if node.runs() => Err(FaultError::StillRuns(id)),
+            _ if node.has_process() => Err(FaultError::StillRuns(id)),
             _ => Ok(()),
         }
     }
@@ -112,7 +112,7 @@ impl Supervisor {
             }
             _ => (ControlErrorCode::Usage, Problem::InvalidFault),
         };
-        ControlError::of(code, error).with_problem(&self.spec.name, problem)
+        ControlError::from_error(code, error).with_problem(&self.spec.name, problem)
     }
 
     fn can_take_effect(&self, fault: &Fault) -> bool {
@@ -120,7 +120,7 @@ impl Supervisor {
             Fault::Process(node, ProcessFault::Pause) => {
                 self.nodes[node.position()].state().can_answer()
             }
-            Fault::Process(node, _) => self.nodes[node.position()].runs(),
+            Fault::Process(node, _) => self.nodes[node.position()].has_process(),
             _ => true,
         }
     }
@@ -128,7 +128,7 @@ impl Supervisor {
     fn begin_fault(&mut self, active: &ActiveFault) -> Result<(), ControlError> {
         match active.fault {
             Fault::Process(node, fault) => {
-                self.act(fault.action(), node)?;
+                self.apply_action(fault.action(), node)?;
                 self.remove_process_fault(node);
             }
             // The other disk faults take too long for the event loop.
@@ -136,7 +136,7 @@ impl Supervisor {
                 self.claimed
                     .dir()
                     .break_disk(node, DiskFault::Full)
-                    .map_err(|error| ControlError::of_disk(node, &error))?;
+                    .map_err(|error| ControlError::from_disk_error(node, &error))?;
             }
             _ => {}
         }
@@ -160,7 +160,7 @@ impl Supervisor {
             self.claimed
                 .dir()
                 .free_disk(node)
-                .map_err(|error| ControlError::of_disk(node, &error))?;
+                .map_err(|error| ControlError::from_disk_error(node, &error))?;
         }
         self.remove_faults(|active| active.id == id);
         Ok(())
@@ -168,7 +168,7 @@ impl Supervisor {
 
     /// Makes a timed pause of `node` last at least another 50 ms. This lets the caller that requested a very short
     /// pause verify it before the node resumes.
-    pub fn keep_pause_visible(&mut self, node: NodeId) {
+    pub fn extend_short_pause(&mut self, node: NodeId) {
         let pause = Fault::Process(node, ProcessFault::Pause);
         if let Some(active) = self.faults.iter_mut().find(|active| active.fault == pause) {
             active.ends_at = active.ends_at.map(|end| end.max(Instant::now() + RETRY));
@@ -266,7 +266,7 @@ impl Supervisor {
 
     fn revert_process_fault(&mut self, id: NodeId, fault: ProcessFault) {
         let node = &mut self.nodes[id.position()];
-        match (fault, node.runs()) {
+        match (fault, node.has_process()) {
             (ProcessFault::Pause, true) => self.resume(id),
             (ProcessFault::Pause, false) => self.remove_process_fault(id),
             (_, true) => node.kill(),

@@ -112,27 +112,39 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Creates a supervisor whose nodes are not started yet. The startup timeout counts from `began`.
+    /// Creates a supervisor whose nodes are not started yet. The startup timeout counts from `started_at`.
     ///
-    /// `relays` carry the traffic between nodes, and `clients` the traffic between Kafka clients and nodes. Each is
-    /// `None` if those connections are direct.
+    /// `relays` carry the traffic between nodes, and `client_relays` the traffic between Kafka clients and nodes. Each
+    /// is `None` if those connections are direct.
     pub fn new(
         prepared: PreparedCluster,
-        (relays, clients): (Option<Relays>, Option<ClientRelays>),
+        (relays, client_relays): (Option<Relays>, Option<ClientRelays>),
         spawner: Spawner,
-        (request, began): (&LaunchRequest, Instant),
+        (request, started_at): (&LaunchRequest, Instant),
         cluster_events: broadcast::Sender<ClusterEvent>,
     ) -> Self {
         let (spec, dir) = (prepared.spec, prepared.claimed.dir());
-        let entry = |id| NodeEntry::new(id, spec.ports.of(id), dir.node_data(id), dir.node_log(id));
+        let entry = |id| {
+            NodeEntry::new(
+                id,
+                spec.ports.ports_of(id),
+                dir.node_data(id),
+                dir.node_log(id),
+            )
+        };
         let (events, inbox) = mpsc::channel(MAX_EVENTS);
         Self {
             nodes: spec.node_ids().map(entry).collect(),
-            start: Some(ClusterStart::new(request, spec.nodes(), dir, began)),
+            start: Some(ClusterStart::new(
+                request,
+                spec.node_count(),
+                dir,
+                started_at,
+            )),
             stopping: None,
             faults: Vec::new(),
             last_fault: FaultId(0),
-            began,
+            began: started_at,
             phases: Vec::new(),
             took: None,
             leader: None,
@@ -141,7 +153,7 @@ impl Supervisor {
             _lease: prepared.lease,
             spec,
             relays,
-            clients,
+            clients: client_relays,
             spawner,
             events,
             inbox,
@@ -178,7 +190,7 @@ impl Supervisor {
         loop {
             self.update_readiness();
             self.publish();
-            if let Some(exit) = self.exit() {
+            if let Some(exit) = self.exit_reason() {
                 // Remove the directory while the ports are still leased. They are released when
                 // `self` is dropped.
                 let removed = if self.spec.ephemeral {
@@ -274,7 +286,7 @@ impl Supervisor {
             supervisor_pid: std::process::id(),
             directory: self.claimed.dir().path().display().to_string(),
         };
-        status.count_down(Instant::now());
+        status.update_remaining_times(Instant::now());
         status
     }
 

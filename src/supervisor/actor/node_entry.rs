@@ -49,14 +49,13 @@ struct RunningProcess {
 }
 
 impl NodeEntry {
-    /// Creates the supervisor's state for a node that has not been started yet. `log` is the file for the node's log
-    /// messages.
-    pub fn new(id: NodeId, ports: NodePorts, data_dir: PathBuf, log: PathBuf) -> Self {
+    /// Creates the supervisor's state for a node that has not been started yet.
+    pub fn new(id: NodeId, ports: NodePorts, data_dir: PathBuf, log_path: PathBuf) -> Self {
         Self {
             id,
             ports,
             data_dir,
-            log,
+            log: log_path,
             log_from: 0,
             starts: 0,
             process: None,
@@ -69,8 +68,8 @@ impl NodeEntry {
     }
 
     /// Records that a new process was started for this node. `commands` is the channel to the async task that manages
-    /// the process. `log_from` is the byte offset in the node's log file at which the new output begins.
-    pub fn on_start(&mut self, pid: u32, commands: mpsc::Sender<ProcessCommand>, log_from: u64) {
+    /// the process. `log_offset` is the byte offset in the node's log file at which the new output begins.
+    pub fn on_start(&mut self, pid: u32, commands: mpsc::Sender<ProcessCommand>, log_offset: u64) {
         assert!(self.process.is_none(), "one process at a time: {self:?}");
         self.process = Some(RunningProcess {
             pid,
@@ -80,7 +79,7 @@ impl NodeEntry {
             kill_at: None,
             probes: JoinSet::new(),
         });
-        self.log_from = log_from;
+        self.log_from = log_offset;
         self.starts += 1;
         self.observed = ObservedState::default();
 
@@ -116,7 +115,7 @@ impl NodeEntry {
     }
 
     /// Whether there is a process, running or paused.
-    pub fn runs(&self) -> bool {
+    pub fn has_process(&self) -> bool {
         self.process.is_some()
     }
 
@@ -127,7 +126,7 @@ impl NodeEntry {
 
     /// Spawns `probe`, a task that polls the node's state. The task is aborted when the node's process exits. Does
     /// nothing if the node has no process.
-    pub fn probe(&mut self, probe: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn_probe(&mut self, probe: impl Future<Output = ()> + Send + 'static) {
         if let Some(process) = &mut self.process {
             process.probes.spawn(probe);
         }
@@ -148,13 +147,13 @@ impl NodeEntry {
         self.send(ProcessCommand::Signal(signal));
     }
 
-    /// Asks the node's process to stop, and resumes it first if it is paused. `how` says whether to send a signal or to
-    /// close the process's stdin. If the process is still running at `kill_at`, it is killed.
-    pub fn stop(&mut self, how: ProcessCommand, kill_at: Instant) {
+    /// Asks the node's process to stop, and resumes it first if it is paused. `command` says whether to send a signal
+    /// or to close the process's stdin. If the process is still running at `kill_at`, it is killed.
+    pub fn stop(&mut self, command: ProcessCommand, kill_at: Instant) {
         if self.state() == NodeState::Paused {
             self.signal(Signal::SIGCONT);
         }
-        self.send(how);
+        self.send(command);
         self.expect_exit(Some(kill_at));
     }
 
@@ -184,7 +183,7 @@ impl NodeEntry {
     pub fn view(&self, leader: Option<NodeId>) -> NodeView {
         let state = self.state();
         let leader = leader.filter(|_| state.can_answer());
-        let observed = Some(&self.observed).filter(|_| self.runs());
+        let observed = Some(&self.observed).filter(|_| self.has_process());
         NodeView {
             id: self.id,
             name: self.id.to_string(),
@@ -201,9 +200,9 @@ impl NodeEntry {
             waiting_for: self.waiting_for(),
             exit: self
                 .exit
-                .filter(|_| !self.runs())
+                .filter(|_| !self.has_process())
                 .map(|exit| exit.to_string()),
-            died: self.died && !self.runs(),
+            died: self.died && !self.has_process(),
             term: observed.and_then(|observed| Some(observed.leader?.1)),
             applied: observed.and_then(|observed| observed.applied),
             load: None,
@@ -258,7 +257,7 @@ mod tests {
             assert_eq!(node.state(), NodeState::Paused);
             node.set_paused(false);
             assert_eq!(node.state(), state);
-            node.observed.learn(NodeReport::Ready);
+            node.observed.apply_report(NodeReport::Ready);
         }
     }
 

@@ -46,8 +46,8 @@ pub enum SpawnError {
 
 impl SpawnError {
     /// Converts this to the error that a command returns when it cannot start a node of a running cluster.
-    pub fn in_cluster(&self, cluster: &ClusterSpec) -> ControlError {
-        let error = ControlError::of(ControlErrorCode::Precondition, self);
+    pub fn to_control_error(&self, cluster: &ClusterSpec) -> ControlError {
+        let error = ControlError::from_error(ControlErrorCode::Precondition, self);
         match self {
             // An ephemeral cluster would lose its data in a restart.
             Self::Spawn { source, .. }
@@ -71,7 +71,7 @@ impl Supervisor {
         let written = ids.iter().try_for_each(|id| self.write_spec(*id));
         let started = written.and_then(|()| ids.iter().try_for_each(|id| self.spawn(*id)));
         if let Err(error) = started {
-            self.fail_to_spawn(&error);
+            self.on_spawn_failure(&error);
         }
     }
 
@@ -82,7 +82,7 @@ impl Supervisor {
             return Err(SpawnError::DiskBusy(node));
         }
         // Until the new process fails to bind the port, the other one would pass for it.
-        let port = self.spec.ports.of(node).kafka;
+        let port = self.spec.ports.ports_of(node).kafka;
         if !self.spec.engine.has(Capability::ReservedPorts) && probe::is_listening(port) {
             return Err(SpawnError::PortTaken { node, port });
         }
@@ -115,8 +115,8 @@ impl Supervisor {
         let log = log.map_err(|source| SpawnError::Files { node, source })?;
         let log_from = log.metadata().map_or(0, |found| found.len());
         let process = match self.spec.engine {
-            Engine::Own => self.spawner.node(&dir.node_spec(node), log),
-            Engine::External(_) => self.spawner.engine(&dir.node_spec(node), log),
+            Engine::Own => self.spawner.spawn_node(&dir.node_spec_path(node), log),
+            Engine::External(_) => self.spawner.spawn_engine(&dir.node_spec_path(node), log),
         };
         let process = process.map_err(|source| SpawnError::Spawn {
             node,
@@ -124,7 +124,7 @@ impl Supervisor {
             source,
         })?;
         if let Some(clients) = &mut self.clients {
-            let listening = clients.listen(node, self.spec.ports.of(node).kafka);
+            let listening = clients.listen(node, self.spec.ports.ports_of(node).kafka);
             listening.map_err(|source| SpawnError::Relay { node, source })?;
         }
         let pid = process.pid();
@@ -139,9 +139,9 @@ impl Supervisor {
                 engine: engine.clone(),
                 process: entry.process_id(),
                 ports: entry.ports,
-                nodes: self.spec.nodes(),
+                nodes: self.spec.node_count(),
             };
-            entry.probe(poller.run(self.events.clone()));
+            entry.spawn_probe(poller.run(self.events.clone()));
         }
         self.remove_process_fault(node);
         self.emit(ClusterEvent::NodeSpawned { node, pid });
@@ -152,7 +152,7 @@ impl Supervisor {
     /// relays change.
     fn node_spec(&self, node: NodeId) -> NodeSpec {
         let peer = |id: NodeId| {
-            let ports = self.spec.ports.of(id);
+            let ports = self.spec.ports.ports_of(id);
             let relays = self.relays.as_ref();
             let relay = relays.and_then(|relays| relays.dial_address(node, id));
             Peer {
@@ -168,7 +168,7 @@ impl Supervisor {
             secret: self.spec.secret.clone(),
             node,
             parent_pid: Some(std::process::id()),
-            ports: self.spec.ports.of(node),
+            ports: self.spec.ports.ports_of(node),
             all_ports: self.spec.ports.0.clone(),
             advertised_port: Some(self.spec.port_in_metadata(node)),
             peers: peers.map(peer).collect(),
@@ -186,7 +186,7 @@ impl Supervisor {
             NodeEvent::Report(report) => self.on_report(id, report),
             // A paused or stopping node fails its polls, as expected.
             NodeEvent::Polled(state) => {
-                node.observed.learn_polled(id, state);
+                node.observed.update_from_poll(id, state);
                 if !node.state().can_answer() {
                     return;
                 }
@@ -199,7 +199,7 @@ impl Supervisor {
             NodeEvent::Paused => {
                 if node.state().can_answer() {
                     node.set_paused(true);
-                    self.keep_pause_visible(id);
+                    self.extend_short_pause(id);
                     self.emit(ClusterEvent::NodePaused { node: id });
                 }
             }
@@ -235,13 +235,13 @@ impl Supervisor {
         let node = &mut self.nodes[id.position()];
         let was_ready = node.observed.ready;
         let serves = report == NodeReport::Serving;
-        node.observed.learn(report);
+        node.observed.apply_report(report);
         let becomes_ready = node.observed.ready && !was_ready;
         let (process, ports, events) = (node.process_id(), node.ports, self.events.clone());
         if serves {
-            node.probe(probe::brokers(process, ports, brokers, events));
+            node.spawn_probe(probe::wait_for_brokers(process, ports, brokers, events));
         } else if becomes_ready && !node.observed.healthy {
-            node.probe(probe::health(process, ports, events));
+            node.spawn_probe(probe::poll_until_ready(process, ports, events));
         }
     }
 
@@ -271,9 +271,9 @@ impl Supervisor {
             unasked,
         });
         if self.stopping.is_some() {
-            self.emit_running();
+            self.emit_stop_progress();
         } else if unasked && self.start.is_some() {
-            self.fail_by_exit(node, exit);
+            self.abort_on_exit(node, exit);
         }
     }
 

@@ -33,17 +33,22 @@ pub struct ClusterStart {
 const STUCK_FOR: Duration = Duration::from_secs(5);
 
 impl ClusterStart {
-    /// Begins to track the startup of a cluster with `nodes` nodes. The timeout in `request` counts from `began`. `dir`
-    /// shows whether this is the cluster's first start.
-    pub fn new(request: &LaunchRequest, nodes: usize, dir: &ClusterDir, began: Instant) -> Self {
-        let start_kind = if dir.formed() {
+    /// Begins to track the startup of a cluster with `node_count` nodes. The timeout in `request` counts from
+    /// `started_at`. `dir` shows whether this is the cluster's first start.
+    pub fn new(
+        request: &LaunchRequest,
+        node_count: usize,
+        dir: &ClusterDir,
+        started_at: Instant,
+    ) -> Self {
+        let start_kind = if dir.was_ever_ready() {
             StartKind::Again
         } else {
             StartKind::First
         };
         Self {
-            conditions: StartConditions::new(nodes, request.wait, start_kind),
-            deadline: began + request.timeout,
+            conditions: StartConditions::new(node_count, request.wait, start_kind),
+            deadline: started_at + request.timeout,
             timeout: request.timeout,
             stuck_since: None,
         }
@@ -88,7 +93,7 @@ impl Supervisor {
         let Some(start) = &mut self.start else {
             return;
         };
-        let running = || self.nodes.iter().filter(|node| node.runs());
+        let running = || self.nodes.iter().filter(|node| node.has_process());
         let stuck = running().any(|node| node.observed.lost_entries);
         let since = start.stuck_since.unwrap_or_else(Instant::now);
         start.stuck_since = stuck.then_some(since);
@@ -178,7 +183,7 @@ impl Supervisor {
         let mut error = ControlError::new(ControlErrorCode::NotReady, message);
         for node in &waiting {
             let on = node.waits_for.as_deref().unwrap_or_default();
-            error = error.fact(format!("last status: {} waits for {on}", node.id));
+            error = error.with_detail(format!("last status: {} waits for {on}", node.id));
         }
         let first = waiting.first();
         if let Some(first) = first {
@@ -208,12 +213,12 @@ impl Supervisor {
 
     /// Aborts the cluster's startup because node `id` has exited. The reported error includes the node's exit status
     /// and its last logged errors.
-    pub fn fail_by_exit(&mut self, id: NodeId, exit: ProcessExit) {
+    pub fn abort_on_exit(&mut self, id: NodeId, exit: ProcessExit) {
         let node = &self.nodes[id.position()];
         let message = format!("{id} exited while starting: {exit}");
         let mut error = ControlError::new(ControlErrorCode::NodeDied, message);
         if let Some(on) = &node.waits_for {
-            error = error.fact(format!("last status: waiting for {on}"));
+            error = error.with_detail(format!("last status: waiting for {on}"));
         }
         let error = node.last_errors().add_to(error);
         let details = serde_json::json!({ "node": id.0, "exit": exit });
@@ -221,8 +226,8 @@ impl Supervisor {
     }
 
     /// Stops the cluster as failed, because a node could not be spawned.
-    pub fn fail_to_spawn(&mut self, error: &SpawnError) {
-        let error = ControlError::of(ControlErrorCode::Precondition, error);
+    pub fn on_spawn_failure(&mut self, error: &SpawnError) {
+        let error = ControlError::from_error(ControlErrorCode::Precondition, error);
         self.stop_all(SupervisorExit::Failed(error));
     }
 }

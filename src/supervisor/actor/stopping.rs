@@ -11,16 +11,16 @@ use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode, Fault
 use crate::supervisor::process::task::ProcessCommand;
 
 impl Supervisor {
-    /// Tells all nodes to stop, without waiting for them to exit. `exit` says why the cluster is stopping. Does nothing
-    /// if it is already stopping.
-    pub fn stop_all(&mut self, exit: SupervisorExit) {
+    /// Tells all nodes to stop, without waiting for them to exit. `reason` says why the cluster is stopping. Does
+    /// nothing if it is already stopping.
+    pub fn stop_all(&mut self, reason: SupervisorExit) {
         if self.stopping.is_some() {
             return;
         }
         self.start = None;
-        self.stopping = Some(match exit {
-            SupervisorExit::Failed(_) => exit,
-            _ if self.took.is_some() => exit,
+        self.stopping = Some(match reason {
+            SupervisorExit::Failed(_) => reason,
+            _ if self.took.is_some() => reason,
             _ => {
                 let message = "stopped before the cluster was ready";
                 SupervisorExit::Failed(ControlError::new(ControlErrorCode::Interrupted, message))
@@ -37,7 +37,7 @@ impl Supervisor {
         for node in &mut self.nodes {
             node.stop(how, kill_at);
         }
-        self.emit_running();
+        self.emit_stop_progress();
     }
 
     /// Kills all nodes and makes the supervisor exit with an error. Call this when the cluster's directory is no longer
@@ -49,7 +49,7 @@ impl Supervisor {
             self.spec.name
         );
         let error = ControlError::new(ControlErrorCode::Precondition, message);
-        let error = error.fact(format!(
+        let error = error.with_detail(format!(
             "directory: {}",
             self.claimed.dir().path().display()
         ));
@@ -68,19 +68,19 @@ impl Supervisor {
     }
 
     /// Reports which nodes a stopping cluster still waits for.
-    pub fn emit_running(&self) {
+    pub fn emit_stop_progress(&self) {
         let running = self.running();
         self.emit(ClusterEvent::Stopping { running });
     }
 
     fn running(&self) -> Vec<NodeId> {
-        let running = self.nodes.iter().filter(|node| node.runs());
+        let running = self.nodes.iter().filter(|node| node.has_process());
         running.map(|node| node.id).collect()
     }
 
     /// Returns the reason for the supervisor to exit, once the cluster was stopped and no node is running. `None` until
     /// then.
-    pub fn exit(&self) -> Option<SupervisorExit> {
+    pub fn exit_reason(&self) -> Option<SupervisorExit> {
         let exit = self.stopping.as_ref()?;
         self.running().is_empty().then(|| exit.clone())
     }

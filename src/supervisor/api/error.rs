@@ -131,16 +131,16 @@ impl ControlError {
 
     /// Creates a control error with `code` and the message of `error`. Each error in its `source()` chain is added as a
     /// `caused by:` detail line.
-    pub fn of(code: ControlErrorCode, error: &dyn std::error::Error) -> Self {
+    pub fn from_error(code: ControlErrorCode, error: &dyn std::error::Error) -> Self {
         let causes = std::iter::successors(error.source(), |cause| cause.source());
         let causes = causes.map(|cause| format!("caused by: {cause}"));
-        causes.fold(Self::new(code, error.to_string()), Self::fact)
+        causes.fold(Self::new(code, error.to_string()), Self::with_detail)
     }
 
     /// Adds a line of detail to show below the message.
     #[must_use]
-    pub fn fact(mut self, fact: impl Into<String>) -> Self {
-        self.facts.push(fact.into());
+    pub fn with_detail(mut self, detail: impl Into<String>) -> Self {
+        self.facts.push(detail.into());
         self
     }
 
@@ -152,7 +152,7 @@ impl ControlError {
     }
 
     /// Converts an I/O error that occurred while injecting or healing a disk fault on `node`.
-    pub fn of_disk(node: NodeId, error: &std::io::Error) -> Self {
+    pub fn from_disk_error(node: NodeId, error: &std::io::Error) -> Self {
         Self::new(
             ControlErrorCode::Precondition,
             format!("cannot change the disk of {node}: {error}"),
@@ -162,7 +162,8 @@ impl ControlError {
     /// The error for a directory that cannot be written, or is full.
     pub fn unusable_directory(error: &dyn std::error::Error) -> Self {
         // The advice for this problem names no cluster.
-        Self::of(ControlErrorCode::Precondition, error).with_problem("", Problem::UnusableDirectory)
+        Self::from_error(ControlErrorCode::Precondition, error)
+            .with_problem("", Problem::UnusableDirectory)
     }
 
     /// Sets the kind of problem and the cluster's name, from which the CLI derives its advice.

@@ -62,13 +62,13 @@ impl LastErrors {
     /// its log, and the last error lines of that log.
     pub fn add_to(&self, mut error: ControlError) -> ControlError {
         if let Some((fatal, hint)) = &self.fatal {
-            error = error.fact(format!("node error: {fatal}"));
+            error = error.with_detail(format!("node error: {fatal}"));
             error.hints.extend(hint.clone());
         }
-        let error = error.fact(format!("log: {}", self.log.display()));
+        let error = error.with_detail(format!("log: {}", self.log.display()));
         let lines = last_errors(&self.log, self.log_from);
         let lines = lines.iter().map(|line| format!("  {line}"));
-        lines.fold(error, ControlError::fact)
+        lines.fold(error, ControlError::with_detail)
     }
 }
 

@@ -61,7 +61,7 @@ pub struct LaunchRequest {
 
 impl LaunchRequest {
     /// A request with all defaults.
-    pub fn of(cluster: ClusterName) -> Self {
+    pub fn new(cluster: ClusterName) -> Self {
         Self {
             cluster,
             nodes: None,
@@ -96,7 +96,7 @@ impl LaunchRequest {
         Self {
             home: DataLocation::Ephemeral,
             ports: PlanPolicy::Random,
-            ..Self::of(cluster)
+            ..Self::new(cluster)
         }
     }
 }
@@ -121,10 +121,10 @@ pub enum AwaitedNodes {
 
 impl AwaitedNodes {
     /// How many of a cluster's nodes must be ready.
-    pub fn required(self, nodes: usize) -> usize {
+    pub fn required_count(self, node_count: usize) -> usize {
         match self {
-            Self::All => nodes,
-            Self::Quorum => nodes / 2 + 1,
+            Self::All => node_count,
+            Self::Quorum => node_count / 2 + 1,
             Self::None => 0,
         }
     }

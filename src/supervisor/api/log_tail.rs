@@ -11,12 +11,12 @@ const WINDOW: u64 = 64 << 10;
 /// What marks an error line: the log level, or the text that a panic prints.
 const ERRORS: [&str; 2] = ["ERROR", "panicked"];
 
-/// Returns the last few error lines of the log file `path`, ignoring everything before byte `from`. If there are no
+/// Returns the last few error lines of the log file `path`, ignoring everything before `start_byte`. If there are no
 /// error lines, returns the last few lines of any kind.
 ///
 /// Returns an empty list if the file cannot be read, because the lines only add detail to another error.
-pub fn last_errors(path: &Path, from: u64) -> Vec<String> {
-    let text = tail(path, from).unwrap_or_default();
+pub fn last_errors(path: &Path, start_byte: u64) -> Vec<String> {
+    let text = tail(path, start_byte).unwrap_or_default();
     let lines: Vec<&str> = text
         .lines()
         .filter(|line| !line.trim().is_empty())

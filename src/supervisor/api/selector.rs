@@ -171,20 +171,20 @@ impl Selector {
         !matches!(self, Self::Nodes(_) | Self::All | Self::Any)
     }
 
-    /// Returns the nodes that this selector names among the ids 1 to `nodes`, whether or not they are running. `leader`
-    /// is the current leader, for selectors that depend on it. `cluster` is the cluster's name, for errors.
+    /// Returns the nodes that this selector names among the ids 1 to `node_count`, whether or not they are running.
+    /// `leader` is the current leader, for selectors that depend on it. `cluster` is the cluster's name, for errors.
     ///
     /// Fails if a named node does not exist, `leader` is needed but `None`, or too few nodes match.
     pub fn choose(
         &self,
         cluster: &str,
-        nodes: usize,
+        node_count: usize,
         leader: Option<NodeId>,
     ) -> Result<Vec<NodeId>, ControlError> {
         self.resolve(&SelectorContext {
             cluster,
-            nodes,
-            candidates: (1..=nodes as u64).map(NodeId).collect(),
+            nodes: node_count,
+            candidates: (1..=node_count as u64).map(NodeId).collect(),
             leader,
         })
     }

@@ -209,7 +209,7 @@ impl ClusterStatus {
 
     /// Updates the remaining time of each fault, because the status may have been published a while
     /// ago.
-    pub fn count_down(&mut self, now: Instant) {
+    pub fn update_remaining_times(&mut self, now: Instant) {
         for fault in &mut self.faults {
             let left = fault.ends_at.map(|at| at.saturating_duration_since(now));
             fault.ends_in_ms = left.map(|left| left.as_secs_f64() * 1e3);

@@ -175,14 +175,14 @@ impl Traffic {
 
     /// Converts a Kafka record timestamp to the time since the traffic recording started. An earlier timestamp becomes
     /// zero.
-    pub fn time_of(&self, timestamp_ms: i64) -> Duration {
+    pub fn time_since_start(&self, timestamp_ms: i64) -> Duration {
         Duration::from_millis(timestamp_ms.saturating_sub(self.started_ms).max(0) as u64)
     }
 }
 
 impl SentBatch {
     /// The base offset; `None` if the batch was not acked.
-    pub fn acked(&self) -> Option<i64> {
+    pub fn acked_offset(&self) -> Option<i64> {
         match self.result {
             BatchResult::Acked { offset } => Some(offset),
             BatchResult::Unacked { .. } => None,
@@ -190,7 +190,7 @@ impl SentBatch {
     }
 
     /// Returns the hashes of the batch's records if the broker did not ack the batch, and an empty slice if it did.
-    pub fn unacked(&self) -> &[u64] {
+    pub fn unacked_hashes(&self) -> &[u64] {
         match &self.result {
             BatchResult::Acked { .. } => &[],
             BatchResult::Unacked { digests, .. } => digests,

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::election::{ElectionGroup, ElectionMeasurement};
 use super::injector;
-use super::node_waits::{selected, wait_started};
+use super::node_waits::{selected_nodes, wait_started};
 use crate::model::NodeId;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
@@ -22,24 +22,24 @@ pub async fn act(
     context: &mut ControlContext,
     request: &ActionRequest,
 ) -> Result<ActionResult, ControlError> {
-    let group = ElectionGroup::of(&request.select);
-    let before = context.current();
+    let group = ElectionGroup::from_selector(&request.select);
+    let before = context.current_status();
     let old_leader = group.leader(&before).await;
     let nodes = resolve(request, &before, old_leader)?;
     let (mut affected, mut warnings) = (Vec::new(), Vec::new());
-    for node in selected(&before, &nodes) {
+    for node in selected_nodes(&before, &nodes) {
         match no_op(request.action, node) {
             Some(reason) => warnings.push(format!("{} {reason}", node.name)),
             None => affected.push(node.id),
         }
     }
     let began = Instant::now();
-    let election = ElectionMeasurement::expected(group, old_leader, request, &nodes, &before);
+    let election = ElectionMeasurement::new(group, old_leader, request, &nodes, &before);
     let status = context.status.clone();
-    let elected = election.watch(
+    let elected = election.measure(
         status,
         began,
-        context.engine.progress_within() + context.election_delay,
+        context.engine.max_stall() + context.election_delay,
     );
     let work = async {
         let faults = apply(context, request, &nodes).await?;
@@ -81,7 +81,7 @@ fn resolve(
         leader,
     })?;
     // `start` fails for a paused node: it has a process, and only `resume` continues it.
-    let paused = selected(status, &nodes).find(|node| node.state == NodeState::Paused);
+    let paused = selected_nodes(status, &nodes).find(|node| node.state == NodeState::Paused);
     match paused.filter(|_| request.action == NodeAction::Start) {
         Some(node) => {
             let message = format!("{} is paused, not down", node.name);

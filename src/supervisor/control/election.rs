@@ -23,7 +23,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// The leader of the partition that `selector` names, or the metadata leader if it names none. `None` if no node
 /// reports a leader.
 pub async fn leader_for(selector: &Selector, status: &ClusterStatus) -> Option<NodeId> {
-    ElectionGroup::of(selector).leader(status).await
+    ElectionGroup::from_selector(selector).leader(status).await
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum ElectionGroup {
 impl ElectionGroup {
     /// Returns the Raft group that a node selector refers to. That is the partition's group if it selects a partition
     /// leader, and the metadata group otherwise.
-    pub fn of(selector: &Selector) -> Self {
+    pub fn from_selector(selector: &Selector) -> Self {
         match selector {
             Selector::PartitionLeader { topic, partition } => Self::Partition {
                 topic: topic.clone(),
@@ -106,14 +106,14 @@ pub struct ElectionResult {
 }
 
 impl ElectionMeasurement {
-    /// Prepares to time the election in `group` that may follow when `request`, such as a kill, is applied to the
-    /// `affected` nodes. `old_leader` is the leader before the request, if known. The measurement expects an election
+    /// Prepares to time the election in `group` that may follow when `request`, such as a kill, is applied to
+    /// `affected_nodes`. `old_leader` is the leader before the request, if known. The measurement expects an election
     /// only if the request ends or pauses that leader's process and leaves a majority running.
-    pub fn expected(
+    pub fn new(
         group: ElectionGroup,
         old_leader: Option<NodeId>,
         request: &ActionRequest,
-        affected: &[NodeId],
+        affected_nodes: &[NodeId],
         status: &ClusterStatus,
     ) -> Self {
         let action = request.action;
@@ -122,29 +122,28 @@ impl ElectionMeasurement {
         // A rolling restart affects one node at a time.
         let remaining = match action {
             NodeAction::Restart => status.nodes.len() - 1,
-            _ => answering(status, affected).count(),
+            _ => answering(status, affected_nodes).count(),
         };
-        let led = old_leader.is_some_and(|leader| affected.contains(&leader));
+        let led = old_leader.is_some_and(|leader| affected_nodes.contains(&leader));
         Self {
             group,
             old_leader,
             expected: deposes && led && remaining >= majority,
-            affected: affected.to_vec(),
+            affected: affected_nodes.to_vec(),
             pause: request.lasting.filter(|_| action == NodeAction::Pause),
         }
     }
 
-    /// Measures the election after a fault: waits until `status` shows a new leader. Returns that leader and the time
-    /// since `began`, the start of the fault. If no leader is elected by `began + limit`, the result has a warning
-    /// instead.
+    /// Waits until `status` shows a new leader after a fault that began at `started_at`. Returns that leader and the
+    /// elapsed time. If no leader is elected within `timeout` of the fault, the result has a warning instead.
     ///
     /// If no election is expected, for example because only a follower was killed, returns immediately without a
     /// measured time.
-    pub async fn watch(
+    pub async fn measure(
         self,
         mut status: watch::Receiver<Arc<ClusterStatus>>,
-        began: Instant,
-        limit: Duration,
+        started_at: Instant,
+        timeout: Duration,
     ) -> ElectionResult {
         if !self.expected {
             let unaffected = |leader: &NodeId| !self.affected.contains(leader);
@@ -157,13 +156,13 @@ impl ElectionMeasurement {
         let ends = self
             .pause
             .map(|pause| pause.saturating_add(NEW_LEADER_TIMEOUT));
-        let ends = ends.filter(|ends| *ends < limit);
-        let within = ends.unwrap_or(limit);
-        let found = timeout_at(began + within, self.next_leader(&mut status)).await;
+        let ends = ends.filter(|ends| *ends < timeout);
+        let within = ends.unwrap_or(timeout);
+        let found = timeout_at(started_at + within, self.next_leader(&mut status)).await;
         match found.ok().flatten() {
             Some(leader) => ElectionResult {
                 leader: Some(leader),
-                after: Some(began.elapsed()),
+                after: Some(started_at.elapsed()),
                 warning: None,
             },
             None if ends.is_some() => ElectionResult {

@@ -25,7 +25,7 @@ use crate::supervisor::api::{
     ProcessFault,
 };
 use crate::supervisor::probe::{
-    detached_broker, metadata_within, node_statuses, wait_until_ports_close,
+    detached_broker_error, metadata_within, node_statuses, wait_until_ports_close,
 };
 
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
@@ -36,19 +36,19 @@ const SILENT_FOR: Duration = Duration::from_millis(200);
 const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
-/// Injects all `faults` at once, and waits until each is confirmed to have taken effect. `lasting` is the time after
-/// which they end; with `None`, they stay until healed. Fails if a fault is invalid, is not possible in the cluster's
-/// current state, or has no effect.
+/// Injects all `faults` at once, and waits until each is confirmed to have taken effect. They end after `duration`;
+/// with `None`, they stay until healed. Fails if a fault is invalid, is not possible in the cluster's current state, or
+/// has no effect.
 pub async fn inject(
     context: &ControlContext,
     faults: Vec<Fault>,
-    lasting: Option<Duration>,
+    duration: Option<Duration>,
 ) -> Result<Vec<InjectedFault>, ControlError> {
-    let (before, began) = (context.current(), Instant::now());
+    let (before, began) = (context.current_status(), Instant::now());
     let entries = context
         .ask(|answer| Event::Inject {
             faults,
-            lasting,
+            lasting: duration,
             answer,
         })
         .await?;
@@ -76,7 +76,7 @@ pub async fn heal(
         nodes,
         cluster,
         ..
-    } = context.current();
+    } = context.current_status();
     faults.retain(|active| scope.includes(active.id, &active.fault));
     if let HealScope::One(id) = scope
         && faults.is_empty()
@@ -127,7 +127,7 @@ async fn revive(context: &mut ControlContext, nodes: Vec<NodeId>) -> Result<(), 
         .command(Command::Act(NodeAction::Start, nodes.clone()))
         .await?;
     // A node behind a fault that stays may never be ready.
-    if context.current().has_link_fault() {
+    if context.current_status().has_link_fault() {
         return Ok(());
     }
     wait_started(context, &nodes).await
@@ -141,7 +141,7 @@ async fn wait_for_report(
 ) -> bool {
     let reported = async {
         loop {
-            let mut status = context.current();
+            let mut status = context.current_status();
             status.nodes.retain(|view| view.id == node);
             if holds(node_statuses(&status).await.first()) {
                 return;
@@ -198,8 +198,8 @@ impl Injection<'_> {
                 let changed =
                     tokio::task::spawn_blocking(move || dir.break_disk(node, fault)).await;
                 changed
-                    .map_err(|_| ControlContext::closed())?
-                    .map_err(|error| ControlError::of_disk(node, &error))
+                    .map_err(|_| ControlContext::shutdown_error())?
+                    .map_err(|error| ControlError::from_disk_error(node, &error))
             }
             Fault::Client(_) | Fault::Application(_) => Ok(None),
         }
@@ -255,19 +255,21 @@ impl Injection<'_> {
             .command(Command::Act(NodeAction::Resume, vec![node]))
             .await?;
         let message = format!("the command of {node} was paused, but its broker still answers");
-        Err(detached_broker(&self.before.cluster, message))
+        Err(detached_broker_error(&self.before.cluster, message))
     }
 
     async fn prove_links(&self, fault: &LinkFault) -> Result<String, ControlError> {
         let mut probes = Vec::new();
         for probe in self.context.probes.iter() {
             let (from, to) = probe.edge;
-            let effect = fault.on(from, to);
+            let effect = fault.effect_on(from, to);
             if effect != LinkEffect::Pass {
                 probes.push(async move {
                     match probe.confirm(effect).await {
                         Ok(()) => Ok(format!("{from}..{to}")),
-                        Err(error) => Err(self.no_effect().fact(format!("{from}..{to}: {error}"))),
+                        Err(error) => Err(self
+                            .no_effect()
+                            .with_detail(format!("{from}..{to}: {error}"))),
                     }
                 });
             }
@@ -288,7 +290,7 @@ impl Injection<'_> {
         if !is_full {
             return Err(self
                 .no_effect()
-                .fact(format!("{node} reports no full disk")));
+                .with_detail(format!("{node} reports no full disk")));
         }
         Ok(format!("{node} reports a full disk"))
     }

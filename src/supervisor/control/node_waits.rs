@@ -20,7 +20,7 @@ pub async fn wait_started(
     context: &mut ControlContext,
     nodes: &[NodeId],
 ) -> Result<(), ControlError> {
-    let status = context.current();
+    let status = context.current_status();
     let runs = |node: &&NodeView| {
         nodes.contains(&node.id) || (node.pid.is_some() && node.state != NodeState::Paused)
     };
@@ -29,30 +29,35 @@ pub async fn wait_started(
         return wait(context, nodes, (REAP_TIMEOUT, "to start"), started).await;
     }
     let settled = |now: &NodeView| now.is_ready() || now.state == NodeState::Exited;
-    let within = context.engine.ready_within();
+    let within = context.engine.ready_timeout();
     wait(context, nodes, (within, "to become ready"), settled).await?;
-    let status = context.current();
-    let exited = selected(&status, nodes).find(|node| node.state == NodeState::Exited);
+    let status = context.current_status();
+    let exited = selected_nodes(&status, nodes).find(|node| node.state == NodeState::Exited);
     exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
 }
 
-/// Waits until all of `nodes` satisfy the predicate `holds`. `within` is the timeout, and `what` completes the timeout
-/// message, such as "to pause" in "waited 3s for node-1 to pause".
+/// Waits until all of `nodes` satisfy `predicate`. `description` completes the timeout message, such as "to pause" in
+/// "waited 3s for node-1 to pause".
 ///
-/// Fails on a timeout, or if the supervisor's event loop has ended.
+/// Fails after `timeout`, or if the supervisor's event loop has ended.
 pub async fn wait(
     context: &mut ControlContext,
     nodes: &[NodeId],
-    (within, what): (Duration, &str),
-    holds: impl Fn(&NodeView) -> bool,
+    (timeout, description): (Duration, &str),
+    predicate: impl Fn(&NodeView) -> bool,
 ) -> Result<(), ControlError> {
-    let all = |status: &Arc<ClusterStatus>| selected(status, nodes).all(&holds);
-    let deadline = Instant::now() + within;
+    let all = |status: &Arc<ClusterStatus>| selected_nodes(status, nodes).all(&predicate);
+    let deadline = Instant::now() + timeout;
     let waited = timeout_at(deadline, context.status.wait_for(all)).await;
     match waited.map(|status| status.map(drop)) {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_closed)) => Err(ControlContext::closed()),
-        Err(_elapsed) => Err(timed_out(&context.current(), nodes, within, what)),
+        Ok(Err(_closed)) => Err(ControlContext::shutdown_error()),
+        Err(_elapsed) => Err(timed_out(
+            &context.current_status(),
+            nodes,
+            timeout,
+            description,
+        )),
     }
 }
 
@@ -65,18 +70,18 @@ fn timed_out(
     let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let (within, names) = (show_duration(within), names.join(", "));
     let message = format!("waited {within} for {names} {what}");
-    let facts = selected(status, nodes).map(|node| {
+    let facts = selected_nodes(status, nodes).map(|node| {
         let on = node.waiting_for.as_ref();
         let on = on.map_or_else(String::new, |on| format!(", waiting for {on}"));
         format!("last status: {} is {}{on}", node.name, node.state)
     });
     let error = ControlError::new(ControlErrorCode::NotReady, message);
     let error = error.with_problem(&status.cluster, Problem::ActionTimeout);
-    facts.fold(error, ControlError::fact)
+    facts.fold(error, ControlError::with_detail)
 }
 
 /// The entries of `status` for the given nodes.
-pub fn selected<'a>(
+pub fn selected_nodes<'a>(
     status: &'a ClusterStatus,
     nodes: &'a [NodeId],
 ) -> impl Iterator<Item = &'a NodeView> {

@@ -61,7 +61,7 @@ impl ControlSocket {
         name: &ClusterName,
         dir: &ClusterDir,
     ) -> Result<Self, StartError> {
-        let path = user_dirs.socket(name.as_str(), dir.path())?;
+        let path = user_dirs.socket_path(name.as_str(), dir.path())?;
         let listener = listen_at(&path).map_err(|source| UserDirError::Io {
             path: path.clone(),
             source,
@@ -83,10 +83,11 @@ impl ControlSocket {
         let (user_dirs, name, dir) = (self.user_dirs.clone(), self.name.clone(), self.dir.clone());
         let path = self.path.clone();
         let bound = tokio::task::spawn_blocking(move || {
-            let is_found =
-                dir.is_ours() && path.exists() && dir.socket().is_ok_and(|stored| stored == path);
+            let is_found = dir.has_marker_file()
+                && path.exists()
+                && dir.socket_path().is_ok_and(|stored| stored == path);
             (!is_found && dir.may_have_spec()).then(|| {
-                dir.mark()?;
+                dir.create_marker()?;
                 Self::bind(&user_dirs, &name, &dir)
             })
         });
@@ -176,8 +177,10 @@ impl Client {
                 }
                 Err(error) => {
                     let message = format!("invalid request: {error}");
-                    let error = ControlError::new(ControlErrorCode::Usage, message)
-                        .with_problem(&self.context.current().cluster, Problem::OtherVersion);
+                    let error = ControlError::new(ControlErrorCode::Usage, message).with_problem(
+                        &self.context.current_status().cluster,
+                        Problem::OtherVersion,
+                    );
                     self.respond::<()>(Err(error)).await
                 }
             };
@@ -191,11 +194,11 @@ impl Client {
         let context = &mut self.context;
         match request {
             Request::Status => {
-                let mut status = context.current();
-                probe::fill_in(&mut status).await;
+                let mut status = context.current_status();
+                probe::add_node_details(&mut status).await;
                 Ok(json!(status))
             }
-            Request::Nodes => Ok(json!(context.current())),
+            Request::Nodes => Ok(json!(context.current_status())),
             Request::Act(request) => Ok(json!(act::act(context, &request).await?)),
             Request::Command(command) => Ok(json!(context.command(command).await?)),
             Request::WaitReady { timeout } => Ok(json!(context.wait_ready(timeout).await?)),
@@ -269,7 +272,7 @@ impl ControlContext {
             }
             Ok(path)
         });
-        written.await.map_err(|_| Self::closed())?
+        written.await.map_err(|_| Self::shutdown_error())?
     }
 
     async fn wait_ready(&mut self, within: Duration) -> Result<ClusterStatus, ControlError> {
@@ -282,7 +285,7 @@ impl ControlContext {
         };
         let waited = timeout(within, self.status.wait_for(formed)).await;
         let waited = waited.map(|status| status.map(drop));
-        let status = self.current();
+        let status = self.current_status();
         match (waited, status.state) {
             (Ok(Ok(())), ClusterState::Ready | ClusterState::Degraded) => Ok(status),
             (Err(_elapsed), _) => Err(not_ready(&status, within)),
@@ -303,7 +306,7 @@ fn not_ready(status: &ClusterStatus, within: Duration) -> ControlError {
         Some(format!("last status: {} waits for {on}", node.name))
     });
     let error = ControlError::new(ControlErrorCode::NotReady, message);
-    waits.fold(error, ControlError::fact)
+    waits.fold(error, ControlError::with_detail)
 }
 
 #[cfg(test)]
@@ -314,7 +317,7 @@ mod tests {
     use crate::model::Engine;
     use crate::supervisor::api::LaunchRequest;
     use crate::supervisor::api::{ActionRequest, NodeAction};
-    use crate::supervisor::startup::prepare::take;
+    use crate::supervisor::startup::prepare::claim_directory;
 
     fn picture(nodes: &[Value]) -> Arc<ClusterStatus> {
         let status = json!({
@@ -343,10 +346,10 @@ mod tests {
             runtime: Some(root.path().to_owned()),
             temp: root.path().to_owned(),
         };
-        let request = LaunchRequest::of("dev".parse().unwrap());
-        let claimed = take(&user_dirs, &request).unwrap();
+        let request = LaunchRequest::new("dev".parse().unwrap());
+        let claimed = claim_directory(&user_dirs, &request).unwrap();
         let socket = ControlSocket::bind(&user_dirs, &request.cluster, claimed.dir()).unwrap();
-        let path = claimed.dir().socket().unwrap();
+        let path = claimed.dir().socket_path().unwrap();
         let (view, seen) = watch::channel(picture(&[]));
         let context = ControlContext {
             engine: Engine::Own,

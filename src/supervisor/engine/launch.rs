@@ -68,13 +68,13 @@ impl NodeTemplates<'_> {
     fn value(&self, name: &str, of: NodeId) -> String {
         let (spec, source) = (self.spec, &self.engine.source);
         let path = |path: &Path| path.display().to_string();
-        let replicas = Settings::default().replication_factor(spec.nodes());
+        let replicas = Settings::default().replication_factor(spec.node_count());
         match name {
             "id" => of.0.to_string(),
             "address" => self.address(of).to_string(),
             "dir" => path(&self.dir.node(of)),
             "data" => path(&self.dir.node_data(of)),
-            "nodes" => spec.nodes().to_string(),
+            "nodes" => spec.node_count().to_string(),
             "replicas" => replicas.to_string(),
             "min_insync" => Settings::default()
                 .min_insync_replicas(replicas)
@@ -91,14 +91,14 @@ impl NodeTemplates<'_> {
             "bin" => source.bin.as_deref().map(path).unwrap_or_default(),
             "home" => source.home.as_deref().map(path).unwrap_or_default(),
             "peers" => self.list(",", |peer| {
-                let (address, port) = (self.address(peer), spec.ports.of(peer).raft);
+                let (address, port) = (self.address(peer), spec.ports.ports_of(peer).raft);
                 format!("{}@{address}:{port}", peer.0)
             }),
             port => {
                 let service = Service::ALL
                     .into_iter()
                     .find(|service| service.name() == port);
-                let port = service.and_then(|service| spec.ports.of(of).of(service));
+                let port = service.and_then(|service| spec.ports.ports_of(of).of(service));
                 port.expect("the plan has each port that the file uses")
                     .to_string()
             }

@@ -94,7 +94,7 @@ impl ClusterHandle {
 
     /// Returns the cluster status without partition counts and lag. The nodes are not queried, so a paused node cannot
     /// delay the call. Fails if the supervisor does not respond.
-    pub async fn nodes(&self) -> Result<ClusterStatus, ControlError> {
+    pub async fn quick_status(&self) -> Result<ClusterStatus, ControlError> {
         self.request(&Request::Nodes, ANSWER_TIMEOUT).await
     }
 
@@ -112,32 +112,38 @@ impl ClusterHandle {
     }
 
     /// Applies `action`, such as a kill or pause, to the selected nodes, and waits until it has taken effect. If
-    /// `lasting` is set, the action is undone after that time. Fails if `select` cannot be resolved to nodes, or the
+    /// `duration` is set, the action is undone after that time. Fails if `selector` cannot be resolved to nodes, or the
     /// wait times out.
-    pub async fn act(
+    pub async fn apply_action(
         &self,
         action: NodeAction,
-        select: Selector,
-        lasting: Option<Duration>,
+        selector: Selector,
+        duration: Option<Duration>,
     ) -> Result<ActionResult, ControlError> {
         let request = Request::Act(ActionRequest {
             action,
-            select,
-            lasting,
+            select: selector,
+            lasting: duration,
         });
         self.request(&request, ACTION_TIMEOUT).await
     }
 
-    /// Injects a fault and waits until its effect is confirmed. It ends after `lasting`, if given, or on
+    /// Injects a fault and waits until its effect is confirmed. It ends after `duration`, if given, or on
     /// [`Self::heal`]. Fails if the fault is invalid, its precondition is not met, or it has no effect.
     pub async fn inject(
         &self,
         fault: Fault,
-        lasting: Option<Duration>,
+        duration: Option<Duration>,
     ) -> Result<InjectedFault, ControlError> {
         let message = format!("cannot {fault}: it is down or already paused");
         let injected: Option<InjectedFault> = self
-            .request(&Request::Inject { fault, lasting }, ACTION_TIMEOUT)
+            .request(
+                &Request::Inject {
+                    fault,
+                    lasting: duration,
+                },
+                ACTION_TIMEOUT,
+            )
             .await?;
         injected.ok_or_else(|| ControlError::new(ControlErrorCode::NotReady, message))
     }
@@ -169,19 +175,19 @@ impl ClusterHandle {
             rmp_serde::from_slice(&bytes).map_err(io::Error::other)
         };
         read.await
-            .map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))
+            .map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))
     }
 
-    /// Tests the network link between two nodes by sending a probe over it. `within` is the timeout for the response.
-    /// Fails if the link's address is unknown, the connection fails, or the probe times out.
+    /// Tests the network link between two nodes by sending a probe over it. Fails if the link's address is unknown, the
+    /// connection fails, or no response arrives within `timeout`.
     pub async fn probe_link(
         &self,
         from: NodeId,
         to: NodeId,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<(), LinkProbeError> {
         let (address, greeting) = link_probe::target(&self.dir, from, to).await?;
-        link_probe::answers(address, greeting, within).await
+        link_probe::check_responds(address, greeting, timeout).await
     }
 
     /// Probes the nodes that `status` lists as ready, and marks them as not ready if they do not respond or cannot
@@ -280,7 +286,7 @@ impl ClusterHandle {
             Some(spec) => {
                 wait_until_ports_close(&spec.name, || {
                     spec.node_ids()
-                        .map(|id| (id, spec.ports.of(id).kafka))
+                        .map(|id| (id, spec.ports.ports_of(id).kafka))
                         .collect()
                 })
                 .await
@@ -297,8 +303,8 @@ impl ClusterHandle {
     }
 
     /// Returns a guard that prevents leftover faults: when the guard is dropped or this process exits, the supervisor
-    /// ends all faults. [`FaultGuard::release`] cancels that cleanup. Fails if the supervisor does not respond.
-    pub async fn guard(&self) -> Result<FaultGuard, ControlError> {
+    /// ends all faults. [`FaultGuard::keep_faults`] cancels that cleanup. Fails if the supervisor does not respond.
+    pub async fn fault_guard(&self) -> Result<FaultGuard, ControlError> {
         let mut connection = self.dial().await?;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         self.exchange::<()>(&mut connection, &Request::Guard, deadline)
@@ -330,7 +336,7 @@ impl ClusterHandle {
         let silent = |why: &str| locked(&self.name, self.dir.path(), why);
         let line = line.map_err(|_elapsed| silent("its supervisor does not answer"))?;
         let Ok(Some(line)) = line else {
-            return Err(not_running(&self.name).fact("its supervisor has just exited"));
+            return Err(not_running(&self.name).with_detail("its supervisor has just exited"));
         };
         let response: Response<T> = serde_json::from_str(&line).map_err(|_| {
             silent("its supervisor may be another version of chronik-dev")
@@ -353,7 +359,7 @@ impl ClusterHandle {
     ) -> Result<(), ControlError> {
         let line = serde_json::to_string(request).expect("a request is plain data") + "\n";
         let sent = connection.requests.write_all(line.as_bytes()).await;
-        sent.map_err(|error| not_running(&self.name).fact(format!("caused by: {error}")))
+        sent.map_err(|error| not_running(&self.name).with_detail(format!("caused by: {error}")))
     }
 
     /// Connects. A supervisor that holds the lock may not have bound its socket yet, so this
@@ -363,9 +369,8 @@ impl ClusterHandle {
         loop {
             let error = match self.connect_once().await {
                 Ok(stream) if self.supervisor.is_some() && self.supervisor != peer_pid(&stream) => {
-                    return Err(
-                        not_running(&self.name).fact("another supervisor has taken its place")
-                    );
+                    return Err(not_running(&self.name)
+                        .with_detail("another supervisor has taken its place"));
                 }
                 Ok(stream) => return Ok(Connection::new(stream)),
                 Err(error) => error,
@@ -375,7 +380,7 @@ impl ClusterHandle {
             }
             if Instant::now() > deadline || !is_temporary(&error) {
                 let locked = locked(&self.name, self.dir.path(), "no supervisor answers");
-                return Err(locked.fact(format!("caused by: {error}")));
+                return Err(locked.with_detail(format!("caused by: {error}")));
             }
             sleep(CONNECT_AGAIN).await;
         }
@@ -383,10 +388,13 @@ impl ClusterHandle {
 
     async fn connect_once(&self) -> io::Result<UnixStream> {
         // The supervisor of an earlier version has not stored the path.
-        let computed = |_| self.user_dirs.socket(self.name.as_str(), self.dir.path());
+        let computed = |_| {
+            self.user_dirs
+                .socket_path(self.name.as_str(), self.dir.path())
+        };
         let path = self
             .dir
-            .socket()
+            .socket_path()
             .or_else(computed)
             .map_err(io::Error::other)?;
         // The path is empty while the supervisor writes it. A copy of a directory has the path of the original.
@@ -435,7 +443,7 @@ pub struct FaultGuard {
 impl FaultGuard {
     /// Keeps the injected faults active after this guard is gone. Without this call, dropping the guard ends them.
     /// Fails if the supervisor does not respond.
-    pub async fn release(mut self) -> Result<(), ControlError> {
+    pub async fn keep_faults(mut self) -> Result<(), ControlError> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         let connection = &mut self.connection;
         let released = self

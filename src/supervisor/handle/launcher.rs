@@ -20,7 +20,7 @@ use crate::supervisor::api::{
     ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, ProcessExit,
 };
 use crate::supervisor::process::lines::Lines;
-use crate::supervisor::process::spawn::{Spawner, send};
+use crate::supervisor::process::spawn::{Spawner, send_signal};
 
 /// The launcher sends this line before it exits, to leave the cluster running.
 const DETACH: &str = "detach";
@@ -52,7 +52,7 @@ pub async fn launch(
     request: &LaunchRequest,
     log: std::fs::File,
 ) -> io::Result<SupervisorProcess> {
-    let mut child = spawner.supervisor(log)?;
+    let mut child = spawner.spawn_supervisor(log)?;
     let mut stdin = child.stdin.take().expect("its stdin is piped");
     let events = Lines::new(child.stdout.take().expect("its stdout is piped"));
     let line = serde_json::to_string(request)? + "\n";
@@ -85,12 +85,12 @@ impl SupervisorProcess {
         }
         let how = status.map_or_else(|error| error.to_string(), |status| status.to_string());
         let message = "the supervisor exited without reporting a result";
-        ControlError::new(ControlErrorCode::Bug, message).fact(how)
+        ControlError::new(ControlErrorCode::Bug, message).with_detail(how)
     }
 
     /// Waits until the cluster is ready, and reports every event until then. Fails if the start fails, or the
     /// supervisor exits.
-    pub async fn ready(
+    pub async fn wait_ready(
         &mut self,
         mut on_event: impl FnMut(&ClusterEvent),
     ) -> Result<ClusterStatus, ControlError> {
@@ -121,34 +121,34 @@ impl SupervisorProcess {
             .map(drop)
     }
 
-    /// Stops the cluster gracefully and waits for the supervisor to exit. If `hurry` completes first, such as on a
-    /// second Ctrl-C, the remaining nodes are killed. The result says which of the two happened.
+    /// Stops the cluster gracefully and waits for the supervisor to exit. If `kill_trigger` completes first, such as on
+    /// a second Ctrl-C, the remaining nodes are killed. The result says which of the two happened.
     ///
     /// Fails if the supervisor does not exit within [`EXIT_TIMEOUT`], or cannot be signaled or waited for.
     pub async fn stop_or_kill(
         mut self,
-        mut hurry: impl AsyncFnMut(),
+        mut kill_trigger: impl AsyncFnMut(),
     ) -> Result<StopOutcome, ControlError> {
         self.stdin = None;
         // A paused supervisor cannot read the end of its stdin. If the signal fails, so does the wait below.
-        drop(send(&self.child, Signal::SIGCONT));
+        drop(send_signal(&self.child, Signal::SIGCONT));
         let deadline = Instant::now() + EXIT_TIMEOUT;
         let mut outcome = StopOutcome::Graceful;
         loop {
             let exited = tokio::select! {
                 exited = timeout_at(deadline, self.wait()) => exited,
-                () = hurry() => {
+                () = kill_trigger() => {
                     outcome = StopOutcome::Hurried;
                     // The supervisor counts this as the second request to stop: the first is the
                     // end of its stdin.
-                    let sent = send(&self.child, Signal::SIGTERM);
-                    sent.map_err(|error| ControlError::of(ControlErrorCode::Bug, &error))?;
+                    let sent = send_signal(&self.child, Signal::SIGTERM);
+                    sent.map_err(|error| ControlError::from_error(ControlErrorCode::Bug, &error))?;
                     continue;
                 }
             };
             return match exited {
                 Ok(Ok(_)) => Ok(outcome),
-                Ok(Err(error)) => Err(ControlError::of(ControlErrorCode::Bug, &error)),
+                Ok(Err(error)) => Err(ControlError::from_error(ControlErrorCode::Bug, &error)),
                 Err(_elapsed) => {
                     let message = "the supervisor did not exit when it was asked to stop";
                     Err(ControlError::new(ControlErrorCode::Bug, message))

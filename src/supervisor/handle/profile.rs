@@ -19,7 +19,7 @@ pub fn register_profiles(spec: &ClusterSpec, supervisor: Option<&ClusterHandle>)
         };
         profile
             .clone()
-            .register(loopback(spec.ports.of(node).kafka));
+            .register(loopback(spec.ports.ports_of(node).kafka));
         profile.register(loopback(spec.advertised_port(node)));
     }
 }
@@ -34,7 +34,7 @@ fn identity(spec: &ClusterSpec, supervisor: ClusterHandle, node: NodeId) -> Iden
             if reports_id {
                 return reported == Some(id.to_string());
             }
-            let status = supervisor.nodes().await;
+            let status = supervisor.quick_status().await;
             status.is_ok_and(|status| {
                 status.cluster_id == id && status.nodes[node.position()].pid.is_some()
             })

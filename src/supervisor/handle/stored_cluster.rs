@@ -5,14 +5,15 @@ use std::path::Path;
 use crate::model::ClusterSpec;
 use crate::supervisor::api::{ClusterName, ControlError, ControlErrorCode, Problem};
 use crate::supervisor::state_dir::user_dirs::UserDirs;
-use crate::supervisor::state_dir::{ClaimResult, ClusterDir, find, take_existing};
+use crate::supervisor::state_dir::{ClaimResult, ClusterDir, claim_existing, find};
 
 /// The stored spec of a cluster, running or not. Fails if the cluster does not exist, or its spec is
 /// unreadable.
-pub fn locate(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
+pub fn load_spec(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
     let dir = find_dir(user_dirs, name)?;
     let spec = dir.load_spec();
-    let spec = spec.map_err(|error| ControlError::of(ControlErrorCode::Precondition, &error))?;
+    let spec =
+        spec.map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
     spec.ok_or_else(|| no_cluster(name))
 }
 
@@ -23,8 +24,8 @@ pub fn wipe(user_dirs: &UserDirs, name: &ClusterName) -> Result<(), ControlError
         let removed = std::fs::remove_file(user_dirs.supervisor_log(name));
         return removed.map_err(|_none| no_cluster(name));
     }
-    let refused = |error| ControlError::of(ControlErrorCode::Precondition, &error);
-    match take_existing(user_dirs, name) {
+    let refused = |error| ControlError::from_error(ControlErrorCode::Precondition, &error);
+    match claim_existing(user_dirs, name) {
         Ok(Some(ClaimResult::Taken(claimed))) => claimed.wipe_with_log().map_err(refused),
         Ok(None) => Ok(()),
         Ok(Some(ClaimResult::Busy(dir))) => {
@@ -56,6 +57,6 @@ pub(super) fn not_running(name: &ClusterName) -> ControlError {
 pub(super) fn locked(name: &ClusterName, directory: &Path, why: &str) -> ControlError {
     let message = format!("the directory of cluster {name} is locked: {why}");
     ControlError::new(ControlErrorCode::Locked, message)
-        .fact(format!("directory: {}", directory.display()))
+        .with_detail(format!("directory: {}", directory.display()))
         .with_problem(name.as_str(), Problem::Locked(directory.to_owned()))
 }

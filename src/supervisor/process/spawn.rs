@@ -5,7 +5,7 @@
 //! the handle that reaps it, so a signal never reaches a process that reuses the pid.
 //!
 //! Linux kills a node when the *thread* that spawned it ends (`PDEATHSIG`). So
-//! [`Spawner::node`] may be called from the main thread only; [`assert_main_thread`] checks that.
+//! [`Spawner::spawn_node`] may be called from the main thread only; [`assert_main_thread`] checks that.
 
 #![expect(clippy::disallowed_methods, reason = "this module spawns")]
 
@@ -60,13 +60,13 @@ pub struct NodeProcess {
 
 impl Spawner {
     /// A spawner that runs our own executable. Fails if its path cannot be determined.
-    pub fn own() -> io::Result<Self> {
-        std::env::current_exe().map(Self::of)
+    pub fn for_current_exe() -> io::Result<Self> {
+        std::env::current_exe().map(Self::for_program)
     }
 
     /// Creates a spawner that launches `program` instead of the current executable. The program must take the same
     /// arguments and behave the same way as `chronik-dev node`.
-    pub fn of(program: PathBuf) -> Self {
+    pub fn for_program(program: PathBuf) -> Self {
         Self { program }
     }
 
@@ -76,7 +76,7 @@ impl Spawner {
 
     /// Spawns a node process as `PROGRAM node --spec FILE`. `spec` is the node's configuration file, and `log` receives
     /// its stderr. Fails if the program cannot be executed.
-    pub fn node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
+    pub fn spawn_node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let mut child = self
             .command()
             .args([OsStr::new("node"), OsStr::new("--spec"), spec.as_os_str()])
@@ -88,7 +88,7 @@ impl Spawner {
             .spawn()?;
         // A paused node does not notice the end of its stdin.
         let watcher =
-            (!platform::HAS_PARENT_DEATH_SIGNAL).then(|| ExitWatcher::killing_group_of(&child));
+            (!platform::HAS_PARENT_DEATH_SIGNAL).then(|| ExitWatcher::spawn_for_group(&child));
         Ok(NodeProcess {
             stdin: child.stdin.take(),
             reports: child.stdout.take(),
@@ -101,7 +101,7 @@ impl Spawner {
 
     /// Spawns a node of an external broker implementation, such as Apache Kafka, through [`exec_engine`]. The file
     /// `spec` describes the command, and the output goes to `log`. Fails if the program cannot be executed.
-    pub fn engine(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
+    pub fn spawn_engine(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let child = Command::new(&self.program)
             .arg("exec-engine")
             .arg(spec)
@@ -114,7 +114,7 @@ impl Spawner {
         Ok(NodeProcess {
             is_own_engine: false,
             stopping_group: None,
-            watcher: Some(ExitWatcher::killing_group_of(&child)?),
+            watcher: Some(ExitWatcher::spawn_for_group(&child)?),
             stdin: None,
             reports: None,
             child,
@@ -126,7 +126,7 @@ impl Spawner {
     ///
     /// The supervisor must be able to detach with `setsid`, which fails in a process group leader. It therefore starts
     /// in the caller's process group.
-    pub fn supervisor(&self, log: File) -> io::Result<Child> {
+    pub fn spawn_supervisor(&self, log: File) -> io::Result<Child> {
         self.command()
             .arg("supervise")
             .current_dir("/")
@@ -182,9 +182,9 @@ pub struct ExitWatcher(Child);
 
 impl ExitWatcher {
     /// Spawns a shell that runs `command` as cleanup when the returned watcher is dropped or this process exits. The
-    /// command is killed if it runs longer than `limit`. Fails if the shell cannot be spawned.
-    pub fn running(command: &str, limit: Duration) -> io::Result<Self> {
-        let seconds = limit.as_secs().max(1);
+    /// command is killed if it runs longer than `timeout`. Fails if the shell cannot be spawned.
+    pub fn with_cleanup(command: &str, timeout: Duration) -> io::Result<Self> {
+        let seconds = timeout.as_secs().max(1);
         let timer = format!("trap 'kill $!; exit' TERM; sleep {seconds} & wait $! && kill -9 0");
         let script = format!(r#"({timer}) & sh -c "$1"; kill $!"#);
         Self::spawn(&script, command)
@@ -194,7 +194,7 @@ impl ExitWatcher {
     /// exits. Fails if the shell cannot be spawned.
     ///
     /// `PDEATHSIG` cannot do this job: it exists only on Linux, and does not reach the children of `leader`.
-    pub fn killing_group_of(leader: &Child) -> io::Result<Self> {
+    pub fn spawn_for_group(leader: &Child) -> io::Result<Self> {
         let pid = leader
             .id()
             .expect("a process that was just spawned is not reaped");
@@ -214,7 +214,7 @@ impl ExitWatcher {
 
     /// Runs the watcher's cleanup script now instead of at process exit, and waits for the script to end. Ignores its
     /// exit code, and fails only if waiting fails.
-    pub async fn run(mut self) -> io::Result<()> {
+    pub async fn run_cleanup(mut self) -> io::Result<()> {
         self.0.wait().await.map(drop)
     }
 
@@ -243,9 +243,9 @@ fn shell(script: &str) -> Command {
 ///
 /// Dropping the future kills the command's process group. If the command exits by itself, its background processes keep
 /// running, so that a command can start a broker.
-pub async fn shell_command(script: &str, stderr: File) -> io::Result<ExitStatus> {
+pub async fn run_shell_command(script: &str, stderr: File) -> io::Result<ExitStatus> {
     let mut child = shell(script).stderr(stderr).spawn()?;
-    let watcher = ExitWatcher::killing_group_of(&child)?;
+    let watcher = ExitWatcher::spawn_for_group(&child)?;
     let status = child.wait().await;
     watcher.cancel().await;
     status
@@ -262,7 +262,7 @@ impl NodeProcess {
     /// signal.
     pub fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if self.is_own_engine {
-            return send(&self.child, signal);
+            return send_signal(&self.child, signal);
         }
         let leader = self.pid().map(|pid| Pid::from_raw(pid.cast_signed()));
         let Some(group) = leader.or(self.stopping_group) else {
@@ -281,8 +281,8 @@ impl NodeProcess {
 
     /// Sends `signal` to the node's main process, but not to its child processes. Does nothing if the node has exited.
     /// Fails if the kernel refuses the signal.
-    pub fn signal_parent(&self, signal: Signal) -> io::Result<()> {
-        send(&self.child, signal)
+    pub fn signal_main_process(&self, signal: Signal) -> io::Result<()> {
+        send_signal(&self.child, signal)
     }
 
     /// Closes the node's stdin, which makes the node flush and exit without transferring its leaderships.
@@ -314,7 +314,7 @@ impl NodeProcess {
 }
 
 /// Sends a signal to a child process. Does nothing if it was reaped. Fails if the kernel refuses the signal.
-pub fn send(child: &Child, signal: Signal) -> io::Result<()> {
+pub fn send_signal(child: &Child, signal: Signal) -> io::Result<()> {
     match child.id() {
         Some(pid) => Ok(kill(Pid::from_raw(pid.cast_signed()), signal)?),
         None => Ok(()),

@@ -129,7 +129,7 @@ async fn execute(
 /// Stops the process, and then its children. A shell that is starting a command waits in `vfork`, and
 /// would never stop if the child stopped first.
 async fn pause(process: &mut NodeProcess) -> io::Result<Option<NodeEvent>> {
-    process.signal_parent(Signal::SIGSTOP)?;
+    process.signal_main_process(Signal::SIGSTOP)?;
     let deadline = Instant::now() + PAUSE_TIMEOUT;
     while process.pid().is_some() {
         if is_stopped(process) {

@@ -48,17 +48,18 @@ pub fn has_terminal() -> bool {
 }
 
 impl UserCommand {
-    /// Spawns the user's command; `words` holds the program and its arguments. Fails if the program cannot be executed.
+    /// Spawns the user's command; `command_line` holds the program and its arguments. Fails if the program cannot be
+    /// executed.
     ///
     /// `environment` holds additional variables. It must set `CHRONIK_CLUSTER` to a value unique to this command,
     /// because cleanup finds the command's processes by that value.
     pub async fn spawn(
-        words: &[OsString],
+        command_line: &[OsString],
         environment: &[(&str, String)],
         stdout: StdoutTarget,
         group: ProcessGroup,
     ) -> io::Result<Self> {
-        let (program, arguments) = words
+        let (program, arguments) = command_line
             .split_first()
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no command"))?;
         let mut command = Command::new(program);
@@ -105,7 +106,7 @@ impl UserCommand {
             let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGSTOP);
         }
         match signaling_all(&self.child, signal)? {
-            Some(watcher) => watcher.run().await,
+            Some(watcher) => watcher.run_cleanup().await,
             None => Ok(()),
         }
     }
@@ -122,7 +123,7 @@ impl UserCommand {
     /// Starts a watchdog shell that waits for this process to exit, and then kills all processes of the user's
     /// application that were started for `cluster`. Dropping the returned watcher kills them, too. Fails if the shell
     /// cannot start.
-    pub fn reaper(cluster: &str) -> io::Result<ExitWatcher> {
+    pub fn start_watchdog(cluster: &str) -> io::Result<ExitWatcher> {
         killing_clients_of(cluster)
     }
 

@@ -46,7 +46,7 @@ pub struct ObservedState {
 impl ObservedState {
     /// Updates the known startup state of node `id` from a poll: which brokers and leader the node reports, and whether
     /// it is ready.
-    pub fn learn_polled(&mut self, id: NodeId, state: PolledState) {
+    pub fn update_from_poll(&mut self, id: NodeId, state: PolledState) {
         self.polled = true;
         self.bound = state.brokers.is_some();
         self.serving = self.bound;
@@ -66,7 +66,7 @@ impl ObservedState {
     }
 
     /// Updates the supervisor's view of a node from a status report that the node sent, such as "ready".
-    pub fn learn(&mut self, report: NodeReport) {
+    pub fn apply_report(&mut self, report: NodeReport) {
         match report {
             // A notice does not change the state. The supervisor forwards it to the user.
             NodeReport::Notice { .. } => {}
@@ -132,20 +132,19 @@ pub struct Progress {
 pub type ObservedStates<'a> = BTreeMap<NodeId, &'a ObservedState>;
 
 impl StartConditions {
-    /// Computes the conditions under which a starting cluster counts as ready. `nodes` is the cluster's size, and
-    /// `wait` selects how many nodes must be ready.
+    /// Computes the conditions under which a starting cluster counts as ready.
     ///
     /// A ready node must be connected to enough peers to form a majority. On a first start that waits for all nodes, it
     /// must be connected to every peer.
-    pub fn new(nodes: usize, wait: AwaitedNodes, start_kind: StartKind) -> Self {
-        let majority = nodes / 2 + 1;
-        let required = wait.required(nodes);
-        let links = match (wait, start_kind) {
-            (AwaitedNodes::All, StartKind::First) => nodes - 1,
+    pub fn new(node_count: usize, awaited_nodes: AwaitedNodes, start_kind: StartKind) -> Self {
+        let majority = node_count / 2 + 1;
+        let required = awaited_nodes.required_count(node_count);
+        let links = match (awaited_nodes, start_kind) {
+            (AwaitedNodes::All, StartKind::First) => node_count - 1,
             _ => majority - 1,
         };
         Self {
-            nodes,
+            nodes: node_count,
             required,
             links,
         }

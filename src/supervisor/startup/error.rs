@@ -91,23 +91,27 @@ fn by(user: Option<&ClusterName>) -> String {
 
 impl PortConflict {
     /// Builds the error for a port that is in use, and looks up which of the user's running clusters, if any, holds it.
-    /// `stored` is the name of the cluster being restarted, or `None` for a new cluster.
-    pub fn new(user_dirs: &UserDirs, stored: Option<ClusterName>, taken: PortTaken) -> Self {
+    /// `cluster_name` is the name of the cluster being restarted, or `None` for a new cluster.
+    pub fn new(
+        user_dirs: &UserDirs,
+        cluster_name: Option<ClusterName>,
+        taken_port: PortTaken,
+    ) -> Self {
         // The result only adds detail to an error, so clusters that cannot be read are skipped.
         let clusters = list(user_dirs).unwrap_or_default().into_iter();
         // Skip the cluster that is being started: the caller holds its lock, so it would seem to be
         // running.
-        let others = clusters.filter(|entry| Some(&entry.name) != stored.as_ref());
+        let others = clusters.filter(|entry| Some(&entry.name) != cluster_name.as_ref());
         let user = others.filter(|entry| entry.dir.is_locked()).find(|entry| {
             let spec = entry.dir.load_spec().ok().flatten();
             let plan = spec.map(|spec| spec.ports.0).unwrap_or_default();
             let mut ports = plan.iter().flat_map(NodePorts::services);
-            ports.any(|(_, port)| port == taken.port)
+            ports.any(|(_, port)| port == taken_port.port)
         });
         Self {
             user: user.map(|entry| entry.name),
-            taken,
-            stored,
+            taken: taken_port,
+            stored: cluster_name,
         }
     }
 }

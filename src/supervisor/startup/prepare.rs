@@ -24,7 +24,7 @@ use crate::ports::{
 use crate::supervisor::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
 use crate::supervisor::state_dir::user_dirs::UserDirs;
 use crate::supervisor::state_dir::{
-    ClaimResult, ClaimedDir, ClusterDir, DirectoryError, claim, find, list, spec_in,
+    ClaimResult, ClaimedDir, ClusterDir, DirectoryError, claim, find, list, read_spec,
 };
 
 /// A cluster whose directory is locked and whose ports are leased by this process.
@@ -40,7 +40,10 @@ pub struct PreparedCluster {
 /// Finds or creates the requested cluster's directory, and locks it for this process. Fails if the cluster is already
 /// running, or has more nodes than its engine supports. Also fails if the directory is unusable or belongs to another
 /// cluster.
-pub fn take(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<ClaimedDir, StartError> {
+pub fn claim_directory(
+    user_dirs: &UserDirs,
+    request: &LaunchRequest,
+) -> Result<ClaimedDir, StartError> {
     refuse_foreign(request)?;
     refuse_too_many_nodes(request)?;
     match claim(user_dirs, &request.cluster, &request.home)? {
@@ -55,7 +58,7 @@ fn refuse_foreign(request: &LaunchRequest) -> Result<(), StartError> {
     match &request.home {
         // If the directory cannot be read or its spec is corrupt, `claim` reports that later.
         DataLocation::Chosen(path) => {
-            spec_in(path).map_or(Ok(()), |spec| check_name(path, &spec, request))
+            read_spec(path).map_or(Ok(()), |spec| check_name(path, &spec, request))
         }
         DataLocation::Default | DataLocation::Ephemeral => Ok(()),
     }
@@ -73,20 +76,20 @@ fn check_name(path: &Path, spec: &ClusterSpec, request: &LaunchRequest) -> Resul
     })
 }
 
-/// Prepares a cluster's start: loads or creates its configuration file, and reserves its ports. `claimed` is the
+/// Prepares a cluster's start: loads or creates its configuration file, and reserves its ports. `cluster_dir` is the
 /// cluster's directory, locked by this process.
 ///
 /// Fails if the file is unusable or contradicts `request`, or if a port is taken. A new directory without a
 /// configuration file is then removed.
 pub async fn prepare(
     user_dirs: &UserDirs,
-    claimed: ClaimedDir,
+    cluster_dir: ClaimedDir,
     request: &LaunchRequest,
 ) -> Result<PreparedCluster, StartError> {
-    let lost = claimed
+    let lost = cluster_dir
         .lost
         .as_ref()
-        .filter(|lost| *lost != claimed.dir().path());
+        .filter(|lost| *lost != cluster_dir.dir().path());
     let lost = lost.map(|lost| {
         format!(
             "cluster {} is no longer in {}, so this is another one",
@@ -94,31 +97,31 @@ pub async fn prepare(
             lost.display()
         )
     });
-    match prepare_spec(user_dirs, claimed.dir(), request).await {
+    match prepare_spec(user_dirs, cluster_dir.dir(), request).await {
         Ok((spec, lease, notices)) => {
-            claimed.store_id()?;
+            cluster_dir.store_id()?;
             Ok(PreparedCluster {
-                claimed,
+                claimed: cluster_dir,
                 spec,
                 lease,
                 notices: lost.into_iter().chain(notices).collect(),
             })
         }
-        Err(error) => Err(remove_if_new(claimed, error)),
+        Err(error) => Err(remove_if_new(cluster_dir, error)),
     }
 }
 
 /// Cleans up after a failed start: removes the cluster's directory if no cluster configuration was stored in it yet.
 /// Returns `error` unchanged.
-pub fn remove_if_new(claimed: ClaimedDir, error: StartError) -> StartError {
+pub fn remove_if_new(directory: ClaimedDir, error: StartError) -> StartError {
     // A corrupt spec was renamed, so the directory has no spec, but it has data.
     let is_set_aside = matches!(
         error,
         StartError::Directory(DirectoryError::SetAside { .. })
     );
-    if !is_set_aside && matches!(claimed.dir().load_spec(), Ok(None)) {
+    if !is_set_aside && matches!(directory.dir().load_spec(), Ok(None)) {
         // A failed removal is ignored, so that the cause is reported.
-        drop(claimed.wipe());
+        drop(directory.wipe());
     }
     error
 }
@@ -149,7 +152,7 @@ async fn spec_with_ports(
             .err()
             .map(|low| low.to_string()),
     );
-    notices.extend(dir.loss_of_all_data());
+    notices.extend(dir.data_loss_warning());
     let plan = next_ports(&spec, request)?;
     if plan != spec.ports {
         let (from, to) = (spec.ports.0[0].kafka, plan.0[0].kafka);
@@ -176,7 +179,7 @@ pub(super) fn next_ports(
         kafka: request.kafka_ports.clone(),
         ..search.into()
     };
-    let plan = |base| ports::plan(spec.nodes(), base, &layout);
+    let plan = |base| ports::plan(spec.node_count(), base, &layout);
     let plan = match request.ports {
         PlanPolicy::Asked(base) => plan(base),
         _ if has_kafka_ports => Ok(spec.ports.clone()),
@@ -202,19 +205,19 @@ async fn prepare_spec(
     }
 
     notices.extend(request.settings.notes(&spec.engine));
-    let many = spec.nodes() > MAX_RELAYED_NODES;
+    let many = spec.node_count() > MAX_RELAYED_NODES;
     if many && request.links == LinkMode::Relayed {
         notices.push(format!(
             "a cluster of {} nodes runs without relays (the limit is {MAX_RELAYED_NODES}), \
              so `net` cannot inject faults",
-            spec.nodes()
+            spec.node_count()
         ));
     }
     spec.direct =
         many || request.links == LinkMode::Direct || spec.engine.why_no_relays().is_some();
     let client_links = request
         .client_links
-        .then(|| ClientListener::on(Ipv4Addr::LOCALHOST));
+        .then(|| ClientListener::new(Ipv4Addr::LOCALHOST));
     (spec.client_links, spec.containers) = (client_links, request.containers.clone());
     for listener in spec.client_links.iter_mut().chain(&mut spec.containers) {
         listener.ports = lease.reserve_relays(listener.address)?;
@@ -327,7 +330,7 @@ pub(super) fn acquire(
     };
     let acquired = ports::acquire(locks, nodes(request), &layout, request.ports);
     acquired.map_err(|error| match conflict(user_dirs, None, error) {
-        StartError::PortTaken(it) if layout.fixed(it.taken.service).is_some() => {
+        StartError::PortTaken(it) if layout.fixed_base_port(it.taken.service).is_some() => {
             StartError::FixedPortTaken(it)
         }
         other => other,
@@ -377,15 +380,19 @@ fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> 
     let nodes = request.nodes.map(usize::from);
     let engine = request.engine.as_ref().unwrap_or(&spec.engine);
     let (stored, asked) = match nodes {
-        _ if engine.name() != spec.engine.name() || engine.is_own() != spec.engine.is_own() => (
-            format!("engine {}", spec.engine.name()),
-            engine.name().to_owned(),
-        ),
+        _ if engine.name() != spec.engine.name()
+            || engine.is_built_in() != spec.engine.is_built_in() =>
+        {
+            (
+                format!("engine {}", spec.engine.name()),
+                engine.name().to_owned(),
+            )
+        }
         _ if !has_ports_for(spec, engine) => {
             ("other ports".to_owned(), "a changed engine file".to_owned())
         }
-        Some(nodes) if nodes != spec.nodes() => {
-            (format!("{} nodes", spec.nodes()), nodes.to_string())
+        Some(nodes) if nodes != spec.node_count() => {
+            (format!("{} nodes", spec.node_count()), nodes.to_string())
         }
         _ if request.search == SearchPortUse::Off && search.is_some() => {
             ("search".to_owned(), "--no-search".to_owned())
@@ -415,7 +422,7 @@ fn has_ports_for(spec: &ClusterSpec, engine: &Engine) -> bool {
 
 /// Fails if the launch options conflict with the saved configuration of the existing cluster. Does not check whether
 /// the cluster's ports are free, because the cluster may be running and using them.
-pub fn refuse_contradiction(
+pub fn check_option_conflicts(
     user_dirs: &UserDirs,
     request: &LaunchRequest,
 ) -> Result<(), StartError> {

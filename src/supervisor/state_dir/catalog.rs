@@ -3,9 +3,9 @@
 use std::io;
 use std::path::Path;
 
-use super::claim::{ClaimResult, ClaimedDir, take_existing};
+use super::claim::{ClaimResult, ClaimedDir, claim_existing};
 use super::user_dirs::UserDirs;
-use super::{ClusterDir, DirectoryError, create_private, io_error, link, spec_in};
+use super::{ClusterDir, DirectoryError, create_private, io_error, link, read_spec};
 use crate::supervisor::api::ClusterName;
 
 #[derive(Debug)]
@@ -16,18 +16,18 @@ pub struct ClusterEntry {
 
 /// The directory of a cluster; `None` if there is no cluster of this name.
 pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
-    entry_at(&user_dirs.clusters().join(name.as_str()))
+    entry_at(&user_dirs.clusters_dir().join(name.as_str()))
 }
 
 /// Adds a symlink to `path` to the user's directory of clusters, so that commands can find the cluster in `path` by its
 /// name. Does nothing if that name is already registered or `path` holds no cluster. Fails if the symlink cannot be
 /// created.
 pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
-    let name = spec_in(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
+    let name = read_spec(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
     let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {
         return Ok(());
     };
-    let clusters = user_dirs.clusters();
+    let clusters = user_dirs.clusters_dir();
     create_private(&clusters).map_err(io_error("create", &clusters))?;
     let entry = clusters.join(name.as_str());
     if entry.is_symlink() {
@@ -41,7 +41,7 @@ pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError>
 
 /// All clusters of this user, running or stopped, sorted by name. Fails if their directory cannot be read.
 pub fn list(user_dirs: &UserDirs) -> Result<Vec<ClusterEntry>, DirectoryError> {
-    let clusters = user_dirs.clusters();
+    let clusters = user_dirs.clusters_dir();
     let entries = match std::fs::read_dir(&clusters) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -63,14 +63,14 @@ fn entry_at(path: &Path) -> Option<ClusterDir> {
     let dir = ClusterDir {
         path: std::fs::canonicalize(path).ok()?,
     };
-    (dir.is_ours() && !link::is_stale(path) && !link::has_other_id(path)).then_some(dir)
+    (dir.has_marker_file() && !link::is_stale(path) && !link::has_other_id(path)).then_some(dir)
 }
 
 /// Removes ephemeral clusters whose supervisor has exited. Returns their names. Fails at the first one that
 /// cannot be removed.
-pub fn sweep(user_dirs: &UserDirs) -> Result<Vec<ClusterName>, DirectoryError> {
+pub fn remove_abandoned(user_dirs: &UserDirs) -> Result<Vec<ClusterName>, DirectoryError> {
     let mut removed = Vec::new();
-    for (name, claimed) in abandoned(user_dirs)? {
+    for (name, claimed) in lock_abandoned(user_dirs)? {
         claimed.wipe()?;
         removed.push(name);
     }
@@ -79,16 +79,18 @@ pub fn sweep(user_dirs: &UserDirs) -> Result<Vec<ClusterName>, DirectoryError> {
 
 /// Finds the temporary clusters whose supervisor has exited, and locks their directories until the result is dropped.
 /// Fails if a directory cannot be read or locked.
-pub fn abandoned(user_dirs: &UserDirs) -> Result<Vec<(ClusterName, ClaimedDir)>, DirectoryError> {
+pub fn lock_abandoned(
+    user_dirs: &UserDirs,
+) -> Result<Vec<(ClusterName, ClaimedDir)>, DirectoryError> {
     let mut found = Vec::new();
     for entry in list(user_dirs)? {
-        let path = user_dirs.clusters().join(entry.name.as_str());
+        let path = user_dirs.clusters_dir().join(entry.name.as_str());
         // Skip a spec that cannot be read: the command that needs it reports the error.
         let ephemeral = matches!(entry.dir.load_spec(), Ok(Some(spec)) if spec.ephemeral);
         if !ephemeral || !path.is_symlink() {
             continue;
         }
-        if let Some(ClaimResult::Taken(claimed)) = take_existing(user_dirs, &entry.name)? {
+        if let Some(ClaimResult::Taken(claimed)) = claim_existing(user_dirs, &entry.name)? {
             found.push((entry.name, claimed));
         }
     }

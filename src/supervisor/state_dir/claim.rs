@@ -32,7 +32,7 @@ pub enum ClaimResult {
 #[derive(Debug)]
 pub struct ClaimedDir {
     dir: ClusterDir,
-    /// The path in [`UserDirs::clusters`]: the cluster's directory itself, or a link to it.
+    /// The path in [`UserDirs::clusters_dir`]: the cluster's directory itself, or a link to it.
     entry: PathBuf,
     /// The log of the cluster's supervisor.
     log: PathBuf,
@@ -56,7 +56,7 @@ impl ClaimedDir {
 
     /// Returns a future that completes when CLI commands can no longer find this cluster. That happens if its
     /// directory, its saved configuration, or its entry in the user's list of clusters is deleted.
-    pub fn removed(&self) -> impl Future<Output = ()> + use<> {
+    pub fn wait_for_removal(&self) -> impl Future<Output = ()> + use<> {
         let (entry, dir) = (self.entry.clone(), self.dir.clone());
         let locked = self
             .lock
@@ -78,7 +78,7 @@ impl ClaimedDir {
         }
     }
 
-    /// Deletes the cluster's directory and any symlink to it in [`UserDirs::clusters`], then releases the directory
+    /// Deletes the cluster's directory and any symlink to it in [`UserDirs::clusters_dir`], then releases the directory
     /// lock. To preserve the nodes' logs, call [`ClusterDir::keep_logs`] first.
     ///
     /// Fails if a file cannot be removed, or if the directory lacks the file that marks it as created by this tool.
@@ -86,7 +86,7 @@ impl ClaimedDir {
         let path = self.dir.path();
         // If the directory or the link was removed by hand, a new cluster may have its path.
         if still_there(&self.lock, path) {
-            if !self.dir.is_ours() {
+            if !self.dir.has_marker_file() {
                 return Err(DirectoryError::NotOurs(path.to_owned()));
             }
             remove_contents(path).map_err(io_error("remove", path))?;
@@ -116,7 +116,7 @@ impl ClaimedDir {
 /// The spec and the marker are the last files, so that an interrupted wipe can be repeated.
 fn remove_contents(path: &Path) -> io::Result<()> {
     let keeps_logs = path.join(KEEP_LOGS).exists();
-    let nodes = spec_in(path).map_or(usize::MAX, |spec| spec.nodes());
+    let nodes = read_spec(path).map_or(usize::MAX, |spec| spec.node_count());
     let entries = paths_in(path)?;
     let is_node = |entry: &&PathBuf| node_id(entry).is_some_and(|id| (1..=nodes).contains(&id));
     for node in entries.iter().filter(is_node) {
@@ -168,17 +168,17 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Locks the named cluster's directory. Returns `Busy` if another process holds the lock. `home` says where to create
-/// the directory if the cluster has none yet.
+/// Locks the named cluster's directory. Returns `Busy` if another process holds the lock. `location` says where to
+/// create the directory if the cluster has none yet.
 ///
-/// Fails if the directory holds unrelated files or cannot be written. Also fails if `home` is an explicit path that
+/// Fails if the directory holds unrelated files or cannot be written. Also fails if `location` is an explicit path that
 /// differs from the cluster's existing directory.
 pub fn claim(
     user_dirs: &UserDirs,
     name: &ClusterName,
-    home: &DataLocation,
+    location: &DataLocation,
 ) -> Result<ClaimResult, DirectoryError> {
-    let clusters = user_dirs.clusters();
+    let clusters = user_dirs.clusters_dir();
     create_private(&clusters).map_err(io_error("create", &clusters))?;
     let entry = clusters.join(name.as_str());
     let lost = std::fs::read_link(&entry)
@@ -195,18 +195,20 @@ pub fn claim(
     };
     let lost = lost.filter(|path| !is_ephemeral(path));
     loop {
-        let path = match (entry.exists(), home) {
+        let path = match (entry.exists(), location) {
             (true, DataLocation::Chosen(chosen)) if !same(&entry, chosen) => {
                 return Err(DirectoryError::Elsewhere(canonical(&entry)?));
             }
             (true, _) => canonical(&entry)?,
-            (false, _) => make(user_dirs, name, home, &entry)?,
+            (false, _) => make(user_dirs, name, location, &entry)?,
         };
         match take(user_dirs, name, path)? {
             Some(ClaimResult::Taken(claimed)) => return mark(ClaimedDir { lost, ..claimed }),
             Some(ClaimResult::Busy(dir)) => {
                 // The cluster may have been started with another data home.
-                if dir.may_have_spec() && matches!(home, DataLocation::Chosen(_)) && !entry.exists()
+                if dir.may_have_spec()
+                    && matches!(location, DataLocation::Chosen(_))
+                    && !entry.exists()
                 {
                     link::create(&entry, dir.path())?;
                 } else if link::has_other_id(&entry) {
@@ -223,11 +225,11 @@ pub fn claim(
 /// Tries to lock the directory of an existing cluster for this process. On success, the result holds the locked
 /// directory. It is `Some(Busy)` if another process holds the lock, and `None` if the directory was removed during the
 /// call. Fails if the directory's path cannot be resolved or opened.
-pub fn take_existing(
+pub fn claim_existing(
     user_dirs: &UserDirs,
     name: &ClusterName,
 ) -> Result<Option<ClaimResult>, DirectoryError> {
-    let path = canonical(&user_dirs.clusters().join(name.as_str()))?;
+    let path = canonical(&user_dirs.clusters_dir().join(name.as_str()))?;
     take(user_dirs, name, path)
 }
 
@@ -299,7 +301,7 @@ fn take(
     match lock_exclusively(file) {
         Ok(lock) if still_there(&lock, dir.path()) => Ok(Some(ClaimResult::Taken(ClaimedDir {
             dir,
-            entry: user_dirs.clusters().join(name.as_str()),
+            entry: user_dirs.clusters_dir().join(name.as_str()),
             log: user_dirs.supervisor_log(name),
             lock,
             lost: None,
@@ -332,17 +334,17 @@ fn still_there(lock: &File, path: &Path) -> bool {
     }
 }
 
-/// Adds our marker to an empty directory, and a link to it in [`UserDirs::clusters`]. Rejects a
+/// Adds our marker to an empty directory, and a link to it in [`UserDirs::clusters_dir`]. Rejects a
 /// directory that has other files but no marker.
 fn mark(claimed: ClaimedDir) -> Result<ClaimResult, DirectoryError> {
     let path = claimed.dir.path();
-    if !claimed.dir.is_ours() {
+    if !claimed.dir.has_marker_file() {
         let content = paths_in(path).map_err(io_error("read", path))?;
         // The Finder of macOS adds this file, and a wipe keeps it.
         if content.iter().any(|file| !file.ends_with(".DS_Store")) {
             return Err(DirectoryError::NotOurs(path.to_owned()));
         }
-        claimed.dir.mark()?;
+        claimed.dir.create_marker()?;
     }
     let entry = &claimed.entry;
     if !entry.exists() {
@@ -357,7 +359,7 @@ fn mark(claimed: ClaimedDir) -> Result<ClaimResult, DirectoryError> {
 }
 
 /// Reads the cluster configuration stored in the directory `path`. Returns `None` if it is missing or invalid.
-pub fn spec_in(path: &Path) -> Option<ClusterSpec> {
+pub fn read_spec(path: &Path) -> Option<ClusterSpec> {
     let path = std::fs::canonicalize(path).ok()?;
     ClusterDir { path }.load_spec().ok().flatten()
 }

@@ -68,7 +68,7 @@ impl ClusterDir {
     /// Prepares a node for [`DiskFault::PowerLoss`]: from its next start, the node tracks which data it has synced. All
     /// existing files count as synced, so the node must have stopped gracefully. Fails if the data directory cannot be
     /// written.
-    pub fn record_syncs(&self, node: NodeId) -> io::Result<()> {
+    pub fn enable_sync_tracking(&self, node: NodeId) -> io::Result<()> {
         write(&self.node_data(node).join(LEDGER), "")
     }
 
@@ -87,12 +87,12 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
 
 /// Whether the data directory `dir` has a non-empty file of every kind: segment, segment index, snapshot, checkpoint
 /// and write-ahead log. Fails if `dir` cannot be listed.
-pub fn has_all_classes(dir: &Path) -> io::Result<bool> {
+pub fn has_all_kinds(dir: &Path) -> io::Result<bool> {
     let files = files(dir)?;
     let found = |class: FileClass| {
         files
             .iter()
-            .any(|(path, size)| class.holds(path) && *size > 0)
+            .any(|(path, size)| class.matches_path(path) && *size > 0)
     };
     Ok(FileClass::ALL.into_iter().all(found))
 }
@@ -122,7 +122,7 @@ fn damage(dir: &Path, class: FileClass, seed: u64) -> io::Result<String> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut written = Vec::new();
     for (path, _) in files(dir)? {
-        if class.holds(&path) {
+        if class.matches_path(&path) {
             written.push((written_len(&path)?, path));
         }
     }
@@ -183,7 +183,7 @@ mod tests {
         for name in names {
             fs::write(dir.path().join(name), &sound).unwrap();
         }
-        assert!(has_all_classes(dir.path()).unwrap());
+        assert!(has_all_kinds(dir.path()).unwrap());
         for (class, name) in FileClass::ALL.into_iter().zip(names) {
             let proof = damage(dir.path(), class, 1).unwrap();
             assert!(proof.ends_with(name), "{proof}");
@@ -193,6 +193,6 @@ mod tests {
             assert!((4096..=4097).contains(&changed.count()), "{proof}");
         }
         fs::remove_file(dir.path().join("checkpoint")).unwrap();
-        assert!(!has_all_classes(dir.path()).unwrap());
+        assert!(!has_all_kinds(dir.path()).unwrap());
     }
 }

@@ -31,8 +31,8 @@ use std::path::{Path, PathBuf};
 use crate::model::{Capability, ClusterSpec, NodeId, SealError, seal, unseal};
 use crate::platform::{DiskSpace, disk_space};
 
-pub use catalog::{ClusterEntry, abandoned, find, list, register, sweep};
-pub use claim::{ClaimResult, ClaimedDir, claim, spec_in, take_existing};
+pub use catalog::{ClusterEntry, find, list, lock_abandoned, register, remove_abandoned};
+pub use claim::{ClaimResult, ClaimedDir, claim, claim_existing, read_spec};
 
 const MARKER: &str = ".chronik-dev";
 const SPEC: &str = "cluster.json";
@@ -133,7 +133,7 @@ impl ClusterDir {
     }
 
     /// The path of the node's configuration file, `node.json`.
-    pub fn node_spec(&self, node: NodeId) -> PathBuf {
+    pub fn node_spec_path(&self, node: NodeId) -> PathBuf {
         self.node(node).join(NODE_SPEC)
     }
 
@@ -144,12 +144,12 @@ impl ClusterDir {
 
     /// Returns a warning if the cluster has run before but every node's data directory is now empty, and `None`
     /// otherwise. The nodes cannot detect this loss themselves, because it looks like a first start.
-    pub fn loss_of_all_data(&self) -> Option<String> {
+    pub fn data_loss_warning(&self) -> Option<String> {
         let spec = self.load_spec().ok().flatten()?;
         let is_empty = spec
             .node_ids()
             .all(|node| has_no_files(&self.node_data(node)));
-        let is_lost = self.formed() && spec.engine.has(Capability::Storage) && is_empty;
+        let is_lost = self.was_ever_ready() && spec.engine.has(Capability::Storage) && is_empty;
         let path = self.path.display();
         is_lost.then(|| {
             format!("the data of all nodes in {path} is lost, so the cluster starts empty")
@@ -158,7 +158,7 @@ impl ClusterDir {
 
     /// Returns whether the directory has the marker file that chronik-dev puts in its cluster directories. Only such a
     /// directory may be deleted.
-    pub fn is_ours(&self) -> bool {
+    pub fn has_marker_file(&self) -> bool {
         self.path.join(MARKER).is_file()
     }
 
@@ -168,7 +168,7 @@ impl ClusterDir {
     }
 
     /// Whether the cluster has ever completed startup and become ready.
-    pub fn formed(&self) -> bool {
+    pub fn was_ever_ready(&self) -> bool {
         self.path.join(FORMED).exists()
     }
 
@@ -182,7 +182,7 @@ impl ClusterDir {
 
     /// Returns the control socket path that the current or most recent supervisor saved in this directory. Fails if no
     /// path was saved.
-    pub fn socket(&self) -> io::Result<PathBuf> {
+    pub fn socket_path(&self) -> io::Result<PathBuf> {
         let path = std::fs::read(self.path.join(CONTROL))?;
         Ok(OsString::from_vec(path).into())
     }
@@ -205,7 +205,7 @@ impl ClusterDir {
 
     /// Creates the marker file that identifies this directory as a cluster directory. Commands do not find a directory
     /// without it. Fails if the file cannot be written.
-    pub fn mark(&self) -> Result<(), DirectoryError> {
+    pub fn create_marker(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(MARKER);
         create_file(&path)
             .map(drop)
@@ -232,14 +232,14 @@ impl ClusterDir {
         std::fs::remove_dir(&self.path)
     }
 
-    /// Checks that the directory's file system has at least `needed` bytes free. Also succeeds if the free space cannot
-    /// be determined.
-    pub fn check_space(&self, needed: u64) -> Result<(), DirectoryError> {
+    /// Checks that the directory's file system has at least `required_bytes` free. Also succeeds if the free space
+    /// cannot be determined.
+    pub fn check_space(&self, required_bytes: u64) -> Result<(), DirectoryError> {
         match disk_space(&self.path) {
-            Ok(DiskSpace { free, .. }) if free < needed => Err(DirectoryError::NoSpace {
+            Ok(DiskSpace { free, .. }) if free < required_bytes => Err(DirectoryError::NoSpace {
                 path: self.path.parent().unwrap_or(&self.path).to_owned(),
                 free,
-                needed,
+                needed: required_bytes,
             }),
             _ => Ok(()),
         }
@@ -282,7 +282,7 @@ impl ClusterDir {
             Ok(Some(spec)) => {
                 let (one, other) = (self.spec_file(), self.spec_copy());
                 let is_own = |path| own_spec(path).as_ref() == Some(&spec);
-                if !(spec.engine.is_own() || is_own(&one) || is_own(&other)) {
+                if !(spec.engine.is_built_in() || is_own(&one) || is_own(&other)) {
                     return Err(DirectoryError::ForeignCommands(one));
                 }
                 if std::fs::read(one).ok() != std::fs::read(other).ok() {
@@ -313,7 +313,7 @@ impl ClusterDir {
     ) -> Result<(), DirectoryError> {
         let data = self.node_data(node);
         create_private(&data).map_err(io_error("create", &data))?;
-        self.write_node_file(node, NODE_SPEC, &sealed(&self.node_spec(node), spec)?)
+        self.write_node_file(node, NODE_SPEC, &sealed(&self.node_spec_path(node), spec)?)
     }
 
     /// Writes `text` to the file `name` in the directory of `node`, replacing any old content. Fails if the directory

@@ -52,7 +52,7 @@ fn a_cluster_directory_cannot_be_locked_again_until_its_lock_is_released() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());
     let first = taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
-    assert!(first.dir().is_ours());
+    assert!(first.dir().has_marker_file());
     let second = claim(&user_dirs, &name(), &DataLocation::Default).unwrap();
     assert!(matches!(second, ClaimResult::Busy(dir) if dir == *first.dir()));
     drop(first);
@@ -158,11 +158,11 @@ fn cleanup_removes_the_directory_of_an_abandoned_ephemeral_cluster() {
     claimed.dir().save_spec(&spec(true)).unwrap();
     let path = claimed.dir().path().to_owned();
     assert!(
-        sweep(&user_dirs).unwrap().is_empty(),
+        remove_abandoned(&user_dirs).unwrap().is_empty(),
         "its supervisor lives"
     );
     drop(claimed);
-    assert_eq!(sweep(&user_dirs).unwrap(), [name()]);
+    assert_eq!(remove_abandoned(&user_dirs).unwrap(), [name()]);
     assert!(!path.exists());
     assert!(list(&user_dirs).unwrap().is_empty());
 }
@@ -184,9 +184,9 @@ fn wiping_a_cluster_does_not_delete_a_newer_cluster_with_the_same_name() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let old = taken(claim(&user_dirs, &name(), &home).unwrap());
-        std::fs::remove_dir_all(user_dirs.clusters()).unwrap();
+        std::fs::remove_dir_all(user_dirs.clusters_dir()).unwrap();
         let _new = taken(claim(&user_dirs, &name(), &home).unwrap());
         old.wipe().unwrap();
-        assert!(find(&user_dirs, &name()).is_some_and(|dir| dir.is_ours()));
+        assert!(find(&user_dirs, &name()).is_some_and(|dir| dir.has_marker_file()));
     }
 }

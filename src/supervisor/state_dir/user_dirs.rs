@@ -39,7 +39,7 @@ pub enum UserDirError {
 
 impl UserDirs {
     /// The directory with one entry per cluster: the cluster's directory, or a link to it.
-    pub fn clusters(&self) -> PathBuf {
+    pub fn clusters_dir(&self) -> PathBuf {
         self.data_home.join("chronik-dev/clusters")
     }
 
@@ -73,7 +73,7 @@ impl UserDirs {
     /// Chooses the path of a cluster's control socket. The file name is derived from the cluster's `name` and
     /// `directory`. The socket goes into the first usable runtime directory that is private to this user. Fails if
     /// there is no such directory.
-    pub fn socket(&self, name: &str, directory: &Path) -> Result<PathBuf, UserDirError> {
+    pub fn socket_path(&self, name: &str, directory: &Path) -> Result<PathBuf, UserDirError> {
         let file = socket_name(name, directory);
         let mut error = None;
         for root in self.runtime_roots() {
@@ -95,9 +95,10 @@ impl UserDirs {
         runtime.chain([shared_root(), own, self.data_home.join("chronik-dev")])
     }
 
-    /// The path of this user's subdirectory `chronik-dev-<uid>` in `shared`, a directory for all users such as `/tmp`.
-    pub fn private_in(shared: &Path) -> PathBuf {
-        shared.join(format!("chronik-dev-{}", nix::unistd::geteuid()))
+    /// The path of this user's subdirectory `chronik-dev-<uid>` in `shared_dir`, a directory for all users such as
+    /// `/tmp`.
+    pub fn private_in(shared_dir: &Path) -> PathBuf {
+        shared_dir.join(format!("chronik-dev-{}", nix::unistd::geteuid()))
     }
 }
 
@@ -120,7 +121,7 @@ pub fn ensure_private(path: &Path) -> Result<(), UserDirError> {
         path: path.to_owned(),
         source,
     };
-    if !ports::create_private(path).map_err(unusable)? {
+    if !ports::create_private_dir(path).map_err(unusable)? {
         return Err(UserDirError::Foreign(path.to_owned()));
     }
     access(path, AccessFlags::W_OK).map_err(|errno| unusable(errno.into()))
@@ -142,8 +143,8 @@ mod tests {
     fn clusters_with_the_same_name_in_different_directories_get_different_socket_paths() {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
-        let one = user_dirs.socket("dev", Path::new("/one")).unwrap();
-        let two = user_dirs.socket("dev", Path::new("/two")).unwrap();
+        let one = user_dirs.socket_path("dev", Path::new("/one")).unwrap();
+        let two = user_dirs.socket_path("dev", Path::new("/two")).unwrap();
         assert_ne!(one, two);
         assert!(one.starts_with(root.path()));
     }
@@ -152,7 +153,9 @@ mod tests {
     fn the_control_socket_falls_back_to_tmp_if_the_runtime_directory_path_is_too_long() {
         let root = tempfile::tempdir().unwrap();
         let deep = root.path().join("d".repeat(100));
-        let path = user_dirs(&deep).socket("dev", Path::new("/one")).unwrap();
+        let path = user_dirs(&deep)
+            .socket_path("dev", Path::new("/one"))
+            .unwrap();
         assert!(path.starts_with("/tmp"), "{}", path.display());
     }
 }

@@ -15,7 +15,7 @@ use chronik_dev::scenarios::history::{
     ProduceOutcome, ScenarioEnd, Topic, TopicPartition, VERSION, ValueHeader, ValueId,
     encode_value, topic_hash,
 };
-use chronik_dev::scenarios::metrics::progress;
+use chronik_dev::scenarios::metrics::measure_waits;
 use chronik_dev::scenarios::workload::{
     Leaders, LoadProfile, LoadTopic, Recorder, Replica, RunContext, SilentBrokers, Workload,
     brokers,
@@ -93,9 +93,9 @@ impl<'a> Loaded<'a> {
             partitions: vec![NODES.into(); partitions as usize],
             moves: false,
         }));
-        for partition in loaded.topic.all() {
+        for partition in loaded.topic.all_partitions() {
             let leader = cluster.leader(name, partition.1).await;
-            loaded.context.leaders.note(partition, 0, leader);
+            loaded.context.leaders.record_leader(partition, 0, leader);
         }
         loaded
     }
@@ -137,7 +137,7 @@ impl<'a> Loaded<'a> {
             workload.stop_load();
             // `judge` finds records that are still pending at the deadline.
             until("the load ends", async || {
-                let is_over = workload.is_drained() || Instant::now() > deadline;
+                let is_over = workload.producers_have_ended() || Instant::now() > deadline;
                 is_over
                     .then_some(())
                     .ok_or_else(|| String::from("records are pending"))
@@ -168,7 +168,7 @@ impl<'a> Loaded<'a> {
 
     /// The results of all attempts that were not acked, of clients without idempotence.
     pub(crate) fn failures(&self) -> Vec<ProduceOutcome> {
-        let failed = |one: &&ProduceAttempt| one.identity.is_none() && one.acked().is_none();
+        let failed = |one: &&ProduceAttempt| one.identity.is_none() && one.acked_offset().is_none();
         self.history(|history| {
             let failed = history.attempts.iter().filter(failed);
             failed.map(|attempt| attempt.outcome.clone()).collect()
@@ -197,7 +197,7 @@ impl<'a> Loaded<'a> {
     /// The longest time without an ack in any partition, from the action to the end of a load.
     fn gap(&self, load: &Load) -> Duration {
         let longest = self.history(|history| {
-            let mut clients = progress(history);
+            let mut clients = measure_waits(history);
             clients.retain(|client| matches!(client.span.client, LoadClient::Producer { .. }));
             let gaps = clients.into_iter().flat_map(|client| client.gaps);
             let during =
@@ -214,7 +214,7 @@ impl<'a> Loaded<'a> {
 
     /// Prints the longest time without an ack in the last load. No test checks it.
     pub(crate) fn say_gap(&self, of: &str) {
-        let acked = self.context.recorder.acked();
+        let acked = self.context.recorder.acked_count();
         let gap = self.last_gap();
         print_line(&format!("{of}: largest gap {gap:?}, {acked} acked so far"));
     }
@@ -260,7 +260,7 @@ impl<'a> Loaded<'a> {
     pub(crate) async fn check(self) -> CheckReport {
         let recorder = &self.context.recorder;
         recorder.record(Event::Healed(Healed { at: self.now() }));
-        for partition in self.topic.all() {
+        for partition in self.topic.all_partitions() {
             let end = self.common_end(partition.1).await;
             for node in NODES {
                 let read = self
@@ -321,6 +321,6 @@ fn header() -> Header {
         nodes: NODES.into(),
         settings: Vec::new(),
         skipped: Vec::new(),
-        minimum: MinimumEvidence::load(),
+        minimum: MinimumEvidence::acks_only(),
     }
 }

@@ -44,16 +44,16 @@ pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) 
         ));
     }
     read?;
-    Ok(reading.sink.conclude(&reading.positions))
+    Ok(reading.sink.into_outcome(&reading.positions))
 }
 
 /// Fails if the topic does not exist. Without this check, the consumer would get no partitions and
 /// wait.
 async fn check_topic(target: &Target, topic: &str) -> Result<(), Failure> {
-    let found = bootstrap::any(&target.brokers, TIMEOUT).await;
+    let found = bootstrap::connect_any(&target.brokers, TIMEOUT).await;
     let (admin, _) = found.map_err(|error| target.unreachable(&error))?;
     let view = admin.metadata(Some(&[topic])).await;
-    let view = view.map_err(|error| target.refused("look up the topic", &error))?;
+    let view = view.map_err(|error| target.request_failure("look up the topic", &error))?;
     match view.topic(topic) {
         Some(found) if !found.partitions.is_empty() => Ok(()),
         _ => Err(target.no_topic(topic)),
@@ -81,8 +81,8 @@ impl GroupPrinter<'_> {
                 } => self.report_assignment(generation, &partitions),
                 GroupEvent::MembershipLost(error) => self.report_error(&error),
                 GroupEvent::Consumed(ConsumerEvent::Records { partition, records }) => {
-                    if let Some(next) = self.sink.take(partition, &records)? {
-                        consumer.done(partition, next);
+                    if let Some(next) = self.sink.add_records(partition, &records)? {
+                        consumer.mark_processed(partition, next);
                         self.positions.insert(partition, next);
                     }
                 }
@@ -101,7 +101,7 @@ impl GroupPrinter<'_> {
             several => format!("partitions {}", several.join(", ")),
         };
         let group = self.group;
-        self.printer.say(format!(
+        self.printer.print_progress(format!(
             "group {group}, generation {generation}: {assigned}"
         ));
     }
@@ -112,9 +112,9 @@ impl GroupPrinter<'_> {
         let line = format!("group {}: {error}", self.group);
         if matches!(error, MembershipError::Seek(_)) && !self.seeking {
             self.seeking = true;
-            self.printer.say(line);
+            self.printer.print_progress(line);
         } else {
-            self.printer.detail(line);
+            self.printer.print_verbose(line);
         }
     }
 }

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use crate::cli::context::runtime::block_on;
-use crate::cli::context::target::{Target, TargetArgs, no_leader};
+use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure};
 use crate::cli::output::printer::Printer;
 use crate::client::ErrorCode;
@@ -131,7 +131,7 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
     }
     let mut positions: BTreeMap<u32, i64> = consumer.positions().collect();
     positions.extend(reading.cut);
-    Ok(reading.sink.conclude(&positions))
+    Ok(reading.sink.into_outcome(&positions))
 }
 
 /// The partitions to read, with their first offsets if these depend on the end of the log.
@@ -143,8 +143,8 @@ async fn partitions(args: &Args, target: &Target) -> Result<Partitions, Failure>
     }
     target.require_topic(&args.topic).await?;
     let starts = target
-        .admin("find the last records", async |admin| {
-            let ranges = admin.ranges(&args.topic, args.partition).await?;
+        .run_admin("find the last records", async |admin| {
+            let ranges = admin.offset_ranges(&args.topic, args.partition).await?;
             let last = admin
                 .last_records(&args.topic, &ranges, args.last.unwrap_or(0) as usize)
                 .await?;
@@ -172,16 +172,16 @@ async fn partitions(args: &Args, target: &Target) -> Result<Partitions, Failure>
     })
 }
 
-/// Waits until [`Target::leaderless`] reports a partition that this command reads, and returns the
+/// Waits until [`Target::wait_for_leaderless`] reports a partition that this command reads, and returns the
 /// error.
 async fn leaderless(args: &Args, target: &Target) -> Failure {
     let is_read = |partition| args.partition.is_none_or(|wanted| wanted == partition);
     loop {
-        let mut found = target.leaderless(&args.topic).await;
+        let mut found = target.wait_for_leaderless(&args.topic).await;
         found.retain(|leaderless| is_read(leaderless.partition));
         if !found.is_empty() {
-            return Failure::new(Exit::NotReady, "NO_ANSWER", no_leader(&found))
-                .hint(target.replicas_down());
+            return Failure::new(Exit::NotReady, "NO_ANSWER", no_leader_message(&found))
+                .hint(target.replicas_down_hint());
         }
     }
 }
@@ -201,7 +201,7 @@ impl TopicPrinter<'_> {
             let next = consumer.next().await;
             match next.map_err(|error| failure(self.target, topic, error))? {
                 Some(ConsumerEvent::Records { partition, records }) => {
-                    let next = self.sink.take(partition, &records)?;
+                    let next = self.sink.add_records(partition, &records)?;
                     let last = records.last().map(|record| record.offset + 1);
                     self.cut
                         .extend(next.filter(|_| next != last).map(|next| (partition, next)));
@@ -218,7 +218,9 @@ impl TopicPrinter<'_> {
 fn report(printer: &Printer, event: &ConsumerEvent) {
     match event {
         ConsumerEvent::Records { .. } => {}
-        ConsumerEvent::Trouble(error) => printer.detail(format!("{error}; looking up the leader")),
+        ConsumerEvent::Trouble(error) => {
+            printer.print_verbose(format!("{error}; looking up the leader"))
+        }
         ConsumerEvent::Skipped {
             partition,
             from,
@@ -250,7 +252,7 @@ fn failure(target: &Target, topic: &str, error: ConsumeError) -> Failure {
         | ConsumeError::Offsets {
             ref source,
             partition,
-        } => target.refused(
+        } => target.request_failure(
             &format!("find the offsets of partition {partition}"),
             source,
         ),

@@ -61,7 +61,11 @@ impl<'a> Sink<'a> {
     /// Adds `records` to the output of the `consume` command, up to the command's record limit. They are printed at
     /// once or, with `--json`, kept for the final JSON document. Returns the offset after the last record added, or
     /// `None` if none was added. Fails if stdout cannot be written.
-    pub fn take(&mut self, partition: u32, records: &[Record]) -> Result<Option<i64>, Failure> {
+    pub fn add_records(
+        &mut self,
+        partition: u32,
+        records: &[Record],
+    ) -> Result<Option<i64>, Failure> {
         let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
         let records = &records[..records.len().min(wanted)];
         self.left -= records.len() as u64;
@@ -86,7 +90,7 @@ impl<'a> Sink<'a> {
 
     /// Builds the final result of the `consume` command: the record count, any records collected for `--json`, and
     /// `positions`. `positions` maps each partition to the next offset to read.
-    pub fn conclude(self, positions: &BTreeMap<u32, i64>) -> Outcome {
+    pub fn into_outcome(self, positions: &BTreeMap<u32, i64>) -> Outcome {
         let position =
             |(partition, offset)| json!({ "partition": partition, "next_offset": offset });
         let positions: Vec<Value> = positions.iter().map(position).collect();
@@ -112,7 +116,7 @@ impl<'a> Sink<'a> {
 fn print(out: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     let printed = stdout.write_all(out).and_then(|()| stdout.flush());
-    printed.map_err(|error| Failure::stdout(&error))
+    printed.map_err(|error| Failure::from_stdout_error(&error))
 }
 
 /// Fills a template with the fields of a record. Unknown names in braces stay as they are.

@@ -15,7 +15,7 @@ use crate::model::{NodeId, PortPlan};
 use crate::platform::MAX_SOCKET_PATH;
 use crate::ports::{self, Family};
 use crate::supervisor::{
-    ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, abandoned, find, list,
+    ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, find, list, lock_abandoned,
 };
 
 /// The most files that a node has open for one partition.
@@ -69,7 +69,7 @@ impl Finding {
     }
 
     /// Marks the finding as a problem, with a hint on how to fix it.
-    pub fn fix(mut self, severity: Severity, fix: impl Into<String>) -> Self {
+    pub fn with_problem(mut self, severity: Severity, fix: impl Into<String>) -> Self {
         let fix = Some(fix.into());
         self.problem = Some(Problem { severity, fix });
         self
@@ -96,11 +96,15 @@ pub enum PortPlanOwner<'a> {
 }
 
 /// Checks whether this machine can run a cluster, and returns the result of every check. `plan` lists the cluster's
-/// ports and must not be empty. `of` says whether the cluster is new, stopped or running. The ports of a running
+/// ports and must not be empty. `owner` says whether the cluster is new, stopped or running. The ports of a running
 /// cluster are not tested.
-pub fn examine(user_dirs: &UserDirs, plan: &PortPlan, of: PortPlanOwner<'_>) -> Vec<Finding> {
+pub fn check_machine(
+    user_dirs: &UserDirs,
+    plan: &PortPlan,
+    owner: PortPlanOwner<'_>,
+) -> Vec<Finding> {
     let mut findings = vec![open_files(plan.0.len()), ipv6(), sockets(user_dirs)];
-    match of {
+    match owner {
         PortPlanOwner::Running(cluster) => findings.push(Finding::good(
             "ports",
             format!("cluster {cluster} is running and uses the ports of its plan"),
@@ -154,7 +158,7 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
         let start = command(cluster, &format!("start {}", node.id.0));
         let fix = format!("{logs} shows why, {start} starts it again");
         let text = format!("{} of cluster {cluster} died: {how}", node.name);
-        Finding::good("nodes", text).fix(Severity::Poor, fix)
+        Finding::good("nodes", text).with_problem(Severity::Poor, fix)
     });
     let (start, logs) = (
         command(cluster, "start all"),
@@ -167,10 +171,11 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
             command(cluster, "repair")
         );
         let text = format!("cluster {cluster} has no leader for {partition}");
-        Finding::good("partitions", text).fix(Severity::Poor, fix)
+        Finding::good("partitions", text).with_problem(Severity::Poor, fix)
     });
     let retries = status.retries.iter().map(|retry| {
-        Finding::good("retries", format!("in cluster {cluster}, {retry}")).fix(Severity::Poor, &fix)
+        Finding::good("retries", format!("in cluster {cluster}, {retry}"))
+            .with_problem(Severity::Poor, &fix)
     });
     died.chain(leaderless).chain(retries).collect()
 }
@@ -180,7 +185,7 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
 fn disks(user_dirs: &UserDirs) -> Vec<PathBuf> {
     let chosen = list(user_dirs).unwrap_or_default();
     let chosen = chosen.iter().map(|entry| entry.dir.path().to_owned());
-    [user_dirs.clusters(), user_dirs.temp.clone()]
+    [user_dirs.clusters_dir(), user_dirs.temp.clone()]
         .into_iter()
         .chain(chosen)
         .collect()
@@ -206,7 +211,7 @@ fn file_limit(soft: u64, hard: u64, needed: u64) -> Finding {
              of the service)"
         ),
     };
-    finding.fix(Severity::Poor, fix)
+    finding.with_problem(Severity::Poor, fix)
 }
 
 /// The most open files that any process needs: a node with all its clients, or the supervisor.
@@ -225,19 +230,19 @@ fn ipv6() -> Finding {
     if ports::families().contains(&Family::V6) {
         return Finding::good("ipv6", "127.0.0.1 and [::1] are available");
     }
-    Finding::good("ipv6", "127.0.0.1 is available, [::1] is not").fix(
+    Finding::good("ipv6", "127.0.0.1 is available, [::1] is not").with_problem(
         Severity::Poor,
         "connect to 127.0.0.1, as `chronik-dev env` suggests, instead of localhost",
     )
 }
 
 fn sockets(user_dirs: &UserDirs) -> Finding {
-    let path = match user_dirs.socket(LONGEST_NAME, Path::new("/")) {
+    let path = match user_dirs.socket_path(LONGEST_NAME, Path::new("/")) {
         Ok(path) => path,
         Err(error) => {
             let text = format!("no usable directory for control sockets: {error}");
             let fix = "set XDG_RUNTIME_DIR to a directory that you own";
-            return Finding::good("sockets", text).fix(Severity::Bad, fix);
+            return Finding::good("sockets", text).with_problem(Severity::Bad, fix);
         }
     };
     let used = path.parent().unwrap_or(&path).display();
@@ -249,7 +254,7 @@ fn sockets(user_dirs: &UserDirs) -> Finding {
                 runtime.display()
             );
             let fix = "set XDG_RUNTIME_DIR to a short path that you own";
-            Finding::good("sockets", text).fix(Severity::Poor, fix)
+            Finding::good("sockets", text).with_problem(Severity::Poor, fix)
         }
         _ => Finding::good("sockets", format!("control sockets are in {used}")),
     }
@@ -265,7 +270,7 @@ fn port_plan(user_dirs: &UserDirs, plan: &PortPlan, stored: Option<&ClusterName>
         Err(error) => return vec![Finding::unknown("ports", error)],
     };
     if taken.is_empty() {
-        let (nodes, base) = (plan.0.len(), plan.of(NodeId(1)).kafka);
+        let (nodes, base) = (plan.0.len(), plan.ports_of(NodeId(1)).kafka);
         let text = format!("the ports of {nodes} nodes from {base} are free");
         return vec![Finding::good("ports", text)];
     }
@@ -285,12 +290,12 @@ fn taken_port(conflict: &PortConflict) -> Finding {
             Finding::good("ports", text)
         }
         _ => Finding::good("ports", conflict.to_string())
-            .fix(Severity::Poor, for_port(conflict).join("; ")),
+            .with_problem(Severity::Poor, for_port(conflict).join("; ")),
     }
 }
 
 fn leftovers(user_dirs: &UserDirs) -> Vec<Finding> {
-    let abandoned = match abandoned(user_dirs) {
+    let abandoned = match lock_abandoned(user_dirs) {
         Ok(abandoned) => abandoned,
         Err(error) => return vec![Finding::unknown("leftovers", error)],
     };
@@ -298,7 +303,7 @@ fn leftovers(user_dirs: &UserDirs) -> Vec<Finding> {
         let path = claimed.dir().path().display();
         let text = format!("the ephemeral cluster {name} was left behind in {path}");
         let fix = format!("chronik-dev down --cluster {name} --wipe; the next `up` removes it too");
-        Finding::good("leftovers", text).fix(Severity::Poor, fix)
+        Finding::good("leftovers", text).with_problem(Severity::Poor, fix)
     });
     let mut findings: Vec<Finding> = clusters.chain(orphaned_logs(user_dirs)).collect();
     if findings.is_empty() {
@@ -318,7 +323,7 @@ fn orphaned_logs(user_dirs: &UserDirs) -> Vec<Finding> {
         let path = path.display();
         let text = format!("the log of the deleted cluster {name} was left behind: {path}");
         let fix = format!("chronik-dev down --cluster {name} --wipe");
-        let finding = Finding::good("leftovers", text).fix(Severity::Poor, fix);
+        let finding = Finding::good("leftovers", text).with_problem(Severity::Poor, fix);
         find(user_dirs, &name).is_none().then_some(finding)
     };
     let mut logs: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
@@ -386,7 +391,7 @@ mod tests {
             ports::acquire(&locks, 1, &SearchPortUse::On.into(), PlanPolicy::Random).unwrap();
         let plan = free.lease.plan().clone();
         drop(free);
-        let findings = examine(&user_dirs, &plan, PortPlanOwner::New);
+        let findings = check_machine(&user_dirs, &plan, PortPlanOwner::New);
         let checks: std::collections::BTreeSet<&str> =
             findings.iter().map(|finding| finding.check).collect();
         let expected = [

@@ -63,7 +63,7 @@ fn free_space(place: &Path, free: u64) -> Finding {
         _ => return finding,
     };
     let fix = "free some space, or put the data on another disk with --data-dir or TMPDIR";
-    finding.fix(severity, fix)
+    finding.with_problem(severity, fix)
 }
 
 fn sync(place: &Path) -> Finding {
@@ -79,7 +79,7 @@ fn sync(place: &Path) -> Finding {
     if median <= SLOW_SYNC {
         return finding;
     }
-    finding.fix(
+    finding.with_problem(
         Severity::Poor,
         "put the data on a faster disk with --data-dir, or, where power loss does not matter, \
          --set storage.sync=os",

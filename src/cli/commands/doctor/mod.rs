@@ -12,7 +12,7 @@ use crate::cli::output::outcome::{CommandResult, Exit, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 use crate::supervisor::find;
-use checks::{Finding, PortPlanOwner, Severity, examine, outages};
+use checks::{Finding, PortPlanOwner, Severity, check_machine, outages};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -43,7 +43,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     };
     let plan = cluster.spec().map(|spec| spec.ports);
     let plan = plan.or_else(|_none| default_plan())?;
-    let mut findings = examine(&user_dirs(), &plan, plan_of);
+    let mut findings = check_machine(&user_dirs(), &plan, plan_of);
     findings.extend(block_on(async { Ok(outages(&user_dirs()).await) })?);
     let data: Value = findings.iter().map(json).collect();
     let lines: Vec<String> = findings

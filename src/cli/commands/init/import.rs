@@ -9,7 +9,7 @@ use crate::model::configs::{
     AllowedValues, ConfigEffect, ConfigError, check_setting, check_topic_config,
 };
 use crate::model::defaults;
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 
 /// A name that is further from every setting belongs to the image or to a plugin.
 const MAX_TYPOS: usize = 2;
@@ -77,12 +77,12 @@ impl ImportedSetup {
     }
 
     /// Imports a broker of the user's existing setup as one more node, with the client port and settings from its
-    /// `properties`. `on_host` maps a port in the broker's container to the port on the host, or to `None` if it is not
-    /// published.
+    /// `properties`. `to_host_port` maps a port in the broker's container to the port on the host, or to `None` if it
+    /// is not published.
     pub fn add_broker(
         &mut self,
         properties: &BrokerProperties,
-        on_host: impl Fn(u16) -> Option<u16>,
+        to_host_port: impl Fn(u16) -> Option<u16>,
     ) {
         self.nodes += 1;
         if let Some(id) = properties.get("node.id").or(properties.get("broker.id"))
@@ -92,7 +92,7 @@ impl ImportedSetup {
                 "the file has several clusters; their brokers become the nodes of one".into(),
             );
         }
-        let port = self.client_port(properties, on_host);
+        let port = self.client_port(properties, to_host_port);
         self.ports.extend(port.filter(|port| {
             (1..=defaults::MAX_KAFKA_PORT).contains(port) && !self.ports.contains(port)
         }));
@@ -115,7 +115,7 @@ impl ImportedSetup {
     /// Adds a topic, without the configs that chronik-dev does not apply. If the topic's name is invalid, skips the
     /// topic and records a warning.
     pub fn add_topic(&mut self, mut topic: NewTopic) {
-        if valid_name(&topic.name).is_err() {
+        if check_name(&topic.name).is_err() {
             self.warnings.insert(format!(
                 "{:?} is not the name of a topic; add that topic by hand",
                 topic.name
@@ -130,7 +130,7 @@ impl ImportedSetup {
 
     /// Lists for the user what `init` imported into `chronik.toml`: one line for each cluster option, broker setting
     /// and topic.
-    pub fn taken_over(&self) -> Vec<String> {
+    pub fn summary_lines(&self) -> Vec<String> {
         let topics = self.topics.keys().map(|name| format!("topic {name}"));
         self.cluster_keys()
             .chain(

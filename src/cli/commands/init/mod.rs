@@ -45,7 +45,7 @@ pub fn run(args: &Args) -> CommandResult {
     let setup = imported.unwrap_or_default();
     let (mut data, mut lines) = (json!({ "file": PROJECT_FILE }), Vec::new());
     for (key, entries) in [
-        ("taken_over", setup.taken_over()),
+        ("taken_over", setup.summary_lines()),
         ("not_needed", setup.not_needed.lines()),
         ("not_supported", setup.not_supported.lines()),
     ] {

@@ -40,13 +40,13 @@ impl LogFile {
         }
     }
 
-    /// Creates a reader for the end of a node's log file. `bytes` is the maximum amount of existing content to read;
-    /// anything older is skipped.
-    pub fn tail(node: NodeId, path: PathBuf, bytes: u64) -> Self {
+    /// Creates a reader for the end of a node's log file. It skips all but the last `max_bytes` of the existing
+    /// content.
+    pub fn tail(node: NodeId, path: PathBuf, max_bytes: u64) -> Self {
         let length = std::fs::metadata(&path).map_or(0, |file| file.len());
         let mut log = Self::new(node, path);
-        if length > bytes {
-            log.read = length - bytes;
+        if length > max_bytes {
+            log.read = length - max_bytes;
             // The first line may be incomplete.
             log.first_line = FirstLine::Partial;
         }
@@ -55,7 +55,7 @@ impl LogFile {
 
     /// Returns the complete lines that were added to the log file since the last call. Returns no lines if the file is
     /// missing or unreadable.
-    pub fn read(&mut self) -> Vec<Line> {
+    pub fn read_new_lines(&mut self) -> Vec<Line> {
         let bytes = self.added().unwrap_or_default();
         let Some(end) = bytes.iter().rposition(|byte| *byte == b'\n') else {
             return Vec::new();
@@ -102,10 +102,10 @@ mod tests {
         let mut log = LogFile::new(NodeId(1), path);
         let texts = |lines: Vec<Line>| lines.into_iter().map(|line| line.text).collect::<Vec<_>>();
         file.write_all(b"one\ntw").unwrap();
-        assert_eq!(texts(log.read()), ["one"]);
-        assert!(log.read().is_empty());
+        assert_eq!(texts(log.read_new_lines()), ["one"]);
+        assert!(log.read_new_lines().is_empty());
         file.write_all(b"o\n").unwrap();
-        assert_eq!(texts(log.read()), ["two"]);
+        assert_eq!(texts(log.read_new_lines()), ["two"]);
     }
 
     #[test]
@@ -114,12 +114,12 @@ mod tests {
         let path = place.path().join("node.log");
         std::fs::write(&path, "first\nsecond\nthird\n").unwrap();
         let texts = |bytes| {
-            let lines = LogFile::tail(NodeId(1), path.clone(), bytes).read();
+            let lines = LogFile::tail(NodeId(1), path.clone(), bytes).read_new_lines();
             lines.into_iter().map(|line| line.text).collect::<Vec<_>>()
         };
         assert_eq!(texts(8), ["third"]);
         assert_eq!(texts(1_000), ["first", "second", "third"]);
-        let missing = LogFile::tail(NodeId(1), place.path().join("none"), 8).read();
+        let missing = LogFile::tail(NodeId(1), place.path().join("none"), 8).read_new_lines();
         assert!(missing.is_empty());
     }
 }

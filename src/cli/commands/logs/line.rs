@@ -16,13 +16,13 @@ pub struct Line {
 }
 
 impl Line {
-    /// Wraps a line of a node's log. `before` is the previous line's timestamp, which is used if `text` has none.
-    pub fn new(node: NodeId, text: &str, before: &str) -> Self {
+    /// Wraps a line of a node's log. If `text` has no timestamp, the line gets `previous_timestamp`.
+    pub fn new(node: NodeId, text: &str, previous_timestamp: &str) -> Self {
         let own = text.split_whitespace().next().filter(|word| is_stamp(word));
         Self {
             node,
             text: text.to_owned(),
-            stamp: own.unwrap_or(before).to_owned(),
+            stamp: own.unwrap_or(previous_timestamp).to_owned(),
         }
     }
 

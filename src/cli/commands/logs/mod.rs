@@ -68,7 +68,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             .into_iter()
             .map(|node| LogFile::tail(node, dir.node_log(node), file::MAX_READ))
             .collect();
-        let mut lines = read_all(&mut files);
+        let mut lines = read_new_lines(&mut files);
         let earliest = args.since.map(|since| timestamp(SystemTime::now() - since));
         lines.retain(|line| args.selects(line, earliest.as_deref()));
         if printer.format == Format::Json {
@@ -81,14 +81,17 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         if args.follow {
             follow(printer, args, &mut files).await?;
         }
-        Ok(Outcome::printed())
+        Ok(Outcome::already_printed())
     })
 }
 
 /// Returns the lines added to the log `files` since they were last read, sorted by timestamp. Skips files that are
 /// missing or unreadable.
-pub fn read_all<'a>(files: impl IntoIterator<Item = &'a mut LogFile>) -> Vec<Line> {
-    let mut lines: Vec<Line> = files.into_iter().flat_map(LogFile::read).collect();
+pub fn read_new_lines<'a>(files: impl IntoIterator<Item = &'a mut LogFile>) -> Vec<Line> {
+    let mut lines: Vec<Line> = files
+        .into_iter()
+        .flat_map(LogFile::read_new_lines)
+        .collect();
     lines.sort_by(|one, other| one.time().cmp(other.time()));
     lines
 }
@@ -103,7 +106,7 @@ async fn follow(printer: &Printer, args: &Args, files: &mut [LogFile]) -> Result
             _ = polls.tick() => {}
             _ = &mut interrupt => return Ok(()),
         }
-        let mut lines = read_all(files.iter_mut());
+        let mut lines = read_new_lines(files.iter_mut());
         lines.retain(|line| args.selects(line, None));
         print(printer, &lines)?;
     }

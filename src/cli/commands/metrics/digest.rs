@@ -107,8 +107,8 @@ const SYNC: Source<'static> = Source {
 
 /// Computes a node's state, rates and latencies from its scrapes (oldest first) since its last start. `None` if
 /// there are no scrapes.
-pub fn digest(shots: &[TimedScrape]) -> Option<NodeFigures> {
-    let incarnation = since_last_start(shots);
+pub fn digest(scrapes: &[TimedScrape]) -> Option<NodeFigures> {
+    let incarnation = since_last_start(scrapes);
     let now = &incarnation.last()?.scrape;
     let number = |name| now.sum(name, &[]);
     let partitions = now.count("chronik_partition_role", &[("role", "leader")]);
@@ -116,7 +116,7 @@ pub fn digest(shots: &[TimedScrape]) -> Option<NodeFigures> {
     Some(NodeFigures {
         ready: number("chronik_ready") == Some(1.0),
         role: now
-            .chosen("chronik_metadata_role", "role")
+            .active_label_value("chronik_metadata_role", "role")
             .map(str::to_owned),
         term: number("chronik_metadata_term"),
         partitions,
@@ -238,7 +238,7 @@ impl Serialize for Latency {
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{shot, three_scrapes};
+    use super::super::samples::{three_scrapes, timed_scrape};
     use super::*;
 
     #[test]
@@ -274,13 +274,13 @@ mod tests {
     #[test]
     fn rates_ignore_scrapes_from_before_a_restart() {
         let mut shots = three_scrapes();
-        shots.push(shot(
+        shots.push(timed_scrape(
             3.0,
             "process_start_time_seconds 500\nchronik_produced_bytes_total 5\n",
         ));
         let figures = digest(&shots).unwrap();
         assert_eq!(figures.produce.bytes_per_s, None, "one scrape has no rate");
-        shots.push(shot(
+        shots.push(timed_scrape(
             4.0,
             "process_start_time_seconds 500\nchronik_produced_bytes_total 9\n",
         ));
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn lag_is_not_reported_for_a_partition_without_a_leader() {
-        let shots = [shot(
+        let shots = [timed_scrape(
             0.0,
             "chronik_partition_role{topic=\"a\",partition=\"0\",role=\"leader\"} 0\n",
         )];

@@ -18,11 +18,13 @@ pub enum Quantile {
 impl Histogram {
     /// Builds a histogram from buckets given as (upper bound, cumulative count). Returns `None` if the counts decrease
     /// or the highest bound is not infinite.
-    pub fn new(mut cumulated: Vec<(f64, f64)>) -> Option<Self> {
-        cumulated.sort_by(|(one, _), (other, _)| one.total_cmp(other));
-        let grows = cumulated.is_sorted_by(|(_, one), (_, other)| one <= other);
-        let (last, _) = cumulated.last()?;
-        (grows && last.is_infinite()).then_some(Self { cumulated })
+    pub fn new(mut cumulative_buckets: Vec<(f64, f64)>) -> Option<Self> {
+        cumulative_buckets.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+        let grows = cumulative_buckets.is_sorted_by(|(_, one), (_, other)| one <= other);
+        let (last, _) = cumulative_buckets.last()?;
+        (grows && last.is_infinite()).then_some(Self {
+            cumulated: cumulative_buckets,
+        })
     }
 
     /// The number of observed values in all buckets together.

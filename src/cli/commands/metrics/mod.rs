@@ -84,7 +84,7 @@ fn parse_over(text: &str) -> Result<Duration, String> {
 /// a Grafana dashboard instead. Fails if the engine has no metrics. Printing also fails if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
-    let spec = cluster.spec_with(Capability::Metrics, "metrics")?;
+    let spec = cluster.load_spec_requiring(Capability::Metrics, "metrics")?;
     block_on(async {
         if args.export.is_none() {
             // If the cluster is stopped, `connect` returns a better error than "no node answers".
@@ -94,8 +94,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             .nodes(&spec, args.select.as_ref())
             .await?
             .into_iter();
-        let nodes: Vec<(NodeId, NodePorts)> =
-            nodes.map(|node| (node, spec.ports.of(node))).collect();
+        let nodes: Vec<(NodeId, NodePorts)> = nodes
+            .map(|node| (node, spec.ports.ports_of(node)))
+            .collect();
         if let Some(directory) = &args.export {
             return export::run(directory, &spec.name, &nodes);
         }
@@ -122,8 +123,8 @@ fn conclude(
         let message = format!("no node of cluster {name:?} answered on its metrics port");
         let failure = Failure::new(Exit::NoCluster, "NO_ANSWER", message).with_data(data);
         let failure = failure
-            .hint(cluster.command("status"))
-            .hint(cluster.command("start all"));
+            .hint(cluster.command_line("status"))
+            .hint(cluster.command_line("start all"));
         return Err(nodes.iter().fold(failure, |failure, node| {
             let reason = node.figures.as_ref().err();
             failure.fact(format!("{}: {}", node.node, reason.map_or("", |r| r)))
@@ -139,5 +140,5 @@ fn conclude(
     let headline = format!("cluster {name}, over {}", show_duration(over));
     Ok(Outcome::new(data)
         .with_warnings(silent.collect())
-        .with_text(tables::text(&headline, nodes, printer.stdout)))
+        .with_text(tables::render(&headline, nodes, printer.stdout)))
 }

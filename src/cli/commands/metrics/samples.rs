@@ -7,7 +7,7 @@ use super::scrape::Scrape;
 
 /// Builds a metrics scrape for tests from Prometheus `text`. `seconds` is the time since the first scrape. Panics if
 /// the text is invalid.
-pub fn shot(seconds: f64, text: &str) -> TimedScrape {
+pub fn timed_scrape(seconds: f64, text: &str) -> TimedScrape {
     TimedScrape {
         at: Duration::from_secs_f64(seconds),
         scrape: Scrape::parse(text).unwrap(),
@@ -51,8 +51,8 @@ process_open_fds 57
         )
     };
     vec![
-        shot(0.0, &scrape(100, 4, 1.0)),
-        shot(1.0, &scrape(1600, 8, 1.25)),
-        shot(2.0, &scrape(2100, 14, 1.5)),
+        timed_scrape(0.0, &scrape(100, 4, 1.0)),
+        timed_scrape(1.0, &scrape(1600, 8, 1.25)),
+        timed_scrape(2.0, &scrape(2100, 14, 1.5)),
     ]
 }

@@ -59,32 +59,32 @@ impl Scrape {
         Ok(Self(samples))
     }
 
-    /// Sums the samples of the metric `name` whose labels match `wanted`. `None` if no sample matches.
-    pub fn sum(&self, name: &str, wanted: &[LabelFilter<'_>]) -> Option<f64> {
-        let mut found = self.samples(name, wanted).map(|sample| sample.value);
+    /// Sums the samples of the metric `name` whose labels match `filters`. `None` if no sample matches.
+    pub fn sum(&self, name: &str, filters: &[LabelFilter<'_>]) -> Option<f64> {
+        let mut found = self.samples(name, filters).map(|sample| sample.value);
         let first = found.next()?;
         Some(found.fold(first, |sum, value| sum + value))
     }
 
-    /// The number of samples of the metric `name` whose labels match `wanted`.
-    pub fn count(&self, name: &str, wanted: &[LabelFilter<'_>]) -> usize {
-        self.samples(name, wanted).count()
+    /// The number of samples of the metric `name` whose labels match `filters`.
+    pub fn count(&self, name: &str, filters: &[LabelFilter<'_>]) -> usize {
+        self.samples(name, filters).count()
     }
 
     /// The value of `label` in the first positive sample of the metric `name`; `None` if there is none.
     ///
     /// Use it for a metric such as `chronik_metadata_role`, where only the sample of the current state is 1.
-    pub fn chosen(&self, name: &str, label: &str) -> Option<&str> {
+    pub fn active_label_value(&self, name: &str, label: &str) -> Option<&str> {
         let mut found = self.samples(name, &[]);
         found.find(|sample| sample.value > 0.0)?.label(label)
     }
 
     /// The histogram with this name and these labels; `None` if it is missing or its buckets are invalid.
-    pub fn histogram(&self, name: &str, wanted: &[LabelFilter<'_>]) -> Option<Histogram> {
+    pub fn histogram(&self, name: &str, labels: &[LabelFilter<'_>]) -> Option<Histogram> {
         let buckets = format!("{name}_bucket");
         let bound = |sample: &Sample| Some((sample.label("le")?.parse().ok()?, sample.value));
         let buckets: Vec<(f64, f64)> = self
-            .samples(&buckets, wanted)
+            .samples(&buckets, labels)
             .map(bound)
             .collect::<Option<_>>()?;
         Histogram::new(buckets)
@@ -161,7 +161,7 @@ h_bucket{le=\"+Inf\"} 2
         assert_eq!(scrape.sum("a_total", &[("topic", "y")]), None);
         assert_eq!(scrape.sum("b_total", &[]), None);
         assert_eq!(scrape.count("a_total", &[]), 2);
-        assert_eq!(scrape.chosen("role", "role"), Some("follower"));
+        assert_eq!(scrape.active_label_value("role", "role"), Some("follower"));
         assert!(scrape.sum("plain", &[]).unwrap().is_nan());
         assert_eq!(scrape.histogram("h", &[]).unwrap().counts(), [1.0, 1.0]);
         assert_eq!(scrape.histogram("a", &[]), None);

@@ -12,7 +12,7 @@ const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 const BAR: usize = 10;
 
 /// Formats the output of `metrics`: the headline, a summary table of the nodes, and a traffic table.
-pub fn text(headline: &str, nodes: &[NodeDigest], style: Style) -> String {
+pub fn render(headline: &str, nodes: &[NodeDigest], style: Style) -> String {
     let mut parts = vec![
         headline.to_owned(),
         String::new(),
@@ -64,7 +64,7 @@ fn summary(nodes: &[NodeDigest], style: Style) -> String {
             Err(_) => table.add_row([name, style.red("✗ silent")]),
         }
     }
-    table.shown(style)
+    table.render_to_fit(style)
 }
 
 fn summary_row(name: String, figures: &NodeFigures, style: Style) -> Vec<String> {
@@ -102,7 +102,7 @@ fn cpu(percent: Option<f64>, style: Style) -> String {
         return or_dash(percent);
     };
     let number = format!("{percent:.0} %");
-    if !style.live() {
+    if !style.can_redraw() {
         return number;
     }
     let full = (percent / 100.0 * BAR as f64)
@@ -113,7 +113,7 @@ fn cpu(percent: Option<f64>, style: Style) -> String {
 
 fn traffic(nodes: &[NodeDigest], style: Style) -> String {
     let mut headers = vec!["NODE", "OPERATION", "BYTES/S", "PER SECOND", "P50", "P99"];
-    if style.live() {
+    if style.can_redraw() {
         headers.extend(["BYTES OVER TIME", "LATENCY HISTOGRAM"]);
     }
     let mut table = Table::new(&headers);
@@ -130,14 +130,14 @@ fn traffic(nodes: &[NodeDigest], style: Style) -> String {
                 or_dash(latency.map(|latency| quantile(latency.p50, latency.over))),
                 or_dash(latency.map(|latency| quantile(latency.p99, latency.over))),
             ];
-            if style.live() {
+            if style.can_redraw() {
                 row.push(style.cyan(&spark(&kind.course_bytes_per_s)));
                 row.push(latency.map_or_else(String::new, |found| spark(&found.counts)));
             }
             table.add_row(row);
         }
     }
-    table.shown(style)
+    table.render_to_fit(style)
 }
 
 /// Plots values as blocks, scaled to the largest value. If all are 0, all blocks are the lowest.
@@ -212,21 +212,21 @@ mod tests {
 
     #[test]
     fn a_pipe_gets_plain_tables() {
-        let text = text("cluster dev, over 2s", &nodes(), Style::plain());
+        let text = render("cluster dev, over 2s", &nodes(), Style::plain());
         assert!(!text.contains(['\u{1b}', '▁', '█', '░']), "{text}");
         insta::assert_snapshot!(text);
     }
 
     #[test]
     fn a_terminal_gets_plots() {
-        let text = text("cluster dev, over 2s", &nodes(), Style::on_a_terminal());
+        let text = render("cluster dev, over 2s", &nodes(), Style::on_a_terminal());
         insta::assert_snapshot!(console::strip_ansi_codes(&text));
     }
 
     #[test]
     fn a_narrow_terminal_gets_only_the_columns_that_fit() {
         let style = Style::on_a_terminal_of(80);
-        let text = text("cluster dev, over 2s", &nodes(), style);
+        let text = render("cluster dev, over 2s", &nodes(), style);
         insta::assert_snapshot!(console::strip_ansi_codes(&text));
         assert!(
             text.lines()

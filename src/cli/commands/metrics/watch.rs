@@ -23,11 +23,11 @@ pub struct NodeDigest {
     pub figures: Result<NodeFigures, String>,
 }
 
-/// Scrapes the nodes' metrics repeatedly for the duration `over`, and returns a summary for each node. If a node's last
-/// scrape fails or times out, its summary holds the error.
-pub async fn watch(nodes: &[(NodeId, NodePorts)], over: Duration) -> Vec<NodeDigest> {
+/// Scrapes the nodes' metrics repeatedly for `duration`, and returns a summary for each node. If a node's last scrape
+/// fails or times out, its summary holds the error.
+pub async fn watch(nodes: &[(NodeId, NodePorts)], duration: Duration) -> Vec<NodeDigest> {
     let began = Instant::now();
-    join_all(nodes.iter().map(|node| watch_one(*node, began, over))).await
+    join_all(nodes.iter().map(|node| watch_one(*node, began, duration))).await
 }
 
 async fn watch_one(

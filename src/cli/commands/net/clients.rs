@@ -105,7 +105,7 @@ pub fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
     let found = known().find(|code| code.name() == wanted || code.0.to_string() == wanted);
     found.map(|code| code.0).ok_or_else(|| {
         let names: Vec<String> = known().map(ErrorCode::name).collect();
-        let similar = crate::model::similar(&wanted, names.iter().map(String::as_str));
+        let similar = crate::model::closest_match(&wanted, names.iter().map(String::as_str));
         UnknownErrorCode {
             example: similar.unwrap_or("NOT_ENOUGH_REPLICAS").to_owned(),
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::cli::context::cluster::ClusterNameArgs;
-use crate::cli::context::duration::lasting;
+use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
@@ -143,7 +143,7 @@ Example:
 #[derive(Debug, clap::Args)]
 struct Common {
     /// Remove the fault after this time
-    #[arg(long = "for", value_name = "TIME", value_parser = lasting)]
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_duration)]
     lasting: Option<Duration>,
     #[command(flatten)]
     cluster: ClusterNameArgs,
@@ -159,7 +159,7 @@ enum RequestedFault {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let (fault, common) = match &args.what {
         NetCommand::Partition { groups, common } => {
-            (partition(groups).map(RequestedFault::Nodes), common)
+            (parse_partition(groups).map(RequestedFault::Nodes), common)
         }
         NetCommand::Cut { ends, common } => {
             let effect = if ends.starts_with("client") {
@@ -168,7 +168,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
                 ClientEffect::CutResponses
             };
             (
-                either(ClientEnds::parse(ends, ".."), effect, cut(ends)),
+                either(ClientEnds::parse(ends, ".."), effect, parse_cut(ends)),
                 common,
             )
         }
@@ -182,7 +182,11 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
                 .map_err(FaultSyntaxError::from);
             (
                 effect.and_then(|effect| {
-                    either(ClientEnds::parse(ends, "="), effect, slow(ends, delay))
+                    either(
+                        ClientEnds::parse(ends, "="),
+                        effect,
+                        parse_delay_fault(ends, delay),
+                    )
                 }),
                 common,
             )
@@ -279,7 +283,7 @@ pub enum FaultSyntaxError {
 
 /// Parses a network partition from groups of node ids, such as `1,2` and `3`. Nodes in different groups cannot reach
 /// each other. Fails if `groups` is empty or a node id cannot be parsed.
-pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxError> {
+pub fn parse_partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxError> {
     if groups.is_empty() {
         return Err(FaultSyntaxError::NoGroups);
     }
@@ -289,7 +293,7 @@ pub fn partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxEr
 
 /// Parses a one-way link cut. For example, `1..3` drops all traffic from node 1 to node 3. Fails if `ends` does not
 /// have this form.
-pub fn cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
+pub fn parse_cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     let wrong = || FaultSyntaxError::Cut(ends.to_owned());
     let (from, to) = ends.split_once("..").ok_or_else(wrong)?;
     Ok(LinkFault::Cut {
@@ -298,10 +302,10 @@ pub fn cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     })
 }
 
-/// Builds a fault that delays all traffic between two nodes. `ends` names the nodes, such as `1=2`, and `delay` is a
-/// duration, such as `200ms`. Fails if either is malformed.
-pub fn slow(ends: &str, delay: &str) -> Result<LinkFault, FaultSyntaxError> {
-    let ((a, b), delay) = (pair(ends)?, parse_duration(delay)?);
+/// Builds a fault that delays all traffic between two nodes. `node_pair` names the nodes, such as `1=2`, and `delay` is
+/// a duration, such as `200ms`. Fails if either is malformed.
+pub fn parse_delay_fault(node_pair: &str, delay: &str) -> Result<LinkFault, FaultSyntaxError> {
+    let ((a, b), delay) = (pair(node_pair)?, parse_duration(delay)?);
     Ok(LinkFault::Slow { a, b, delay })
 }
 
@@ -330,9 +334,12 @@ mod tests {
 
     #[test]
     fn the_node_groups_of_a_network_partition_are_parsed_from_comma_separated_lists() {
-        let fault = partition(&["1,node-2", "3"]).unwrap();
+        let fault = parse_partition(&["1,node-2", "3"]).unwrap();
         assert_eq!(fault.to_string(), "partition node-1,node-2 | node-3");
-        assert_eq!(partition::<&str>(&[]), Err(FaultSyntaxError::NoGroups));
+        assert_eq!(
+            parse_partition::<&str>(&[]),
+            Err(FaultSyntaxError::NoGroups)
+        );
         for text in [
             "",
             "1,",
@@ -344,7 +351,7 @@ mod tests {
             "99999999999999999999999",
         ] {
             assert!(
-                matches!(partition(&[text]), Err(FaultSyntaxError::Node(_))),
+                matches!(parse_partition(&[text]), Err(FaultSyntaxError::Node(_))),
                 "{text}"
             );
         }
@@ -356,10 +363,10 @@ mod tests {
             from: NodeId(1),
             to: NodeId(3),
         };
-        assert_eq!(cut("1..3"), Ok(expected.clone()));
-        assert_eq!(cut("node-1..node-3"), Ok(expected));
-        assert_eq!(cut("1-3"), Err(FaultSyntaxError::Cut("1-3".into())));
-        assert!(matches!(cut("1...3"), Err(FaultSyntaxError::Node(_))));
+        assert_eq!(parse_cut("1..3"), Ok(expected.clone()));
+        assert_eq!(parse_cut("node-1..node-3"), Ok(expected));
+        assert_eq!(parse_cut("1-3"), Err(FaultSyntaxError::Cut("1-3".into())));
+        assert!(matches!(parse_cut("1...3"), Err(FaultSyntaxError::Node(_))));
     }
 
     #[test]
@@ -369,12 +376,12 @@ mod tests {
             b: NodeId(2),
             delay: Duration::from_millis(200),
         };
-        assert_eq!(slow("1=2", "200ms"), Ok(expected));
+        assert_eq!(parse_delay_fault("1=2", "200ms"), Ok(expected));
         assert!(matches!(
-            slow("1..2", "200ms"),
+            parse_delay_fault("1..2", "200ms"),
             Err(FaultSyntaxError::Pair(_))
         ));
-        let error = slow("1=2", "200x").unwrap_err();
+        let error = parse_delay_fault("1=2", "200x").unwrap_err();
         assert_eq!(
             error.to_string(),
             "200x: expected a duration such as 200ms, 10s, 1m30s or 2h"

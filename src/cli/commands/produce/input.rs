@@ -14,11 +14,14 @@ pub enum Source {
 }
 
 impl Source {
-    /// Creates a source that generates `count` records of `size` bytes each. If `count` is `None`, the source reads
-    /// lines from stdin instead.
-    pub fn of(count: Option<u64>, size: usize) -> Self {
+    /// Creates a source that generates `count` records of `record_size` bytes each. If `count` is `None`, the source
+    /// reads lines from stdin instead.
+    pub fn new(count: Option<u64>, record_size: usize) -> Self {
         match count {
-            Some(left) => Self::Count { left, size },
+            Some(left) => Self::Count {
+                left,
+                size: record_size,
+            },
             None => Self::Lines(stdin_lines()),
         }
     }

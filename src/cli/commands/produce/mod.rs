@@ -10,14 +10,14 @@ use bytes::Bytes;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 
-use super::bench::acks_words;
+use super::bench::acks_parser;
 use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
-use crate::cli::context::target::{Target, TargetArgs, no_leader};
+use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
 use crate::cli::output::mistake;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::counted;
+use crate::cli::output::render::format_count;
 use crate::client::producer::{
     Acked, Acks, AttemptError, Failed, Idempotence, OpenError, Producer, ProducerEvent,
     ProducerSettings, PushError,
@@ -59,7 +59,7 @@ pub struct Args {
     #[arg(short, long, value_name = "N")]
     partition: Option<u32>,
     /// Required acknowledgements
-    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
+    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_parser())]
     acks: Acks,
     /// Send this number of generated records instead of stdin
     #[arg(long, value_name = "N")]
@@ -84,7 +84,7 @@ async fn send(printer: &Printer, args: &Args, target: &Target) -> CommandResult 
     let producer = open(printer, args, target).await?;
     let sending = ProduceRun::new(args, producer);
     let mut sending = sending.map_err(|message| target.no_partition(&args.topic, message))?;
-    let source = Source::of(args.count, args.size as usize);
+    let source = Source::new(args.count, args.size as usize);
     tokio::select! {
         sent = sending.run(printer, args, (target, source)) => sent?,
         _interrupt = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
@@ -111,7 +111,7 @@ async fn open(printer: &Printer, args: &Args, target: &Target) -> Result<Produce
         if begun.elapsed() >= wait_limit {
             return Err(unopened(args, target, error));
         }
-        printer.say(format!("{error}; retrying"));
+        printer.print_progress(format!("{error}; retrying"));
     }
 }
 
@@ -124,9 +124,11 @@ fn unopened(args: &Args, target: &Target, error: OpenError) -> Failure {
     match error {
         OpenError::NoTopic(topic) => target.no_topic(&topic),
         OpenError::NoIdentity(source) if !source.is_retriable() => {
-            target.refused("start a producer", &source)
+            target.request_failure("start a producer", &source)
         }
-        OpenError::Unreachable(source) if !is_silent(&source) => target.silent(&[source]),
+        OpenError::Unreachable(source) if !is_silent(&source) => {
+            target.no_response_error(&[source])
+        }
         OpenError::NoIdentity(source) | OpenError::Unreachable(source) => {
             let message = format!(
                 "no majority of the brokers answers: no message was sent to topic {:?}",
@@ -191,7 +193,7 @@ enum TooLarge {
 impl ProduceRun {
     /// Returns an error message if the topic does not have the partition of `--partition`.
     fn new(args: &Args, producer: Producer) -> Result<Self, String> {
-        let partitions = producer.partitions();
+        let partitions = producer.partition_count();
         if let Some(partition) = args.partition.filter(|partition| *partition >= partitions) {
             let topic = &args.topic;
             return Err(format!(
@@ -221,7 +223,7 @@ impl ProduceRun {
         args: &Args,
         (target, mut source): (&Target, Source),
     ) -> Result<(), Failure> {
-        let mut leaderless = pin!(target.leaderless(&args.topic));
+        let mut leaderless = pin!(target.wait_for_leaderless(&args.topic));
         let mut ended = false;
         let mut held: Option<Bytes> = None;
         while !ended || held.is_some() || self.producer.is_busy() {
@@ -237,11 +239,11 @@ impl ProduceRun {
                 }
                 Some(event) = self.producer.next(), if busy => self.note(printer, event),
                 found = &mut leaderless, if busy => {
-                    if found.iter().any(|leaderless| self.producer.is_waiting_for(leaderless.partition)) {
+                    if found.iter().any(|leaderless| self.producer.has_pending_records(leaderless.partition)) {
                         self.leaderless = found;
                         return Ok(());
                     }
-                    leaderless.set(target.leaderless(&args.topic));
+                    leaderless.set(target.wait_for_leaderless(&args.topic));
                 }
             }
             if self.too_large.is_some() || self.invalid_line.is_some() {
@@ -291,14 +293,14 @@ impl ProduceRun {
     fn push(&mut self, args: &Args, line: &Bytes) -> bool {
         let record = args
             .record
-            .record(line)
-            .inspect_err(|error| self.invalid_line = Some(mistake::in_json(error)));
+            .parse_record(line)
+            .inspect_err(|error| self.invalid_line = Some(mistake::json_error_message(error)));
         let Ok(Some(record)) = record else {
             return true;
         };
-        let partition = args
-            .partition
-            .unwrap_or_else(|| record.choose_partition(self.number, self.producer.partitions()));
+        let partition = args.partition.unwrap_or_else(|| {
+            record.choose_partition(self.number, self.producer.partition_count())
+        });
         match self
             .producer
             .push(partition, record.as_new(), Instant::now())
@@ -320,7 +322,7 @@ impl ProduceRun {
             ProducerEvent::Failed(failed) => self.note_failure(printer, &failed),
             ProducerEvent::Unreachable(error) => self.trouble(printer, error.to_string()),
             ProducerEvent::Moved { partition, leader } => {
-                printer.detail(format!("partition {partition}: trying {leader}"));
+                printer.print_verbose(format!("partition {partition}: trying {leader}"));
             }
         }
     }
@@ -333,7 +335,7 @@ impl ProduceRun {
                 let large = TooLarge::Record { partition, bytes };
                 self.too_large.get_or_insert(large);
             }
-            (AttemptError::Code(code), records) if code.is_too_large() => printer.detail(format!(
+            (AttemptError::Code(code), records) if code.is_too_large() => printer.print_verbose(format!(
                 "partition {partition}: a batch of {records} records is too large ({bytes} bytes); \
                  splitting it"
             )),
@@ -341,7 +343,7 @@ impl ProduceRun {
             // `--verbose` only, or as the cause if the producer gives up.
             (AttemptError::Code(ErrorCode::OUT_OF_ORDER_SEQUENCE), _) => {
                 let trouble = format!("partition {partition}: {}", failed.error);
-                printer.detail(format!("{trouble}; retrying"));
+                printer.print_verbose(format!("{trouble}; retrying"));
                 self.last_trouble = Some(trouble);
             }
             (error, _) => self.trouble(printer, format!("partition {partition}: {error}")),
@@ -355,7 +357,7 @@ impl ProduceRun {
             tally.first = tally.first.or(Some(base));
             tally.last = Some(base + i64::from(ack.range.records) - 1);
         }
-        printer.detail(format!(
+        printer.print_verbose(format!(
             "partition {}: {} records acked by {}",
             ack.range.partition, ack.range.records, ack.broker
         ));
@@ -367,7 +369,7 @@ impl ProduceRun {
             .last_message_at
             .is_none_or(|at| at.elapsed() > MESSAGE_INTERVAL)
         {
-            printer.say(format!("{trouble}; retrying"));
+            printer.print_progress(format!("{trouble}; retrying"));
             self.last_message_at = Some(Instant::now());
         }
         self.last_trouble = Some(trouble);
@@ -381,7 +383,7 @@ impl ProduceRun {
     ) -> CommandResult {
         let data = self.data(args);
         if let Some(large) = self.too_large {
-            let acked = counted(self.acked(), "message");
+            let acked = format_count(self.acked(), "message");
             return Err(large
                 .failure(&args.topic, limit.as_deref())
                 .fact(format!(
@@ -397,10 +399,10 @@ impl ProduceRun {
             );
             let failure = Failure::new(Exit::Failed, "NOT_DELIVERED", message).with_data(data);
             if !self.leaderless.is_empty() {
-                let cause = no_leader(&self.leaderless);
+                let cause = no_leader_message(&self.leaderless);
                 return Err(failure
                     .fact(format!("caused by: {cause}"))
-                    .hint(target.replicas_down()));
+                    .hint(target.replicas_down_hint()));
             }
             return Err(match self.last_trouble {
                 Some(trouble) => failure.fact(format!("caused by: {trouble}")),
@@ -408,13 +410,13 @@ impl ProduceRun {
             }
             .hint(target.status_hint()));
         }
-        let acked = format!("{} acked", counted(self.number, "message"));
+        let acked = format!("{} acked", format_count(self.number, "message"));
         if let Some(why) = &self.invalid_line {
             return Err(Failure::usage(format!("line {}: {why}", self.lines))
                 .fact(format!("{acked} before it; later records were not sent"))
                 .with_data(data));
         }
-        printer.say(acked);
+        printer.print_progress(acked);
         Ok(Outcome::new(data))
     }
 
@@ -475,7 +477,9 @@ impl TooLarge {
 }
 
 async fn topic_limit(args: &Args, target: &Target) -> Option<String> {
-    let (admin, _) = bootstrap::any(&target.brokers, ANSWER_TIMEOUT).await.ok()?;
+    let (admin, _) = bootstrap::connect_any(&target.brokers, ANSWER_TIMEOUT)
+        .await
+        .ok()?;
     let configs = admin.topic_configs(&args.topic).await.ok()?;
     configs
         .into_iter()

@@ -47,7 +47,7 @@ fn header(text: &str) -> Result<Header, &'static str> {
 impl RecordArgs {
     /// Converts one input line of the `produce` command to a record. With `--format json`, returns `None` for a blank
     /// line, and fails if the line does not describe a record.
-    pub fn record(&self, line: &Bytes) -> serde_json::Result<Option<InputRecord>> {
+    pub fn parse_record(&self, line: &Bytes) -> serde_json::Result<Option<InputRecord>> {
         let mut record = match self.format {
             LineFormat::Json if line.trim_ascii().is_empty() => return Ok(None),
             LineFormat::Json => InputRecord::from_json(line)?,

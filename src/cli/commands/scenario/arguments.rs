@@ -5,12 +5,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cli::commands::bench::acks_words;
+use crate::cli::commands::bench::acks_parser;
 use crate::cli::context::cluster_options::ClusterOptions;
-use crate::cli::context::duration::lasting;
+use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::output::outcome::Failure;
 use crate::client::producer::Acks;
-use crate::model::{Engine, defaults, show_duration, similar};
+use crate::model::{Engine, closest_match, defaults, show_duration};
 use crate::scenarios::catalog;
 use crate::scenarios::report::SkippedScenario;
 use crate::scenarios::runner::{RunPlan, Scenario};
@@ -88,7 +88,7 @@ pub struct Args {
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
     /// Duration of the scenario chaos [default: 30s]
-    #[arg(long = "for", value_name = "DURATION", value_parser = lasting)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_fault_duration)]
     lasting: Option<Duration>,
     /// Records per phase; for topic-replication, records to send
     #[arg(long, default_value_t = defaults::SCENARIO_MESSAGES, value_name = "N",
@@ -108,7 +108,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE", requires = "bootstrap")]
     pub fault_commands: Option<PathBuf>,
     /// Required acknowledgements; with 1, other engines may lose records
-    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_words())]
+    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_parser())]
     pub acks: Acks,
     #[command(flatten)]
     pub options: ClusterOptions,
@@ -123,7 +123,7 @@ pub struct Args {
 fn unknown(name: &str, error: &impl ToString) -> Failure {
     let failure = Failure::usage(error.to_string());
     let names = catalog::ALL.iter().map(|scenario| scenario.name);
-    let suggestion = similar(name, names.chain(["all"]));
+    let suggestion = closest_match(name, names.chain(["all"]));
     let suggestion = suggestion.map(|name| format!("did you mean {name}?"));
     suggestion.into_iter().fold(failure, Failure::hint)
 }
@@ -141,11 +141,14 @@ fn check_file(file: &Path) -> std::io::Result<()> {
 impl Args {
     /// Returns the scenarios named on the command line, without duplicates. The name `all` expands to the scenarios
     /// that can run with the cluster and options in `plan`. Fails on an unknown name.
-    pub fn chosen(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
+    pub fn selected_scenarios(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
         let mut chosen = Vec::new();
         for name in &self.names {
             match name.as_str() {
-                "all" => chosen.extend(self.all().filter(|one| one.obstacle(plan).is_none())),
+                "all" => chosen.extend(
+                    self.all()
+                        .filter(|one| one.why_not_runnable(plan).is_none()),
+                ),
                 name => {
                     let found = catalog::find(name);
                     chosen.push(found.map_err(|error| unknown(name, &error))?);
@@ -165,7 +168,7 @@ impl Args {
         let skipped = self.all().filter_map(|scenario| {
             let name = scenario.name;
             scenario
-                .obstacle(plan)
+                .why_not_runnable(plan)
                 .map(|why| SkippedScenario { name, why })
         });
         skipped.collect()
@@ -176,9 +179,11 @@ impl Args {
         all.filter(|scenario| self.extended || !scenario.is_extended)
     }
 
-    /// How long the scenario `chaos` runs. Fails if `--for` is given and `chosen` includes another scenario.
-    pub fn chaos_duration(&self, chosen: &[Scenario]) -> Result<Duration, Failure> {
-        let other = chosen.iter().find(|one| **one != catalog::chaos::SCENARIO);
+    /// How long the scenario `chaos` runs. Fails if `--for` is given and `scenarios` includes another scenario.
+    pub fn chaos_duration(&self, scenarios: &[Scenario]) -> Result<Duration, Failure> {
+        let other = scenarios
+            .iter()
+            .find(|one| **one != catalog::chaos::SCENARIO);
         match (self.lasting, other) {
             (Some(_), Some(other)) => {
                 let why = format!("--for applies only to chaos, not to {}", other.name);
@@ -237,7 +242,7 @@ impl Args {
     }
 
     /// Builds the `chronik-dev scenario` command line that runs `scenario` again with the same seed and options.
-    pub fn repeat(&self, scenario: Scenario, seed: u64, sizes: SizeChoice) -> String {
+    pub fn rerun_command(&self, scenario: Scenario, seed: u64, sizes: SizeChoice) -> String {
         let mut words = format!("chronik-dev scenario {} --seed {seed}", scenario.name);
         let mut add = |flag: &str, value: &dyn std::fmt::Display| {
             words.extend([" ", flag, " ", &value.to_string()]);
@@ -271,7 +276,7 @@ impl Args {
         if let Some(file) = &self.fault_commands {
             add("--fault-commands", &file.display());
         }
-        words + &self.options.engine.words()
+        words + &self.options.engine.command_line_suffix()
     }
 }
 
@@ -319,7 +324,7 @@ mod tests {
         assert_eq!(sizes("all", catalog::leader_failover::SCENARIO), [asked]);
         let own = "all --extended --size 100";
         assert_eq!(sizes(own, catalog::quorum_loss::SCENARIO), [asked]);
-        let repeat = args(all).repeat(catalog::quorum_loss::SCENARIO, 7, small);
+        let repeat = args(all).rerun_command(catalog::quorum_loss::SCENARIO, 7, small);
         let again = args(repeat.strip_prefix("chronik-dev scenario ").unwrap());
         assert_eq!(again.size, SMALL_SIZE);
         assert_eq!(again.options.set, [format!("{SEGMENTS}={SMALL_SEGMENTS}")]);
@@ -330,7 +335,7 @@ mod tests {
         let count = |words: &str| {
             let args = args(words);
             (
-                args.chosen(&plan(&args)).unwrap().len(),
+                args.selected_scenarios(&plan(&args)).unwrap().len(),
                 args.skipped(&plan(&args)).len(),
             )
         };
@@ -338,7 +343,7 @@ mod tests {
         assert_eq!(count("all --nodes 1"), (2, 5));
         assert_eq!(count("all --cluster dev"), (7, 0));
         let extended = args("all --extended --cluster dev");
-        let chosen = extended.chosen(&plan(&extended)).unwrap();
+        let chosen = extended.selected_scenarios(&plan(&extended)).unwrap();
         let runs = |name| chosen.iter().any(|scenario| scenario.name == name);
         assert!(runs("leader-failover") && !runs("disk-loss") && !runs("lost-responses"));
         assert_eq!(
@@ -351,7 +356,12 @@ mod tests {
 
     #[test]
     fn a_mistyped_scenario_name_gets_a_did_you_mean_hint() {
-        let hints = |name: &str| args(name).chosen(&plan(&args(name))).unwrap_err().hints;
+        let hints = |name: &str| {
+            args(name)
+                .selected_scenarios(&plan(&args(name)))
+                .unwrap_err()
+                .hints
+        };
         assert_eq!(hints("leader-failure"), ["did you mean leader-failover?"]);
         assert!(hints("xyz").is_empty());
     }
@@ -360,7 +370,7 @@ mod tests {
     fn only_the_chaos_scenario_accepts_a_duration_option() {
         let lasting = |words: &str| {
             let args = args(words);
-            args.chaos_duration(&args.chosen(&plan(&args)).unwrap())
+            args.chaos_duration(&args.selected_scenarios(&plan(&args)).unwrap())
         };
         assert_eq!(lasting("chaos --for 5s").unwrap(), Duration::from_secs(5));
         assert_eq!(lasting("chaos").unwrap(), defaults::CHAOS_LASTS);

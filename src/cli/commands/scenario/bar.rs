@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::ProgressBar;
 
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::progress::live_line;
+use crate::cli::output::render::progress::spinner;
 use crate::scenarios::workload::ProgressSnapshot;
 
 /// Interval at which the live line is redrawn and the scenario's current step is read.
@@ -27,7 +27,7 @@ impl ProgressLine {
     pub fn new(printer: &Printer) -> Self {
         Self {
             printer: printer.clone(),
-            live: printer.draws_progress().then(live_line),
+            live: printer.draws_progress().then(spinner),
             title: String::new(),
             step: String::new(),
             counted: (Duration::ZERO, 0),
@@ -36,7 +36,7 @@ impl ProgressLine {
     }
 
     /// Resets the progress line for a new scenario run, and sets its title.
-    pub fn title(&mut self, title: String) {
+    pub fn reset(&mut self, title: String) {
         self.title = title;
         self.step.clear();
         self.counted = (Duration::ZERO, 0);
@@ -86,14 +86,14 @@ impl ProgressLine {
             snapshot.elapsed.as_secs_f64(),
             snapshot.acked
         );
-        self.printer.say(self.printer.event_line(&line));
+        self.printer.print_progress(self.printer.event_line(&line));
     }
 
     /// Prints a permanent line of text above the progress indicator.
-    pub fn line(&self, text: &str) {
+    pub fn print_above(&self, text: &str) {
         match &self.live {
-            Some(live) => live.suspend(|| self.printer.say(text)),
-            None => self.printer.say(text),
+            Some(live) => live.suspend(|| self.printer.print_progress(text)),
+            None => self.printer.print_progress(text),
         }
     }
 }

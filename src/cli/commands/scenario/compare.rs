@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::bar::ProgressLine;
 use super::drive::run_with_progress;
-use super::result_collector::error;
+use super::result_collector::failure_of;
 use crate::cli::commands::bench;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::engine::{EngineArgs, EnginePaths};
@@ -20,7 +20,7 @@ use crate::scenarios::catalog;
 use crate::scenarios::metrics::Metric;
 use crate::scenarios::report::{Report, ScenarioReport};
 use crate::scenarios::runner::{RunPlan, Scenario, Target};
-use crate::supervisor::{ClusterName, LaunchRequest, TerminationSignals, sweep};
+use crate::supervisor::{ClusterName, LaunchRequest, TerminationSignals, remove_abandoned};
 
 const TIMES: [(&str, Metric); 4] = [
     ("formation", Metric::Formation),
@@ -72,7 +72,7 @@ struct EngineResult {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let mut plans = Vec::new();
     for name in &args.engine {
-        let engine = args.paths.installed(name)?;
+        let engine = args.paths.load_engine(name)?;
         let plan = RunPlan::new(Target::Fresh(defaults::NODES), engine, user_dirs());
         let runs = args.scenario.check(&plan);
         runs.map_err(|error| Failure::usage(format!("engine {name}: {error}")))?;
@@ -80,10 +80,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             engine: Some(name.clone()),
             paths: args.paths.clone(),
         };
-        plans.push((plan, options.words()));
+        plans.push((plan, options.command_line_suffix()));
     }
     // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
-    drop(sweep(&user_dirs()));
+    drop(remove_abandoned(&user_dirs()));
     let results = block_on(async {
         let (mut signals, mut results) = (termination_signals()?, Vec::new());
         for plan in plans {
@@ -98,7 +98,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         .iter()
         .map(|result| &result.report)
         .max_by_key(|report| report.conclusion());
-    Ok(match worst.and_then(error) {
+    Ok(match worst.and_then(failure_of) {
         Some(failure) => outcome
             .with_warnings(vec![failure.message.clone()])
             .with_error(failure),
@@ -132,7 +132,7 @@ async fn measure(
         }
         scenarios.push(ScenarioReport::new(title, vec![ran.report]));
     }
-    printer.say(format!("{name}: bench"));
+    printer.print_progress(format!("{name}: bench"));
     let (messages_per_s, memory_mb) = tokio::select! {
         measured = rate_and_memory(printer, plan.engine) => measured?,
         () = signals.next() => return Err(Failure::interrupted()),
@@ -155,16 +155,19 @@ async fn measure(
 async fn rate_and_memory(printer: &Printer, engine: Engine) -> Result<(f64, Option<u64>), Failure> {
     let name = ClusterName::unique("compare");
     let request = LaunchRequest {
-        timeout: engine.ready_within(),
+        timeout: engine.ready_timeout(),
         engine: Some(engine),
         ..LaunchRequest::ephemeral(name.clone())
     };
     let mut launched = launch::start(&request).await?;
-    let status = launched.ready(|_| ()).await?;
-    let (target, mut best) = (target::Target::of(Cluster { name }).await?, 0.0_f64);
+    let status = launched.wait_ready(|_| ()).await?;
+    let (target, mut best) = (
+        target::Target::from_cluster(Cluster { name }).await?,
+        0.0_f64,
+    );
     for _ in 0..BENCH_RUNS {
         best = best.max(
-            bench::with_defaults(printer, &target)
+            bench::run_with_defaults(printer, &target)
                 .await?
                 .messages_per_second(),
         );
@@ -208,7 +211,9 @@ fn table(scenario: Scenario, results: &[EngineResult]) -> String {
         let cells = results.iter().map(cell).map(or_dash);
         table.add_row([label.to_owned()].into_iter().chain(cells));
     };
-    row("verdict", &|result| Some(result.report.conclusion().word()));
+    row("verdict", &|result| {
+        Some(result.report.conclusion().uppercase_name())
+    });
     for (label, metric) in TIMES {
         row(label, &|result| {
             Some(format!("{:.2} s", result.millis(metric)? / 1e3))

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::arguments::{Args, SizeChoice};
 use super::bar::ProgressLine;
-use super::result_collector::{ResultCollector, line, timeline};
+use super::result_collector::{ResultCollector, result_line, timeline};
 use crate::cli::output::advice::command;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
@@ -21,39 +21,39 @@ use crate::scenarios::{ScenarioError, catalog};
 use crate::supervisor::TerminationSignals;
 
 /// Runs the scenarios in order. Fails if a run cannot be completed, or a report cannot be written.
-pub async fn drive(
+pub async fn run_scenarios(
     printer: &Printer,
     args: &Args,
     plan: RunPlan,
-    chosen: Vec<Scenario>,
+    scenarios: Vec<Scenario>,
 ) -> CommandResult {
     let mut signals = termination_signals()?;
 
     let mut results = ResultCollector::new(plan.seed, args.skipped(&plan));
     let mut bar = ProgressLine::new(printer);
-    'all: for scenario in chosen {
+    'all: for scenario in scenarios {
         let all_sizes = args.sizes(scenario);
         let runs = all_sizes.len();
         for (number, sizes) in all_sizes.into_iter().enumerate() {
             let plan = sizes.apply(of_run(args, &plan, (scenario, number, sizes)));
             let title = title(scenario, number, runs);
             if number == 0 {
-                bar.line(&header(scenario.name, printer.stderr));
+                bar.print_above(&header(scenario.name, printer.stderr));
             }
             let (ran, interrupted) =
                 run_with_progress((&plan, scenario), &title, &mut bar, &mut signals).await?;
             if scenario == catalog::chaos::SCENARIO {
-                bar.line(&timeline(&ran.report));
+                bar.print_above(&timeline(&ran.report));
             }
             results.add(args, scenario, ran)?;
             if interrupted {
-                results.interrupted();
+                results.record_interruption();
                 break 'all;
             }
         }
     }
     drop(bar);
-    Ok(results.conclude(printer))
+    Ok(results.into_outcome(printer))
 }
 
 /// Runs one scenario, and shows its progress in `bar` under `title`. Returns the result, and whether a signal such as
@@ -64,21 +64,21 @@ pub async fn run_with_progress(
     bar: &mut ProgressLine,
     signals: &mut TerminationSignals,
 ) -> Result<(RunResult, bool), Failure> {
-    bar.title(title.to_owned());
+    bar.reset(title.to_owned());
     let (stop, stopped) = watch::channel(false);
     let current_recorder = CurrentRecorder::new(None);
     let mut running = pin!(run(plan, scenario, stopped, &current_recorder));
     let ran: RunResult = loop {
         tokio::select! {
-            ran = &mut running => break ran.map_err(|error| failure(&plan.target, error))?,
+            ran = &mut running => break ran.map_err(|error| to_failure(&plan.target, error))?,
             () = signals.next() => drop(stop.send_replace(true)),
             () = ProgressLine::tick() => {}
         }
         if let Some(recorder) = &*current_recorder.borrow() {
-            bar.show(&recorder.glance());
+            bar.show(&recorder.progress_snapshot());
         }
     };
-    bar.line(&line(title, &ran.report));
+    bar.print_above(&result_line(title, &ran.report));
     Ok((ran, *stop.borrow()))
 }
 
@@ -102,7 +102,7 @@ fn of_run(
     };
     RunPlan {
         seed,
-        repeat: args.repeat(scenario, seed, sizes),
+        repeat: args.rerun_command(scenario, seed, sizes),
         keep: args.report.as_ref().map(keep),
         ..plan.clone()
     }
@@ -119,7 +119,7 @@ fn no_broker_hint(target: &Target) -> String {
 }
 
 /// Converts the error that aborted a scenario into a CLI error with an exit code and hints.
-pub fn failure(target: &Target, error: ScenarioError) -> Failure {
+pub fn to_failure(target: &Target, error: ScenarioError) -> Failure {
     match error {
         ScenarioError::Control(error) => error.into(),
         ScenarioError::Unsupported(why) => Failure::usage(why),

@@ -21,7 +21,7 @@ use crate::client::bootstrap;
 use crate::model::{Capability, Engine, Settings};
 use crate::scenarios::runner::{RunPlan, Target};
 use crate::scenarios::{FaultCommands, catalog, machine};
-use crate::supervisor::{locate, sweep};
+use crate::supervisor::{load_spec, remove_abandoned};
 
 pub use arguments::Args;
 
@@ -41,24 +41,24 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     plan.size = args.size as usize;
     plan.seed = args.seed.unwrap_or(plan.seed);
     // Mistakes in the arguments are reported before a cluster that does not answer.
-    args.chaos_duration(&args.chosen(&plan)?)?;
+    args.chaos_duration(&args.selected_scenarios(&plan)?)?;
     args.check_outputs()?;
     let target = plan.target.clone();
-    let refused = |error| drive::failure(&target, error);
+    let refused = |error| drive::to_failure(&target, error);
     block_on(async { plan.measure_target().await.map_err(refused) })?;
-    let chosen = args.chosen(&plan)?;
+    let chosen = args.selected_scenarios(&plan)?;
     chosen
         .iter()
         .try_for_each(|scenario| scenario.check(&plan))
         .map_err(refused)?;
     plan.lasting = args.chaos_duration(&chosen)?;
     // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
-    drop(sweep(&user_dirs()));
+    drop(remove_abandoned(&user_dirs()));
     // With `--bootstrap`, the disks of the brokers cannot be measured.
     if plan.target.is_supervised() {
         plan.sync_p50 = machine::sync_p50(&user_dirs().temp).ok();
     }
-    block_on(drive::drive(printer, args, plan, chosen))
+    block_on(drive::run_scenarios(printer, args, plan, chosen))
 }
 
 fn settings(args: &Args, plan: &RunPlan) -> Result<Settings, Failure> {
@@ -69,7 +69,7 @@ fn settings(args: &Args, plan: &RunPlan) -> Result<Settings, Failure> {
             .check_against(None)
             .map(|()| Settings::default()),
         Target::Named(name) => {
-            let spec = locate(&user_dirs(), name)?;
+            let spec = load_spec(&user_dirs(), name)?;
             args.options.check_against(Some(&spec))?;
             // Only the settings of another engine can allow a loss.
             Ok(if spec.engine.has(Capability::OwnSettings) {
@@ -90,7 +90,7 @@ fn engine(printer: &Printer, args: &Args) -> Result<Engine, Failure> {
         .spec()?
         .engine;
         if let Some(name) = name
-            && engine::remote(name)?.name() != engine.name()
+            && engine::load_remote(name)?.name() != engine.name()
         {
             let message = format!(
                 "cluster {cluster} runs engine {}, not {name}",
@@ -101,14 +101,18 @@ fn engine(printer: &Printer, args: &Args) -> Result<Engine, Failure> {
         return Ok(engine);
     }
     if args.bootstrap.is_none() {
-        return Ok(args.options.engine.installed(printer)?.unwrap_or_default());
+        return Ok(args
+            .options
+            .engine
+            .selected_engine(printer)?
+            .unwrap_or_default());
     }
     let default = if args.fault_commands.is_some() {
         "kafka"
     } else {
         Engine::OWN_NAME
     };
-    engine::remote(name.unwrap_or(default))
+    engine::load_remote(name.unwrap_or(default))
 }
 
 async fn target(printer: &Printer, args: &Args, engine: &Engine) -> Result<Target, Failure> {

@@ -8,7 +8,7 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
 use crate::scenarios::checker::Conclusion;
 use crate::scenarios::report::{
-    self, Report, RunReport, ScenarioReport, SkippedScenario, data, junit,
+    self, Report, RunReport, ScenarioReport, SkippedScenario, json_summary, junit,
 };
 use crate::scenarios::runner::{RunResult, Scenario};
 
@@ -35,11 +35,17 @@ impl ResultCollector {
 
     /// Adds a run's result, and rewrites the report and the JUnit file if they were requested. Fails on a write
     /// error.
-    pub fn add(&mut self, args: &Args, scenario: Scenario, ran: RunResult) -> Result<(), Failure> {
+    pub fn add(
+        &mut self,
+        args: &Args,
+        scenario: Scenario,
+        run_result: RunResult,
+    ) -> Result<(), Failure> {
         let name = scenario.name;
         let named = |warning: String| format!("{name}: {warning}");
-        self.warnings.extend(ran.warnings.into_iter().map(named));
-        self.file(name, ran.report);
+        self.warnings
+            .extend(run_result.warnings.into_iter().map(named));
+        self.file(name, run_result.report);
         if let Some(directory) = &args.report {
             let written = report::write(directory, &self.report);
             let doing = || format!("cannot write the report in {}", directory.display());
@@ -64,18 +70,18 @@ impl ResultCollector {
     }
 
     /// Notes in the report that the user stopped the command early.
-    pub fn interrupted(&mut self) {
+    pub fn record_interruption(&mut self) {
         self.report.interrupted = true;
     }
 
     /// Returns the outcome of the `scenario` command: the summary of all runs, the warnings and any failure. Prints
     /// nothing; `printer` only supplies the text style.
-    pub fn conclude(self, printer: &Printer) -> Outcome {
+    pub fn into_outcome(self, printer: &Printer) -> Outcome {
         let report = &self.report;
         let text = render::summary::text(report, printer.stdout);
-        let outcome = Outcome::new(data(report)).with_text(text);
+        let outcome = Outcome::new(json_summary(report)).with_text(text);
         let outcome = outcome.with_warnings(self.warnings);
-        match error(report) {
+        match failure_of(report) {
             Some(failure) => outcome.with_error(failure),
             None => outcome,
         }
@@ -83,7 +89,7 @@ impl ResultCollector {
 }
 
 /// The CLI error for the report's conclusion, with commands that repeat the runs. `None` if all scenarios passed.
-pub fn error(report: &Report) -> Option<Failure> {
+pub fn failure_of(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
     // bug (70) has already ended the command with a [`Failure`].
@@ -125,12 +131,12 @@ fn why(scenario: &ScenarioReport) -> String {
 }
 
 /// Formats the result, title and duration of a scenario run as one line.
-pub fn line(title: &str, run: &RunReport) -> String {
+pub fn result_line(title: &str, run: &RunReport) -> String {
     let conclusion = run.conclusion;
     format!(
         "{} {} {title} ({:.2}s)",
-        conclusion.sign(),
-        conclusion.word(),
+        conclusion.emoji(),
+        conclusion.uppercase_name(),
         run.took.as_secs_f64()
     )
 }
@@ -160,11 +166,11 @@ mod tests {
             (Conclusion::Fail, 1),
             (Conclusion::Unknown, 7),
         ] {
-            assert_eq!(error(&report).unwrap().exit.code(), code);
+            assert_eq!(failure_of(&report).unwrap().exit.code(), code);
             let scenarios = &mut report.scenarios;
             scenarios.retain(|scenario| scenario.conclusion() != conclusion);
             report.interrupted = false;
         }
-        assert!(error(&report).is_none());
+        assert!(failure_of(&report).is_none());
     }
 }

@@ -12,7 +12,7 @@ use crate::cli::output::printer::Printer;
 use crate::client::admin::{Admin, ConfigEntry, NewTopic};
 use crate::client::{CallError, ErrorCode, bootstrap};
 use crate::model::configs::check_topic_config;
-use crate::model::{TopicId, defaults, similar};
+use crate::model::{TopicId, closest_match, defaults};
 
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
@@ -160,16 +160,18 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
         };
         match create_one(&target, &admin, topic).await {
             Ok(id) => {
-                printer.say(format!("created topic {name}"));
+                printer.print_progress(format!("created topic {name}"));
                 topics.push(
                     json!({ "name": name, "id": id.map(|id| id.to_string()), "created": true }),
                 );
             }
             Err(error) if args.if_not_exists && error.code() == Some(ErrorCode::TOPIC_EXISTS) => {
-                printer.say(format!("topic {name} exists"));
+                printer.print_progress(format!("topic {name} exists"));
                 topics.push(json!({ "name": name, "id": null, "created": false }));
             }
-            Err(error) => failures.push(target.refused(&format!("create topic {name:?}"), &error)),
+            Err(error) => {
+                failures.push(target.request_failure(&format!("create topic {name:?}"), &error))
+            }
         }
     }
     if let Some(failure) = failures
@@ -219,10 +221,10 @@ async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
         .suggest_topic(name, target.require_topic(name).await)
         .await?;
     let is_allowed = target
-        .admin(&format!("empty topic {name:?}"), async |admin| {
-            for (partition, range) in admin.ranges(name, None).await? {
+        .run_admin(&format!("empty topic {name:?}"), async |admin| {
+            for (partition, range) in admin.offset_ranges(name, None).await? {
                 match admin
-                    .leader(name, partition)
+                    .connect_to_leader(name, partition)
                     .await?
                     .delete_records(name, partition, range.end)
                     .await
@@ -242,11 +244,11 @@ async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
             "REFUSED",
             format!("the cleanup policy of topic {name:?} does not allow deleting records"),
         )
-        .hint(target.command(&format!(
+        .hint(target.command_line(&format!(
             "topic alter {name} --config cleanup.policy=compact,delete"
         ))));
     }
-    printer.say(format!("emptied topic {name}"));
+    printer.print_progress(format!("emptied topic {name}"));
     Ok(Outcome::new(json!({ "name": name })))
 }
 
@@ -284,7 +286,7 @@ async fn alter(printer: &Printer, args: &AlterArgs) -> CommandResult {
     let admin = controller(&target).await?;
     let altered = change(&target, &admin, args).await;
     target.suggest_topic(&args.name, altered).await?;
-    printer.say(format!("changed topic {}", args.name));
+    printer.print_progress(format!("changed topic {}", args.name));
     Ok(Outcome::new(json!({ "name": args.name }))
         .with_warnings(config_notes(&args.changes.config, &target).collect()))
 }
@@ -292,7 +294,7 @@ async fn alter(printer: &Printer, args: &AlterArgs) -> CommandResult {
 /// Changes the settings first, because this step can be repeated if the second one fails.
 async fn change(target: &Target, admin: &Admin, args: &AlterArgs) -> Result<(), Failure> {
     let doing = format!("change topic {:?}", args.name);
-    let refused = |error: CallError| target.refused(&doing, &error);
+    let refused = |error: CallError| target.request_failure(&doing, &error);
     let TopicChanges {
         partitions,
         config,
@@ -324,7 +326,7 @@ fn check_reset(reset: &[String], known: &[ConfigEntry]) -> Result<(), Failure> {
         return Ok(());
     };
     let failure = Failure::usage(format!("there is no topic setting {unknown:?}"));
-    let hint = similar(unknown, names()).map(|name| format!("did you mean {name}?"));
+    let hint = closest_match(unknown, names()).map(|name| format!("did you mean {name}?"));
     Err(hint.into_iter().fold(failure, Failure::hint))
 }
 
@@ -333,19 +335,19 @@ async fn delete(printer: &Printer, args: &TopicArg) -> CommandResult {
     let admin = controller(&target).await?;
     let doing = format!("delete topic {:?}", args.name);
     let deleted = admin.delete_topic(&args.name).await;
-    let deleted = deleted.map_err(|error| target.refused(&doing, &error));
+    let deleted = deleted.map_err(|error| target.request_failure(&doing, &error));
     target.suggest_topic(&args.name, deleted).await?;
-    printer.say(format!("deleted topic {}", args.name));
+    printer.print_progress(format!("deleted topic {}", args.name));
     Ok(Outcome::new(json!({ "name": args.name })))
 }
 
 async fn controller(target: &Target) -> Result<Admin, Failure> {
-    let found = bootstrap::controller(&target.brokers, TIMEOUT).await;
+    let found = bootstrap::connect_to_controller(&target.brokers, TIMEOUT).await;
     found.map_err(|error| target.unreachable(&error))
 }
 
 async fn any(target: &Target) -> Result<Admin, Failure> {
-    let found = bootstrap::any(&target.brokers, TIMEOUT).await;
+    let found = bootstrap::connect_any(&target.brokers, TIMEOUT).await;
     Ok(found.map_err(|error| target.unreachable(&error))?.0)
 }
 

@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 pub(super) async fn list(printer: &Printer, args: &List) -> CommandResult {
     let target = args.target.resolve(printer).await?;
     let view = any(&target).await?.metadata(None).await;
-    let view = view.map_err(|error| target.refused("list the topics", &error))?;
+    let view = view.map_err(|error| target.request_failure("list the topics", &error))?;
     if view.topics.is_empty() {
-        let create = target.command("topic create NAME");
-        printer.say(format!("no topics; {create} creates one"));
+        let create = target.command_line("topic create NAME");
+        printer.print_progress(format!("no topics; {create} creates one"));
     }
     let data: Vec<Value> = view.topics.iter().map(summary).collect();
     Ok(Outcome::new(Value::Array(data)).with_text(list_text(&view.topics)))
@@ -64,7 +64,7 @@ fn list_text(topics: &[TopicView]) -> String {
 pub(super) async fn describe(printer: &Printer, args: &TopicArg) -> CommandResult {
     let target = args.target.resolve(printer).await?;
     let admin = any(&target).await?;
-    let refused = |error: CallError| target.refused("describe the topic", &error);
+    let refused = |error: CallError| target.request_failure("describe the topic", &error);
     let view = admin.metadata(Some(&[&args.name])).await.map_err(refused)?;
     let topic = view.topic(&args.name);
     let topic = topic.filter(|topic| topic.error.is_none());

@@ -19,7 +19,7 @@ pub enum DashboardCommand {
 
 impl DashboardCommand {
     /// The arguments of the equivalent `chronik-dev` command, without `--cluster`.
-    pub fn words(&self) -> String {
+    pub fn cli_arguments(&self) -> String {
         match self {
             Self::Act(action, node) => format!("{action} {}", node.0),
             Self::Isolate { node, others } => {
@@ -32,12 +32,12 @@ impl DashboardCommand {
     }
 
     /// The equivalent `chronik-dev` command line.
-    pub fn command(&self, cluster: &str) -> String {
+    pub fn command_line(&self, cluster: &str) -> String {
         match self {
             // Without `--cluster`, `chronik-dev scenario` starts a new cluster. So the option is
             // needed even for `dev`.
-            Self::Run(_) => format!("chronik-dev {} --cluster {cluster}", self.words()),
-            _ => command(cluster, &self.words()),
+            Self::Run(_) => format!("chronik-dev {} --cluster {cluster}", self.cli_arguments()),
+            _ => command(cluster, &self.cli_arguments()),
         }
     }
 }
@@ -66,7 +66,7 @@ mod tests {
                 "chronik-dev scenario leader-failover --cluster dev",
             ),
         ] {
-            assert_eq!(command.command(cluster), line);
+            assert_eq!(command.command_line(cluster), line);
         }
     }
 }

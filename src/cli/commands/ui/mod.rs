@@ -44,44 +44,46 @@ pub struct Args {
 /// Shows the dashboard. Fails without a terminal, or if the cluster is not running.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
-    need_terminal(printer, &cluster)?;
-    watch(printer, &cluster)
+    require_terminal(printer, &cluster)?;
+    open_dashboard(printer, &cluster)
 }
 
 /// Checks that the dashboard can be drawn. Fails unless stdout is a terminal that supports control codes and the output
 /// format is text. `cluster` is used only for the error's hint.
-pub fn need_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure> {
-    if printer.stdout.live() && printer.format == Format::Text {
+pub fn require_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure> {
+    if printer.stdout.can_redraw() && printer.format == Format::Text {
         return Ok(());
     }
     let message = "the dashboard needs a terminal that supports control codes";
-    Err(Failure::usage(message).hint(cluster.command("status -w")))
+    Err(Failure::usage(message).hint(cluster.command_line("status -w")))
 }
 
 /// Opens the terminal dashboard for a running cluster. Closing the dashboard does not stop the cluster. Fails if the
 /// cluster is not running, or the terminal is unusable.
-pub fn watch(printer: &Printer, cluster: &Cluster) -> CommandResult {
+pub fn open_dashboard(printer: &Printer, cluster: &Cluster) -> CommandResult {
     block_on(async {
         // If the cluster is not running, fail before the dashboard takes over the screen.
         cluster.connect().await?;
         shell::run(cluster.name.clone(), theme(printer), None).await?;
-        Ok(Outcome::printed())
+        Ok(Outcome::already_printed())
     })
 }
 
 /// Opens the terminal dashboard for the cluster that the `up --ui` command has launched. On quitting, the user chooses
 /// whether to stop the cluster. Returns an error if the cluster fails, or the terminal is unusable.
-pub async fn own(
+pub async fn run_after_launch(
     printer: &Printer,
     cluster: &Cluster,
-    launched: SupervisorProcess,
+    supervisor: SupervisorProcess,
 ) -> CommandResult {
     let name = cluster.name.clone();
-    match shell::run(name, theme(printer), Some(launched)).await? {
+    match shell::run(name, theme(printer), Some(supervisor)).await? {
         ExitReason::Quit(QuitChoice::Detach, Some(owned)) => detach(printer, cluster, *owned).await,
         ExitReason::Quit(QuitChoice::Stop, Some(owned)) => stop(printer, cluster, *owned).await,
         ExitReason::ClusterEnded(Some(error)) => Err((*error).into()),
-        ExitReason::Quit(_, None) | ExitReason::ClusterEnded(None) => Ok(Outcome::printed()),
+        ExitReason::Quit(_, None) | ExitReason::ClusterEnded(None) => {
+            Ok(Outcome::already_printed())
+        }
     }
 }
 
@@ -96,32 +98,32 @@ fn theme(printer: &Printer) -> Theme {
 /// Detaches from the cluster, like `up -d`. Prints the READY line if the cluster was ready.
 async fn detach(printer: &Printer, cluster: &Cluster, owned: OwnedCluster) -> CommandResult {
     launch::detach(owned.launched).await?;
-    let (name, down) = (&cluster.name, cluster.command("down"));
-    printer.say(format!("cluster {name} keeps running; {down} stops it"));
+    let (name, down) = (&cluster.name, cluster.command_line("down"));
+    printer.print_progress(format!("cluster {name} keeps running; {down} stops it"));
     let Some(status) = owned.ready else {
-        let up = cluster.command("up -d");
-        printer.say(format!("it is not ready yet; {up} waits for it"));
-        return Ok(Outcome::printed());
+        let up = cluster.command_line("up -d");
+        printer.print_progress(format!("it is not ready yet; {up} waits for it"));
+        return Ok(Outcome::already_printed());
     };
-    Ok(launch::reached(&status))
+    Ok(launch::ready_outcome(&status))
 }
 
 /// Stops the cluster, like the first Ctrl-C in `up`. The next Ctrl-C kills the nodes.
 async fn stop(printer: &Printer, cluster: &Cluster, owned: OwnedCluster) -> CommandResult {
     let mut signals = termination_signals()?;
     let name = &cluster.name;
-    printer.say(format!(
+    printer.print_progress(format!(
         "stopping cluster {name}; Ctrl-C kills its nodes at once"
     ));
     let next = async || signals.next().await;
     let stopped = owned.launched.stop_or_kill(next).await?;
-    printer.say("all nodes stopped");
+    printer.print_progress("all nodes stopped");
     if owned.ready.is_none() {
         let message = "interrupted before it was ready";
         return Err(ControlError::new(ControlErrorCode::Interrupted, message).into());
     }
     Ok(match stopped {
-        StopOutcome::Graceful => Outcome::printed(),
-        StopOutcome::Hurried => Outcome::printed().with_exit(Exit::Interrupted),
+        StopOutcome::Graceful => Outcome::already_printed(),
+        StopOutcome::Hurried => Outcome::already_printed().with_exit(Exit::Interrupted),
     })
 }

@@ -14,8 +14,8 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::tables;
 use crate::supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, locate, refuse_contradiction,
-    stuck_groups,
+    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, check_option_conflicts,
+    load_spec, stuck_groups,
 };
 
 /// One of our own nodes that runs and is not ready after this time waits for the end of a network fault.
@@ -32,18 +32,18 @@ pub async fn attach(
 ) -> CommandResult {
     let deadline = Instant::now() + request.timeout;
     let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
-    refuse_contradiction(&user_dirs(), request)
+    check_option_conflicts(&user_dirs(), request)
         .map_err(|error| error.with_advice(&request.cluster))?;
-    printer.say(format!("cluster {} is already running", request.cluster));
+    printer.print_progress(format!("cluster {} is already running", request.cluster));
     let before = without_stopping_nodes(&handle, deadline).await?;
     for node in &before.nodes {
         match node.state {
-            NodeState::Exited => printer.say(format!("starting {}", node.name)),
-            NodeState::Paused => printer.say(format!("resuming {}", node.name)),
+            NodeState::Exited => printer.print_progress(format!("starting {}", node.name)),
+            NodeState::Paused => printer.print_progress(format!("resuming {}", node.name)),
             _ => {}
         }
     }
-    let loss = handle.dir().loss_of_all_data();
+    let loss = handle.dir().data_loss_warning();
     handle.start_all().await?;
     let status = until_ready(&handle, args, deadline).await?;
     let warnings = not_ready(&status)
@@ -60,7 +60,7 @@ async fn without_stopping_nodes(
     deadline: Instant,
 ) -> Result<ClusterStatus, Failure> {
     loop {
-        let status = handle.nodes().await?;
+        let status = handle.quick_status().await?;
         let is_stopping = |node: &NodeView| node.state == NodeState::Stopping;
         if !status.nodes.iter().any(is_stopping) || Instant::now() > deadline {
             return Ok(status);
@@ -76,7 +76,7 @@ async fn until_ready(
 ) -> Result<ClusterStatus, Failure> {
     let (began, engine) = (
         Instant::now(),
-        locate(&user_dirs(), &args.cluster.named()?.name)?.engine,
+        load_spec(&user_dirs(), &args.cluster.named_cluster()?.name)?.engine,
     );
     // The dashboard shows what is not ready.
     let wait = if args.ui {
@@ -85,8 +85,8 @@ async fn until_ready(
         args.wait
     };
     loop {
-        let mut status = handle.nodes().await?;
-        let required = wait.required(status.nodes.len());
+        let mut status = handle.quick_status().await?;
+        let required = wait.required_count(status.nodes.len());
         let seems_ready = status.ready_nodes() >= required;
         if seems_ready && required > 0 {
             handle.confirm_ready(&mut status, &engine).await;
@@ -144,7 +144,7 @@ async fn too_few_ready(status: &ClusterStatus) -> Failure {
         status.nodes.len()
     );
     let error = ControlError::new(ControlErrorCode::NotReady, message);
-    let mut error = not_ready(status).fold(error, ControlError::fact);
+    let mut error = not_ready(status).fold(error, ControlError::with_detail);
     if has_lasting_link_fault(status) {
         let heal = command(&status.cluster, "net heal");
         error = error.hint(format!("{heal} ends the network faults"));
@@ -163,7 +163,7 @@ async fn too_few_ready(status: &ClusterStatus) -> Failure {
 /// Returns a warning if the running cluster does not use the requested settings or direct links.
 /// The warning contains the commands that restart the cluster with them.
 fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
-    let spec = locate(&user_dirs(), &request.cluster).ok()?;
+    let spec = load_spec(&user_dirs(), &request.cluster).ok()?;
     let sets = request.settings.missing_in(&spec.settings);
     let mut words: Vec<String> = sets
         .map(|(key, value)| format!("--set {key}={value}"))

@@ -20,7 +20,7 @@ pub fn plan(request: &LaunchRequest) -> CommandResult {
         "directory": plan.directory.as_ref().map(ClusterDir::path),
         "links": plan.links,
         "settings": request.settings,
-        "ports": tables::planned(&plan.ports),
+        "ports": tables::port_plan_json(&plan.ports),
     });
     let text = plan_text(request, &plan);
     Ok(Outcome::new(data)

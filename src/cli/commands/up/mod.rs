@@ -17,7 +17,7 @@ use super::ui;
 use crate::cli::context::client_options::ClientArgs;
 use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
-use crate::cli::context::launch::{ReadyCluster, detach, ready_line, start, with_project};
+use crate::cli::context::launch::{ReadyCluster, detach, ready_line, start, start_with_project};
 use crate::cli::context::project::{Project, refuse_other_project};
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
@@ -28,7 +28,8 @@ use crate::model::parse_duration;
 use crate::ports::{PlanPolicy, SearchPortUse};
 use crate::supervisor::{
     AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
-    LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, find, locate, supervise, sweep,
+    LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, find, load_spec,
+    remove_abandoned, supervise,
 };
 use attach::attach;
 
@@ -105,12 +106,12 @@ pub struct Args {
 /// Starts a cluster, or attaches to a running one. Fails if an option is invalid, or the cluster does not
 /// become ready.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let project = Arc::new(args.options.project()?);
+    let project = Arc::new(args.options.load_project()?);
     let request = args.request(printer, &project)?;
     if let Some(path) = &project.path {
         refuse_other_project(&request.cluster, path)?;
     }
-    let cluster = args.cluster.named()?;
+    let cluster = args.cluster.named_cluster()?;
     if args.dry_run {
         return dry_run::plan(&request);
     }
@@ -122,11 +123,11 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         printer.warn("warning: --listen-containers=0.0.0.0 opens ports on all addresses, without authentication");
     }
     if args.ui {
-        ui::need_terminal(printer, &cluster)?;
+        ui::require_terminal(printer, &cluster)?;
     }
-    if let Ok(removed) = sweep(&user_dirs()) {
+    if let Ok(removed) = remove_abandoned(&user_dirs()) {
         for name in removed {
-            printer.say(format!(
+            printer.print_progress(format!(
                 "removed ephemeral cluster {name}, whose supervisor no longer runs"
             ));
         }
@@ -134,7 +135,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if is_running(&request) {
         let attached = block_on(attach(printer, args, &request, &project));
         match attached {
-            Ok(ready) if args.ui => return ui::watch(printer, &cluster).map(|_left| ready),
+            Ok(ready) if args.ui => {
+                return ui::open_dashboard(printer, &cluster).map(|_left| ready);
+            }
             Err(failure) if failure.code == ControlErrorCode::NotRunning.as_str() => {}
             attached => return attached,
         }
@@ -147,13 +150,13 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.ui {
         return block_on(async {
             let launched = if project.path.is_some() {
-                let (launched, ready) = with_project(printer, &request, &project).await?;
-                ready.warn(printer);
+                let (launched, ready) = start_with_project(printer, &request, &project).await?;
+                ready.print_warnings(printer);
                 launched
             } else {
                 start(&request).await?
             };
-            ui::own(printer, &cluster, launched).await
+            ui::run_after_launch(printer, &cluster, launched).await
         });
     }
     if args.detach {
@@ -191,9 +194,12 @@ async fn until_gone(request: &LaunchRequest) -> Result<(), Failure> {
 
 impl Args {
     fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
-        let (mut options, cluster) = (self.options.or_from(project), self.cluster.named()?.name);
-        let engine = options.engine.installed(printer)?;
-        let stored = || Some(locate(&user_dirs(), &cluster).ok()?.engine);
+        let (mut options, cluster) = (
+            self.options.or_from(project),
+            self.cluster.named_cluster()?.name,
+        );
+        let engine = options.engine.selected_engine(printer)?;
+        let stored = || Some(load_spec(&user_dirs(), &cluster).ok()?.engine);
         let running = engine.clone().or_else(stored).unwrap_or_default();
         let like = self
             .clients
@@ -207,7 +213,7 @@ impl Args {
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
             direct_clients: false,
-            containers: self.clients.containers()?,
+            containers: self.clients.container_listener()?,
             engine,
             cluster,
             kafka_ports: options.kafka_ports.clone(),
@@ -230,7 +236,7 @@ impl Args {
             },
             settings: options.settings(&running, like)?,
             wait: self.wait,
-            timeout: self.timeout.unwrap_or_else(|| running.ready_within()),
+            timeout: self.timeout.unwrap_or_else(|| running.ready_timeout()),
         })
     }
 
@@ -261,7 +267,7 @@ fn foreground(
     project: &Arc<Project>,
 ) -> CommandResult {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
-    let spawner = Spawner::own()
+    let spawner = Spawner::for_current_exe()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     let (stop, (failed, failure)) = (CancellationToken::new(), std::sync::mpsc::sync_channel(1));
     let setup = ForegroundSetup {
@@ -282,8 +288,8 @@ fn foreground(
     );
     match exit {
         Ok(SupervisorExit::Asked) if let Ok(failure) = failure.try_recv() => Err(failure),
-        Ok(SupervisorExit::Asked | SupervisorExit::Interrupted) => Ok(Outcome::printed()),
-        Ok(SupervisorExit::Killed) => Ok(Outcome::printed().with_exit(Exit::Interrupted)),
+        Ok(SupervisorExit::Asked | SupervisorExit::Interrupted) => Ok(Outcome::already_printed()),
+        Ok(SupervisorExit::Killed) => Ok(Outcome::already_printed().with_exit(Exit::Interrupted)),
         Ok(SupervisorExit::Failed(error)) => Err(error.into()),
         Err(StartError::Running(..)) => block_on(attach(printer, args, request, project)),
         Err(error) => Err(error.with_advice(&request.cluster).into()),
@@ -333,7 +339,7 @@ async fn watch(setup: ForegroundSetup, mut events: broadcast::Receiver<ClusterEv
         };
         match event {
             Ok(event) => {
-                progress.on(&event);
+                progress.on_event(&event);
                 if let ClusterEvent::Ready { status } = event {
                     setup.clone().start(*status);
                 }
@@ -345,7 +351,7 @@ async fn watch(setup: ForegroundSetup, mut events: broadcast::Receiver<ClusterEv
 }
 
 fn print_ready(printer: &Printer, ready: ReadyCluster) -> Result<(), Failure> {
-    ready.warn(printer);
+    ready.print_warnings(printer);
     let (line, outcome) = (ready_line(&ready.status), ready.announce(printer));
     match printer.format {
         Format::Text => printer.line(line),
@@ -360,7 +366,7 @@ async fn detached(
     request: &LaunchRequest,
     project: &Project,
 ) -> CommandResult {
-    match with_project(printer, request, project).await {
+    match start_with_project(printer, request, project).await {
         Ok((launched, ready)) => {
             detach(launched).await?;
             Ok(ready.announce(printer))

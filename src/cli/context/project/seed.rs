@@ -55,9 +55,9 @@ impl Seed {
             .filter(|(_, line)| !line.trim_ascii().is_empty())
         {
             let failure =
-                |what| mistake::at_line(path, number, &String::from_utf8_lossy(line), what);
-            let record =
-                InputRecord::from_json(line).map_err(|error| failure(mistake::in_json(&error)))?;
+                |what| mistake::error_at_line(path, number, &String::from_utf8_lossy(line), what);
+            let record = InputRecord::from_json(line)
+                .map_err(|error| failure(mistake::json_error_message(&error)))?;
             if let Some(why) = rejection(&record) {
                 return Err(failure(why));
             }
@@ -77,7 +77,7 @@ impl Seed {
             records,
             batch_bytes: BATCH_BYTES.min(configs.max_message_bytes()),
             checksum: crc32c::crc32c(content),
-            has_expired_records: configs.is_deleted()
+            has_expired_records: configs.has_delete_policy()
                 && !configs.is_log_append_time()
                 && oldest.is_some_and(|ms| (0..now_ms() - ms).contains(&configs.retention_ms())),
         })
@@ -139,7 +139,7 @@ impl Seed {
     fn first_batch(&self, records: &[&InputRecord]) -> BatchBuilder {
         let (mut batch, mut bytes, now) = (BatchBuilder::new(), HEADER_LEN, now_ms());
         for record in records.iter().map(|record| record.as_new()) {
-            bytes += record.size();
+            bytes += record.max_encoded_size();
             if bytes > self.batch_bytes && !batch.is_empty() {
                 break;
             }
@@ -170,7 +170,7 @@ fn rejection(
             ))
         } else if needs_key && record.key.is_none() {
             Some("a record of a compacted topic needs a key".into())
-        } else if HEADER_LEN + record.as_new().size() > max_bytes {
+        } else if HEADER_LEN + record.as_new().max_encoded_size() > max_bytes {
             Some(format!(
                 "the record exceeds the topic's max.message.bytes of {max_bytes}"
             ))

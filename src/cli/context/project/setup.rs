@@ -12,6 +12,7 @@ use super::seed::SeedAttempt;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::target::Target;
 use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::render::format_count;
 use crate::client::admin::{
     ClusterAdmin, ClusterView, ConfigSource, NewTopic, ProducerIdentity, TopicView,
 };
@@ -41,7 +42,7 @@ impl<'a> ProjectSetup<'a> {
     /// lock. Fails on a timeout, if the cluster is not running, or if it belongs to a different `chronik.toml` than
     /// `project`.
     pub async fn lock(project: &'a Project, cluster: &Cluster) -> Result<Self, Failure> {
-        let target = Target::of(cluster.clone()).await?;
+        let target = Target::from_cluster(cluster.clone()).await?;
         let dir = find(&user_dirs(), &cluster.name).ok_or_else(|| cluster.not_running())?;
         let locked = tokio::time::timeout(defaults::READY_TIMEOUT, wait_for_lock(&dir)).await;
         let lock = locked.map_err(|_| {
@@ -76,7 +77,7 @@ impl<'a> ProjectSetup<'a> {
         self.dir.save_project_state(&self.state)?;
         let before = self
             .target
-            .admin("list the topics", async |admin| Ok(admin.view.clone()))
+            .run_admin("list the topics", async |admin| Ok(admin.view.clone()))
             .await?;
         self.add_missing(&before.topics).await
     }
@@ -88,7 +89,7 @@ impl<'a> ProjectSetup<'a> {
     pub async fn reset(mut self) -> Result<Vec<String>, Failure> {
         let target = &self.target;
         let had_failover = target
-            .admin("delete the topics", async |admin| {
+            .run_admin("delete the topics", async |admin| {
                 admin.delete_all_topics().await?;
                 let topics = admin.view.topics.iter().filter(|topic| !topic.internal);
                 Ok(topics
@@ -101,7 +102,7 @@ impl<'a> ProjectSetup<'a> {
                 .push("leader epochs start again, so restart producers that use librdkafka".into());
         }
         let active = target
-            .admin("delete the groups", async |admin| {
+            .run_admin("delete the groups", async |admin| {
                 admin.delete_dynamic_configs().await?;
                 admin.abort_transactions().await?;
                 admin.delete_all_groups().await
@@ -124,7 +125,7 @@ impl<'a> ProjectSetup<'a> {
             // A producer that is older than its topic can resume even after the broker has expired its state.
             let producer = self
                 .target
-                .admin("start a producer", async |admin| {
+                .run_admin("start a producer", async |admin| {
                     admin.controller().await?.init_producer_id().await
                 })
                 .await?;
@@ -154,7 +155,7 @@ impl<'a> ProjectSetup<'a> {
             })
             .collect();
         self.target
-            .admin("create the topics", async |admin| {
+            .run_admin("create the topics", async |admin| {
                 admin.create_missing(topics.clone()).await
             })
             .await?;
@@ -164,7 +165,7 @@ impl<'a> ProjectSetup<'a> {
         // Even a new topic may differ, because a running client may have auto-created it first.
         let (view, rejections) = self
             .target
-            .admin("change the topics", async |admin| {
+            .run_admin("change the topics", async |admin| {
                 let changes = topics
                     .iter()
                     .map(async |topic| match alter(admin, topic).await {
@@ -200,7 +201,10 @@ impl<'a> ProjectSetup<'a> {
         if let Some(count) = wanted.partitions.filter(|count| *count < partitions) {
             self.note_difference(
                 &topic.name,
-                &format!("has {partitions} partitions, not {count}"),
+                &format!(
+                    "has {}, not {count}",
+                    format_count(partitions as u64, "partition")
+                ),
             );
         }
         if let Some(count) = self.replicas(wanted).filter(|count| *count != replicas) {
@@ -273,8 +277,8 @@ impl<'a> ProjectSetup<'a> {
     async fn is_unused(&self, topic: &str) -> Result<bool, Failure> {
         let ranges = self
             .target
-            .admin("list the offsets", async |admin| {
-                admin.ranges(topic, None).await
+            .run_admin("list the offsets", async |admin| {
+                admin.offset_ranges(topic, None).await
             })
             .await?;
         Ok(ranges.values().all(|range| range.end == 0))
@@ -287,7 +291,7 @@ impl<'a> ProjectSetup<'a> {
         self.dir.save_project_state(&self.state)?;
         let results = self
             .target
-            .admin("write the seed records", async |admin| {
+            .run_admin("write the seed records", async |admin| {
                 try_join_all(attempts.iter().map(|(topic, attempt)| {
                     self.project.seeds[*topic].write(
                         admin,
@@ -363,6 +367,6 @@ async fn alter(admin: &ClusterAdmin, wanted: &NewTopic) -> Result<(), CallError>
 
 impl From<DirectoryError> for Failure {
     fn from(error: DirectoryError) -> Self {
-        ControlError::of(ControlErrorCode::Precondition, &error).into()
+        ControlError::from_error(ControlErrorCode::Precondition, &error).into()
     }
 }

@@ -31,10 +31,10 @@ pub fn compact(document: &RawValue) -> Box<RawValue> {
     RawValue::from_string(out).unwrap_or_else(|_| document.to_owned())
 }
 
-/// Formats the JSON document of a search hit for display, and highlights the matches given in `marks`. If the
+/// Formats the JSON document of a search hit for display, and highlights the matches given in `highlights`. If the
 /// document's only field is `message`, returns just that field's text.
-pub fn marked(document: &RawValue, marks: &Highlights) -> String {
-    plain(document, marks).unwrap_or_else(|| written("", document, (marks, DEEPEST)))
+pub fn format_highlighted(document: &RawValue, highlights: &Highlights) -> String {
+    plain(document, highlights).unwrap_or_else(|| written("", document, (highlights, DEEPEST)))
 }
 
 /// The text of a document whose only field is `message`.
@@ -109,8 +109,8 @@ mod tests {
         let line =
             r#"{"z":-943305.0469559873,"a b":[1.0,123456789012345678901234567890],"q":"x \" y"}"#;
         assert_eq!(compact(&document).get(), line);
-        assert_eq!(marked(&document, &Highlights::new()), line);
-        assert_eq!(marked(&raw("null"), &Highlights::new()), "null");
+        assert_eq!(format_highlighted(&document, &Highlights::new()), line);
+        assert_eq!(format_highlighted(&raw("null"), &Highlights::new()), "null");
     }
 
     #[test]
@@ -119,12 +119,12 @@ mod tests {
             |path: &str, text: &str| Highlights::from([(path.to_owned(), vec![text.to_owned()])]);
         let document = raw(r#"{"a":{"b":["one two","two"]},"c":"two"}"#);
         assert_eq!(
-            marked(&document, &marks("a.b", "one \u{e000}two\u{e001}")),
+            format_highlighted(&document, &marks("a.b", "one \u{e000}two\u{e001}")),
             "{\"a\":{\"b\":[\"one \u{e000}two\u{e001}\",\"two\"]},\"c\":\"two\"}"
         );
         let plain = raw(r#"{"message":"one two"}"#);
         assert_eq!(
-            marked(&plain, &marks("message", "\u{e000}one\u{e001} two")),
+            format_highlighted(&plain, &marks("message", "\u{e000}one\u{e001} two")),
             "\u{e000}one\u{e001} two"
         );
     }
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn deeply_nested_json_renders_without_a_stack_overflow() {
         let deep = format!("{}1 {}", "[ ".repeat(5000), "]".repeat(5000));
-        let line = marked(&raw(&deep), &Highlights::new());
+        let line = format_highlighted(&raw(&deep), &Highlights::new());
         assert_eq!(line.len(), 10_001);
     }
 }

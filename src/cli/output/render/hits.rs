@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::table::GAP;
 use super::tables::or_dash;
-use super::{Style, Table, clock, counted, document, to_raw};
+use super::{Style, Table, clock, document, format_count, to_raw_json};
 use crate::supervisor::escape;
 
 /// Marks the start of a search match in a node's response. It is a private-use character, because
@@ -102,8 +102,8 @@ struct Data<'a> {
 impl SearchResponse {
     /// Returns the hits and statistics of this search as JSON. `search --json` prints them as its `data` field, which
     /// also repeats `topic` and `query`.
-    pub fn data(&self, topic: &str, query: Option<&str>) -> Box<RawValue> {
-        to_raw(&Data {
+    pub fn to_json(&self, topic: &str, query: Option<&str>) -> Box<RawValue> {
+        to_raw_json(&Data {
             hits: &self.hits.hits,
             lag: self.progress.lag,
             partitions: json!({
@@ -140,7 +140,7 @@ impl SearchResponse {
         if let Some(first) = self.failures().first() {
             warnings.push(format!(
                 "{} of {} did not answer ({}/{}: {})",
-                counted(self.failures().len() as u64, "partition"),
+                format_count(self.failures().len() as u64, "partition"),
                 self.shards["total"],
                 escape(first["index"].as_str().unwrap_or_default()),
                 first["shard"],
@@ -167,13 +167,13 @@ impl Hit {
     }
 }
 
-/// Formats search hits as a table, or as an empty string if there are none. `searched` is the topic argument of the
-/// search; rows omit a topic name that equals it. On a terminal, each row is shortened to fit in one line.
-pub fn table(hits: &[Hit], searched: &str, style: Style) -> String {
+/// Formats search hits as a table, or as an empty string if there are none. A row shows its topic only if that differs
+/// from `searched_topic`. On a terminal, each row is shortened to fit in one line.
+pub fn table(hits: &[Hit], searched_topic: &str, style: Style) -> String {
     if hits.is_empty() {
         return String::new();
     }
-    let records: Vec<String> = hits.iter().map(|hit| hit.record(searched)).collect();
+    let records: Vec<String> = hits.iter().map(|hit| hit.record(searched_topic)).collect();
     let keys = hits
         .iter()
         .map(|hit| or_dash(hit.key.as_deref().map(shown)));
@@ -181,7 +181,7 @@ pub fn table(hits: &[Hit], searched: &str, style: Style) -> String {
     let (key_width, document_width) = widths(&records, &keys, style.columns());
     let mut table = Table::new(&["RECORD", "TIME", "KEY", "DOCUMENT"]);
     for ((hit, record), key) in hits.iter().zip(records).zip(keys) {
-        let document = document::marked(&hit.document, &hit.highlight);
+        let document = document::format_highlighted(&hit.document, &hit.highlight);
         table.add_row([
             record,
             or_dash(hit.timestamp.and_then(clock::timestamp_of)),
@@ -223,7 +223,7 @@ fn marked(text: &str, width: usize, style: Style) -> String {
             _ => ("", piece),
         };
         if !inside.is_empty() {
-            out.push_str(&style.found(&shown(inside)));
+            out.push_str(&style.highlight(&shown(inside)));
         }
         out.push_str(&shown(outside));
     }
@@ -369,7 +369,7 @@ mod tests {
             warnings,
             ["1 partition of 3 did not answer (orders/1: the partition has no leader)"]
         );
-        let data = found(&hit).data("orders", None);
+        let data = found(&hit).to_json("orders", None);
         let data: Value = serde_json::from_str(data.get()).unwrap();
         assert_eq!(data["partitions"]["answered"], 2);
     }

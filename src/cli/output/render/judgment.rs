@@ -15,19 +15,19 @@ use crate::supervisor::escape;
 const EXPLAINED: usize = 2;
 
 /// Formats a check report for the terminal: headline, table of invariants, counts and any violations.
-pub fn text(header: &Header, judgment: &CheckReport, style: Style) -> String {
+pub fn format_report(header: &Header, report: &CheckReport, style: Style) -> String {
     let mut parts = vec![
-        headline(header, judgment, style),
-        invariant_table(judgment, style),
-        counts(&judgment.counts),
+        headline(header, report, style),
+        invariant_table(report, style),
+        counts(&report.counts),
     ];
-    parts.extend(gaps(judgment));
-    if judgment.verdict != Verdict::Passed {
-        let reasons = judgment.reasons.iter();
+    parts.extend(gaps(report));
+    if report.verdict != Verdict::Passed {
+        let reasons = report.reasons.iter();
         let reasons = reasons.map(|reason| format!("{} {}", style.yellow("why:"), escape(reason)));
         parts.push(reasons.collect::<Vec<_>>().join("\n"));
     }
-    let broken = judgment
+    let broken = report
         .invariants
         .iter()
         .filter(|verdict| verdict.broken > 0);

@@ -24,7 +24,7 @@ pub use table::Table;
 const SCHEMA_VERSION: u32 = 1;
 
 /// A count with its noun: `1 node`, `3 nodes`.
-pub fn counted(count: u64, noun: &str) -> String {
+pub fn format_count(count: u64, noun: &str) -> String {
     match count {
         1 => format!("1 {noun}"),
         _ => format!("{count} {noun}s"),
@@ -37,12 +37,12 @@ pub fn to_json<T: Serialize>(data: &T) -> Value {
 }
 
 /// Serializes `data` to JSON text. Panics if it cannot be serialized.
-pub fn to_raw<T: Serialize>(data: &T) -> Box<RawValue> {
+pub fn to_raw_json<T: Serialize>(data: &T) -> Box<RawValue> {
     serde_json::value::to_raw_value(data).expect("plain data has a JSON form")
 }
 
 /// Prints the result of a command and returns its exit code.
-pub fn conclude(printer: &Printer, result: CommandResult) -> u8 {
+pub fn print_result(printer: &Printer, result: CommandResult) -> u8 {
     let outcome = match result {
         Ok(outcome) => outcome,
         Err(failure) => return fail(printer, &failure),
@@ -89,25 +89,25 @@ pub fn envelope(command: &str, outcome: &Outcome) -> String {
     let exact = outcome.exact.clone();
     let envelope = Envelope {
         command,
-        data: exact.unwrap_or_else(|| to_raw(&outcome.data)),
+        data: exact.unwrap_or_else(|| to_raw_json(&outcome.data)),
         error: error.map(error_of),
         schema_version: SCHEMA_VERSION,
         status: if error.is_some() { "error" } else { "ok" },
         warnings: &outcome.warnings,
     };
-    to_raw(&envelope).get().to_owned()
+    to_raw_json(&envelope).get().to_owned()
 }
 
 fn envelope_of(command: &str, failure: &Failure) -> String {
     let envelope = Envelope {
         command,
-        data: to_raw(&failure.data),
+        data: to_raw_json(&failure.data),
         error: Some(error_of(failure)),
         schema_version: SCHEMA_VERSION,
         status: "error",
         warnings: &[],
     };
-    to_raw(&envelope).get().to_owned()
+    to_raw_json(&envelope).get().to_owned()
 }
 
 /// The JSON object that every command prints with `--json`.
@@ -144,7 +144,7 @@ fn text_of(failure: &Failure, style: Style) -> String {
 mod tests {
     use super::super::outcome::Exit;
     use super::*;
-    use crate::model::similar;
+    use crate::model::closest_match;
 
     fn failure() -> Failure {
         Failure::new(
@@ -159,9 +159,12 @@ mod tests {
     #[test]
     fn a_mistyped_name_gets_a_suggestion_only_if_a_known_name_is_similar() {
         let names = ["orders", "payments"];
-        assert_eq!(similar("oders", names.into_iter()), Some("orders"));
-        assert_eq!(similar("payment", names.into_iter()), Some("payments"));
-        assert_eq!(similar("logs", names.into_iter()), None);
+        assert_eq!(closest_match("oders", names.into_iter()), Some("orders"));
+        assert_eq!(
+            closest_match("payment", names.into_iter()),
+            Some("payments")
+        );
+        assert_eq!(closest_match("logs", names.into_iter()), None);
     }
 
     #[test]

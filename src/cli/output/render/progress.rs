@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 
-use super::{Style, counted};
+use super::{Style, format_count};
 use crate::cli::output::printer::{Printer, Verbosity};
 use crate::model::NodeId;
 use crate::supervisor::{ClusterEvent, escape, last_line};
@@ -99,7 +99,7 @@ impl StartProgress {
     }
 
     /// Updates the progress display for an event.
-    pub fn on(&mut self, event: &ClusterEvent) {
+    pub fn on_event(&mut self, event: &ClusterEvent) {
         let lines = self.lines(event);
         self.print(&lines);
     }
@@ -136,7 +136,7 @@ impl StartProgress {
         for line in lines {
             match &self.live {
                 Some(live) if self.held.is_none() => drop(live.screen.println(line)),
-                _ => self.printer.say(line),
+                _ => self.printer.print_progress(line),
             }
         }
     }
@@ -167,7 +167,7 @@ pub fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
         ClusterEvent::Starting { cluster, nodes, .. } => {
             format!(
                 "cluster {cluster}: starting {}",
-                counted(*nodes as u64, "node")
+                format_count(*nodes as u64, "node")
             )
         }
         ClusterEvent::Notice { text } => format!("{} {text}", style.yellow("note:")),
@@ -273,7 +273,7 @@ fn bar(node: NodeId) -> ProgressBar {
 }
 
 /// Creates a one-line spinner with a message, drawn on stderr.
-pub fn live_line() -> ProgressBar {
+pub fn spinner() -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is valid");
     let bar = ProgressBar::new_spinner().with_style(style);
     bar.set_draw_target(ProgressDrawTarget::stderr());

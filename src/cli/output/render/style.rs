@@ -81,10 +81,10 @@ impl Style {
         }
     }
 
-    /// Chooses the output style for the stream `term`. If `choice` is `Auto`, environment variables such as `NO_COLOR`
-    /// decide whether to use color. Without them, color is used only on a terminal.
-    pub fn of(choice: ColorChoice, term: &Term) -> Self {
-        let terminal = term.is_term();
+    /// Chooses the output style for `stream`. If `choice` is `Auto`, environment variables such as `NO_COLOR` decide
+    /// whether to use color. Without them, color is used only on a terminal.
+    pub fn for_stream(choice: ColorChoice, stream: &Term) -> Self {
+        let terminal = stream.is_term();
         let choice = match choice {
             ColorChoice::Auto => environment::color(),
             given => given,
@@ -95,13 +95,13 @@ impl Style {
                 ColorChoice::Always => true,
                 ColorChoice::Never => false,
             },
-            live: terminal && !environment::dumb_terminal(),
-            columns: term.size_checked().map(|(_, columns)| columns),
+            live: terminal && !environment::is_dumb_terminal(),
+            columns: stream.size_checked().map(|(_, columns)| columns),
         }
     }
 
     /// Whether lines can be redrawn: the stream is a terminal that supports control codes.
-    pub fn live(self) -> bool {
+    pub fn can_redraw(self) -> bool {
         self.live
     }
 
@@ -159,7 +159,7 @@ impl Style {
     }
 
     /// Returns `text` highlighted as a search match: bold, or between « and » if color is off.
-    pub fn found(self, text: &str) -> String {
+    pub fn highlight(self, text: &str) -> String {
         if self.colored {
             self.bold(text)
         } else {

@@ -34,7 +34,7 @@ impl Table {
 
     /// The table for printing. On a terminal, the last columns are left out if they do not fit,
     /// because wrapped lines are unreadable.
-    pub fn shown(&self, style: Style) -> String {
+    pub fn render_to_fit(&self, style: Style) -> String {
         match style.columns() {
             Some(columns) => self.fitted(columns.into()),
             None => self.text(),

@@ -35,7 +35,7 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
     parts.extend(status.page_url().map(|url| format!("browser page {url}")));
     parts.push(nodes(status, style));
     let faults = status.faults.iter().map(|fault| {
-        let ends = ends(&status.cluster, fault);
+        let ends = describe_fault_duration(&status.cluster, fault);
         format!("{} {} ({ends})", style.yellow("fault:"), fault.fault)
     });
     parts.extend(faults);
@@ -80,7 +80,7 @@ fn death(cluster: &str, node: &NodeView, style: Style) -> String {
 
 /// Describes how long an injected fault lasts: `for another 2.0 s` if it has a time limit, otherwise `until COMMAND`,
 /// with the command that ends it.
-pub fn ends(cluster: &str, fault: &ActiveFault) -> String {
+pub fn describe_fault_duration(cluster: &str, fault: &ActiveFault) -> String {
     fault.ends_in_ms.map_or_else(
         || format!("until {}", ending_command(cluster, fault)),
         |ms| format!("for another {:.1} s", ms / 1e3),
@@ -107,7 +107,7 @@ fn nodes(status: &ClusterStatus, style: Style) -> String {
         table.add_row([
             node.name.clone(),
             style.tone(node_state(node)),
-            role(node.role),
+            role_label(node.role),
             or_dash(node.term),
             or_dash(load.and_then(|load| load.lag)),
             or_dash(load.map(|load| format!("{}/{}", load.led, load.partitions))),
@@ -120,7 +120,7 @@ fn nodes(status: &ClusterStatus, style: Style) -> String {
             node.restarts.to_string(),
         ]);
     }
-    table.shown(style)
+    table.render_to_fit(style)
 }
 
 /// The color tone and the label, such as `◐ degraded`, that display a cluster's state.
@@ -148,7 +148,7 @@ pub fn node_state(node: &NodeView) -> (Tone, &'static str) {
 }
 
 /// The label for a node's role in the metadata Raft group, such as `follower`; `-` for `None`.
-pub fn role(role: Option<ReplicaRole>) -> String {
+pub fn role_label(role: Option<ReplicaRole>) -> String {
     or_dash(role.map(|role| match role {
         ReplicaRole::Leader => "leader",
         ReplicaRole::Follower => "follower",
@@ -177,7 +177,7 @@ pub fn plan(plan: &PortPlan) -> String {
 }
 
 /// Formats the ports that a cluster would use as JSON, one object per port, for the `up --dry-run` command.
-pub fn planned(plan: &PortPlan) -> Value {
+pub fn port_plan_json(plan: &PortPlan) -> Value {
     let rows = plan.0.iter().enumerate().flat_map(|(position, ports)| {
         let node = position + 1;
         ports

@@ -97,13 +97,14 @@ impl ClusterAdmin {
         }))
     }
 
-    /// Sets the committed offsets of the consumer group `group`. `next` maps partitions of `topic` to the next offset
-    /// to read. Fails if the coordinator is unreachable or rejects the commit, as it does while the group has members.
+    /// Sets the committed offsets of the consumer group `group`. `next_offsets` maps partitions of `topic` to the next
+    /// offset to read. Fails if the coordinator is unreachable or rejects the commit, as it does while the group has
+    /// members.
     pub async fn commit(
         &self,
         group: &str,
         topic: &str,
-        next: &BTreeMap<u32, i64>,
+        next_offsets: &BTreeMap<u32, i64>,
     ) -> Result<(), CallError> {
         let coordinator = self.coordinator(group).await?;
         let no_member = Membership {
@@ -112,7 +113,12 @@ impl ClusterAdmin {
             kind: MemberKind::default(),
         };
         let response = coordinator
-            .call(offsets::commit(group, &no_member, topic, next))
+            .call(offsets::commit_request(
+                group,
+                &no_member,
+                topic,
+                next_offsets,
+            ))
             .await?;
         offsets::commit_codes(&response, topic)
             .into_values()

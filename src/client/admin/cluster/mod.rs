@@ -56,7 +56,7 @@ impl BrokerAddresses {
     /// Connects to any of these brokers, and returns an admin client that has the current metadata of all topics. Fails
     /// if no broker answers.
     pub async fn connect(&self) -> Result<ClusterAdmin, CallError> {
-        let any = match bootstrap::any(self.all(), CALL_TIMEOUT).await {
+        let any = match bootstrap::connect_any(self.all(), CALL_TIMEOUT).await {
             Ok((any, _)) => any,
             Err(BootstrapError::Unreachable(mut errors)) => return Err(errors.swap_remove(0)),
             Err(other) => return Err(ClientError::unsendable(other).into()),
@@ -80,10 +80,10 @@ impl BrokerAddresses {
     }
 
     /// Calls `work` until it succeeds, and reloads the cluster metadata before each attempt. Fails on an error that is
-    /// not retriable, or once `limit` has passed since the first error.
+    /// not retriable, or once `timeout` has passed since the first error.
     pub async fn retry<T>(
         &self,
-        limit: Duration,
+        timeout: Duration,
         work: impl AsyncFn(&ClusterAdmin) -> Result<T, CallError>,
     ) -> Result<T, CallError> {
         let mut deadline = None;
@@ -92,7 +92,7 @@ impl BrokerAddresses {
                 Err(error)
                     if (error.is_retriable()
                         || error.code() == Some(ErrorCode::CONCURRENT_TRANSACTIONS))
-                        && Instant::now() < *deadline.get_or_insert(Instant::now() + limit) =>
+                        && Instant::now() < *deadline.get_or_insert(Instant::now() + timeout) =>
                 {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -125,7 +125,11 @@ impl ClusterAdmin {
     }
 
     /// Connects to the leader of a partition. Fails if it is unknown or unreachable.
-    pub async fn leader(&self, topic: &str, partition: u32) -> Result<&Admin, CallError> {
+    pub async fn connect_to_leader(
+        &self,
+        topic: &str,
+        partition: u32,
+    ) -> Result<&Admin, CallError> {
         self.broker(self.view.leader(topic, partition)).await
     }
 

@@ -25,7 +25,7 @@ impl ClusterAdmin {
         partition: u32,
         spec: OffsetSpec,
     ) -> Result<i64, CallError> {
-        self.leader(topic, partition)
+        self.connect_to_leader(topic, partition)
             .await?
             .list_offset(topic, partition, spec)
             .await
@@ -33,18 +33,22 @@ impl ClusterAdmin {
 
     /// Returns a partition's offset range, from the log start offset to the high watermark. Fails if its leader does
     /// not respond.
-    pub async fn range(&self, topic: &str, partition: u32) -> Result<Range<i64>, CallError> {
+    pub async fn offset_range(&self, topic: &str, partition: u32) -> Result<Range<i64>, CallError> {
         Ok(self.offset(topic, partition, OffsetSpec::Earliest).await?
             ..self.offset(topic, partition, OffsetSpec::Latest).await?)
     }
 
-    /// Returns the offset range, from log start to high watermark, of each partition of `topic`. If `only` is set,
-    /// includes just that partition. Fails if the topic is unknown or a leader does not answer.
-    pub async fn ranges(&self, topic: &str, only: Option<u32>) -> Result<OffsetRanges, CallError> {
+    /// Returns the offset range, from log start to high watermark, of each partition of `topic`. If `only_partition` is
+    /// set, includes just that partition. Fails if the topic is unknown or a leader does not answer.
+    pub async fn offset_ranges(
+        &self,
+        topic: &str,
+        only_partition: Option<u32>,
+    ) -> Result<OffsetRanges, CallError> {
         let mut ranges = OffsetRanges::new();
         for partition in 0..self.topic(topic)?.partitions.len() as u32 {
-            if only.is_none_or(|only| only == partition) {
-                ranges.insert(partition, self.range(topic, partition).await?);
+            if only_partition.is_none_or(|only_partition| only_partition == partition) {
+                ranges.insert(partition, self.offset_range(topic, partition).await?);
             }
         }
         Ok(ranges)
@@ -89,8 +93,8 @@ impl ClusterAdmin {
         producer_id: i64,
     ) -> Result<Option<i32>, CallError> {
         let (leader, mut unread) = (
-            self.leader(topic, partition).await?,
-            self.range(topic, partition).await?,
+            self.connect_to_leader(topic, partition).await?,
+            self.offset_range(topic, partition).await?,
         );
         let wanted = TopicRequest::default()
             .with_name(topic_name(topic))
@@ -125,7 +129,7 @@ impl ClusterAdmin {
 
     /// Writes one encoded batch with `acks=all`. Fails if the leader rejects it or does not answer.
     pub async fn append(&self, topic: &str, partition: u32, batch: Bytes) -> Result<(), CallError> {
-        let leader = self.leader(topic, partition).await?;
+        let leader = self.connect_to_leader(topic, partition).await?;
         let response = leader
             .call(produce_request(
                 topic,
@@ -173,7 +177,7 @@ impl ClusterAdmin {
         partition: u32,
         offset: i64,
     ) -> Result<FetchedPartition, CallError> {
-        let leader = self.leader(topic, partition).await?;
+        let leader = self.connect_to_leader(topic, partition).await?;
         let fetched = leader
             .only(fetch(&leader.connection, topic, &[Position { partition, offset }]).await?)?;
         // A new leader may not know the high watermark yet.

@@ -63,13 +63,13 @@ pub struct PartitionQueue {
 
 impl PartitionQueue {
     /// An empty queue whose batches get no sequence numbers, for a producer that is not idempotent.
-    pub fn unnumbered() -> Self {
+    pub fn non_idempotent() -> Self {
         Self::new(Numbering::Without)
     }
 
     /// Creates an empty queue for an idempotent producer. Its batches get sequence numbers, and the producer id and
     /// epoch in `identity`.
-    pub fn numbered(identity: ProducerIdentity) -> Self {
+    pub fn new_idempotent(identity: ProducerIdentity) -> Self {
         Self::new(Numbering::Of(identity))
     }
 
@@ -87,19 +87,24 @@ impl PartitionQueue {
         }
     }
 
-    /// Adds `record` to the current batch, or to a new one if the batch would exceed `max_batch` bytes. Returns the
-    /// record's number in this partition, from 0. `at` is the time from which its latency is measured.
+    /// Adds `record` to the current batch, or to a new one if the batch would exceed `max_batch_bytes`. Returns the
+    /// record's number in this partition, from 0. Its latency is measured from `due_at`.
     ///
     /// Returns `None` and adds nothing if the current batch is full but cannot be finished yet, because the producer id
     /// for its header is missing.
-    pub fn push(&mut self, record: NewRecord<'_>, at: Instant, max_batch: usize) -> Option<u64> {
-        if !self.open.is_empty() && self.open.size() + record.size() > max_batch {
+    pub fn push(
+        &mut self,
+        record: NewRecord<'_>,
+        due_at: Instant,
+        max_batch_bytes: usize,
+    ) -> Option<u64> {
+        if !self.open.is_empty() && self.open.size() + record.max_encoded_size() > max_batch_bytes {
             self.seal();
             if !self.open.is_empty() {
                 return None;
             }
         }
-        self.open.push(record, at);
+        self.open.push(record, due_at);
         self.next_record += 1;
         Some(self.next_record - 1)
     }
@@ -117,7 +122,7 @@ impl PartitionQueue {
             Numbering::Without => None,
             Numbering::Of(identity) => Some((identity, self.next_sequence)),
         };
-        let records = self.open.records();
+        let records = self.open.record_count();
         let first = self.next_record - u64::from(records);
         self.ready.push_back(self.open.seal(first, identity));
         // Sequence numbers wrap to 0, not to a negative number.
@@ -141,7 +146,7 @@ impl PartitionQueue {
 
     /// Returns the next batch to send, and marks it as in flight. Returns `None` if there is nothing to send, the
     /// leader is unknown, or the queue must wait for earlier batches or a producer id.
-    pub fn take(&mut self) -> Option<&SealedBatch> {
+    pub fn take_next_batch(&mut self) -> Option<&SealedBatch> {
         self.next_broker()?;
         if self.ready.is_empty() {
             self.seal();
@@ -154,25 +159,25 @@ impl PartitionQueue {
         self.in_flight.back()
     }
 
-    /// Removes and returns the in-flight batch that starts with record number `first`; `None` if there is none. The
-    /// producer numbers each partition's records from 0.
-    pub fn remove_in_flight(&mut self, first: u64) -> Option<SealedBatch> {
+    /// Removes and returns the in-flight batch that starts with record number `first_record`; `None` if there is none.
+    /// The producer numbers each partition's records from 0.
+    pub fn remove_in_flight(&mut self, first_record: u64) -> Option<SealedBatch> {
         let at = self
             .in_flight
             .iter()
-            .position(|batch| batch.first == first)?;
+            .position(|batch| batch.first == first_record)?;
         self.in_flight.remove(at)
     }
 
-    /// Whether all records before record number `first` have been acked or abandoned. The producer numbers each
-    /// partition's records from 0.
-    pub fn is_head(&self, first: u64) -> bool {
-        let before = |batch: &SealedBatch| batch.first < first;
+    /// Whether all records before `record_number` have been acked or abandoned. The producer numbers each partition's
+    /// records from 0.
+    pub fn is_finished_before(&self, record_number: u64) -> bool {
+        let before = |batch: &SealedBatch| batch.first < record_number;
         !self.in_flight.iter().any(before) && !self.ready.iter().any(before)
     }
 
     /// Puts a failed batch back in its old position, to be sent again.
-    pub fn give_back(&mut self, batch: SealedBatch) {
+    pub fn requeue(&mut self, batch: SealedBatch) {
         let at = self
             .ready
             .partition_point(|other| other.first < batch.first);
@@ -180,45 +185,45 @@ impl PartitionQueue {
         self.draining = true;
     }
 
-    /// Abandons and returns the finished batches that are waiting to be sent. Batches in flight stay in the queue.
+    /// Removes and returns the sealed batches that are waiting to be sent. Batches in flight stay in the queue.
     ///
     /// An idempotent producer then needs a new producer id, because its sequence numbers may have a gap.
-    pub fn give_up(&mut self) -> VecDeque<SealedBatch> {
+    pub fn abandon_waiting_batches(&mut self) -> VecDeque<SealedBatch> {
         self.spent = matches!(self.numbering, Numbering::Of(_));
         std::mem::take(&mut self.ready)
     }
 
     /// Enforces the delivery timeout: if the oldest queued record has expired, removes and returns all queued batches.
-    /// A record has expired if its scheduled send time is at or before `due_at`. Removes nothing while a batch is in
+    /// A record has expired if its scheduled send time is at or before `cutoff`. Removes nothing while a batch is in
     /// flight.
-    pub fn expire(&mut self, due_at: Instant) -> VecDeque<SealedBatch> {
+    pub fn expire(&mut self, cutoff: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
             .or_else(|| self.open.due_at())
-            .is_some_and(|at| at <= due_at);
+            .is_some_and(|at| at <= cutoff);
         if !expired || !self.in_flight.is_empty() {
             return VecDeque::new();
         }
         self.seal();
         if !self.open.is_empty() {
             // This batch is never sent, so it needs no sequence numbers.
-            let first = self.next_record - u64::from(self.open.records());
+            let first = self.next_record - u64::from(self.open.record_count());
             self.ready.push_back(self.open.seal(first, None));
         }
-        self.give_up()
+        self.abandon_waiting_batches()
     }
 
-    /// Whether this partition needs a new producer id before it can send again. That happens when [`Self::give_up`]
+    /// Whether this partition needs a new producer id before it can send again. That happens when [`Self::abandon_waiting_batches`]
     /// abandons batches, which can leave a gap in the sequence numbers.
-    pub fn is_spent(&self) -> bool {
+    pub fn producer_id_unusable(&self) -> bool {
         self.spent
     }
 
     /// Whether the queue needs a new producer id before it can send.
     ///
-    /// Batches abandoned by [`Self::give_up`] can leave a gap in the sequence numbers, which makes the current id
+    /// Batches abandoned by [`Self::abandon_waiting_batches`] can leave a gap in the sequence numbers, which makes the current id
     /// unusable. As a side effect, this call discards such an id if no batch is in flight.
-    pub fn wants_identity(&mut self) -> bool {
+    pub fn needs_producer_id(&mut self) -> bool {
         if self.spent && self.in_flight.is_empty() {
             self.spent = false;
             self.draining = false;
@@ -229,7 +234,7 @@ impl PartitionQueue {
 
     /// Sets a new producer id and restarts the sequence numbers at 0. Panics if a batch built for the previous id is
     /// still queued or in flight.
-    pub fn identify(&mut self, identity: ProducerIdentity) {
+    pub fn set_identity(&mut self, identity: ProducerIdentity) {
         assert!(
             self.ready.is_empty() && self.in_flight.is_empty(),
             "no batch outlives its identity"
@@ -240,31 +245,33 @@ impl PartitionQueue {
 
     /// Forgets the partition's leader after a failed request to `broker`. Does nothing if `broker` is not the leader.
     ///
-    /// If the request timed out, set `silent` to the time until which to avoid this broker; otherwise pass `None`.
-    /// Until that time, the queue ignores metadata that still names the same leader and epoch.
-    pub fn lose_leader(&mut self, broker: NodeId, silent: Option<Instant>) {
+    /// Pass `avoid_until` only if the request timed out. Until that time, the queue ignores metadata that still names
+    /// the same leader and epoch.
+    pub fn forget_leader(&mut self, broker: NodeId, avoid_until: Option<Instant>) {
         if let Route::Known(leader) = self.route
             && leader.node == broker
         {
-            let silent = silent.map(|until| (leader, until));
-            self.route = Route::Unknown { silent };
+            let avoid_until = avoid_until.map(|until| (leader, until));
+            self.route = Route::Unknown {
+                silent: avoid_until,
+            };
         }
     }
 
     /// Whether the leader is unknown, so that a metadata refresh is needed.
-    pub fn wants_leader(&self) -> bool {
+    pub fn is_leader_unknown(&self) -> bool {
         matches!(self.route, Route::Unknown { .. })
     }
 
-    /// Sets the partition's leader from a Metadata response, and returns whether it was set. `named` is the leader in
-    /// that response. It is ignored if a leader is already known, or if it is the one that recently failed to respond.
-    pub fn update_leader(&mut self, named: Leader, now: Instant) -> bool {
+    /// Sets the partition's leader to `new_leader` from a Metadata response. Does nothing and returns `false` if a
+    /// leader is already known, or if `new_leader` recently failed to respond.
+    pub fn update_leader(&mut self, new_leader: Leader, now: Instant) -> bool {
         let Route::Unknown { silent } = self.route else {
             return false;
         };
-        let shunned = silent.is_some_and(|(leader, until)| leader == named && now < until);
+        let shunned = silent.is_some_and(|(leader, until)| leader == new_leader && now < until);
         if !shunned {
-            self.route = Route::Known(named);
+            self.route = Route::Known(new_leader);
         }
         !shunned
     }

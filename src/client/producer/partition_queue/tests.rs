@@ -11,7 +11,7 @@ const LEADER: Leader = Leader {
 };
 
 fn queue() -> PartitionQueue {
-    let mut queue = PartitionQueue::numbered(ProducerIdentity { id: 7, epoch: 0 });
+    let mut queue = PartitionQueue::new_idempotent(ProducerIdentity { id: 7, epoch: 0 });
     assert!(queue.update_leader(LEADER, Instant::now()));
     queue
 }
@@ -30,7 +30,7 @@ fn at_most_five_batches_are_in_flight() {
     let mut queue = queue();
     for _ in 0..MAX_FLYING {
         push(&mut queue);
-        assert!(queue.take().is_some());
+        assert!(queue.take_next_batch().is_some());
     }
     push(&mut queue);
     assert_eq!(queue.next_broker(), None);
@@ -42,7 +42,7 @@ fn at_most_five_batches_are_in_flight() {
 fn the_producer_stops_backing_off_from_a_leader_when_its_leader_epoch_increases() {
     let mut queue = queue();
     let now = Instant::now();
-    queue.lose_leader(LEADER.node, Some(now + std::time::Duration::from_secs(1)));
+    queue.forget_leader(LEADER.node, Some(now + std::time::Duration::from_secs(1)));
     assert!(!queue.update_leader(LEADER, now));
     assert!(queue.update_leader(Leader { epoch: 2, ..LEADER }, now));
     assert!(queue.next_broker().is_none(), "there is nothing to send");
@@ -53,8 +53,8 @@ fn the_producer_stops_backing_off_from_a_leader_when_its_leader_epoch_increases(
 #[test]
 fn the_producer_remembers_the_partition_leader_when_another_broker_fails() {
     let mut queue = queue();
-    queue.lose_leader(NodeId(2), None);
-    assert!(!queue.wants_leader());
+    queue.forget_leader(NodeId(2), None);
+    assert!(!queue.is_leader_unknown());
 }
 
 #[test]
@@ -101,7 +101,7 @@ proptest! {
                 push(&mut queue);
                 pushed += 1;
             }
-            while let Some(batch) = queue.take() {
+            while let Some(batch) = queue.take_next_batch() {
                 let arrives = quiet || fate != 1;
                 let stored = arrives && broker.takes(batch);
                 // Fate 2 loses the response.
@@ -111,7 +111,7 @@ proptest! {
             for (first, acked) in flights.drain(..landing.min(flights.len())) {
                 let batch = queue.remove_in_flight(first).unwrap();
                 if !acked {
-                    queue.give_back(batch);
+                    queue.requeue(batch);
                 }
             }
             if quiet && !queue.is_busy() {

@@ -93,10 +93,10 @@ pub struct ConnectionContext<S> {
 pub async fn run<S: FrameHandler>(
     stream: &mut TcpStream,
     client: SocketAddr,
-    shared: &ConnectionContext<S>,
+    context: &ConnectionContext<S>,
 ) -> CloseReason {
     let (reader, writer) = stream.split();
-    let connection = Connection::new(reader, writer, client, shared);
+    let connection = Connection::new(reader, writer, client, context);
     match connection.serve().await {
         Ok(ended) | Err(ended) => ended,
     }
@@ -204,7 +204,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         reading: ReadInterest,
         timer: &mut Pin<Box<Sleep>>,
     ) -> Result<(), CloseReason> {
-        let replying = self.responses.bytes() < self.shared.limits.queued_response_bytes;
+        let replying = self.responses.unsent_bytes() < self.shared.limits.queued_response_bytes;
         tokio::select! {
             biased;
             Some(reply) = self.in_flight.next(), if replying && !self.in_flight.is_empty() => {
@@ -298,9 +298,9 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         let is_small = size <= limits.small_request_bytes && self.in_flight.is_empty();
         if is_small || matches!(self.memory, MemoryRequest::None) {
             let size = if is_small { 0 } else { size };
-            self.memory = match budget.try_take(size) {
+            self.memory = match budget.try_reserve(size) {
                 Some(memory) => MemoryRequest::Reserved(memory),
-                None => MemoryRequest::Waiting(Box::pin(budget.clone().take(size))),
+                None => MemoryRequest::Waiting(Box::pin(budget.clone().reserve(size))),
             };
         }
         matches!(self.memory, MemoryRequest::Reserved(_))
@@ -350,7 +350,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
             }
             _ => None,
         };
-        self.responses.memory().chain(frame)
+        self.responses.memory_permits().chain(frame)
     }
 
     /// The next deadline, and the reason for closing the connection if it is missed. While requests
@@ -367,7 +367,9 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
             timers.active + limits.stall_deadline,
             "the client stalled while memory was scarce",
         );
-        let is_scarce = self.memory_held_by_client().any(MemoryPermit::is_scarce);
+        let is_scarce = self
+            .memory_held_by_client()
+            .any(MemoryPermit::is_budget_low);
         [
             is_scarce.then_some(stall),
             timers

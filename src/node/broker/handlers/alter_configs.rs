@@ -11,14 +11,14 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::checks::{find_topic, repeated};
+use super::checks::{duplicates, find_topic};
 use super::describe_configs::{BROKER, TOPIC, find_broker};
 use super::view::ClusterView;
 use super::{HandlerContext, text};
 use crate::model::{NodeId, TopicId, configs};
 use crate::node::cluster::ApiError;
 use crate::node::metadata::ConfigChange;
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 
 /// The change of one resource, in a request of either API.
 pub struct ResourceChange<'a> {
@@ -79,7 +79,7 @@ fn plan(
     view: &ClusterView<'_>,
     resources: Vec<ResourceChange<'_>>,
 ) -> Vec<Result<(Resource, ConfigChange), ApiError>> {
-    let repeated = repeated(
+    let repeated = duplicates(
         resources
             .iter()
             .map(|resource| (resource.resource_type, resource.name)),
@@ -98,7 +98,7 @@ fn find(view: &ClusterView<'_>, resource: &ResourceChange<'_>) -> Result<Resourc
     match resource.resource_type {
         TOPIC => {
             let invalid = |why| ApiError::new(ResponseError::InvalidTopicException, why);
-            valid_name(resource.name).map_err(invalid)?;
+            check_name(resource.name).map_err(invalid)?;
             Ok(Resource::Topic(find_topic(&view.image, resource.name)?.id))
         }
         BROKER => find_broker(view.spec, resource.name).map(Resource::Broker),
@@ -123,7 +123,7 @@ fn replacement(kind: i8, configs: &[AlterableConfig]) -> Result<ConfigChange, Ap
 
 /// Fails with `InvalidRequest` if a request names a config of a resource more than once.
 pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
-    match repeated(names).first() {
+    match duplicates(names).first() {
         None => Ok(()),
         Some(name) => {
             let message = format!("the request has more than one value for {name}");
@@ -132,12 +132,16 @@ pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiEr
     }
 }
 
-/// Returns `value` if it is valid for the config `name`. `kind` is Kafka's resource type code, for a broker or a topic.
-/// Fails with `InvalidRequest` for a null value or an invalid broker config, and with `InvalidConfig` for an invalid
-/// topic config.
-pub fn checked_value(kind: i8, name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
+/// Returns `value` if it is valid for the config `name`. `resource_type` is Kafka's code for a broker or a topic. Fails
+/// with `InvalidRequest` for a null value or an invalid broker config, and with `InvalidConfig` for an invalid topic
+/// config.
+pub fn checked_value(
+    resource_type: i8,
+    name: &str,
+    value: Option<&StrBytes>,
+) -> Result<String, ApiError> {
     let value = required_value(name, value)?;
-    let (checked, code) = match kind {
+    let (checked, code) = match resource_type {
         BROKER => (
             configs::check_broker_config(name, &value),
             ResponseError::InvalidRequest,

@@ -89,7 +89,7 @@ impl Checks<'_> {
         let replicas = replicas
             .map(|ids| check_replicas(self.spec, index, ids))
             .transpose()?;
-        let factor = current.original().replicas.len();
+        let factor = current.original_assignment().replicas.len();
         if self.keeps_factor && replicas.as_ref().is_some_and(|new| new.len() != factor) {
             let message = format!("partition {index} has {factor} replicas, which may not change");
             let code = ResponseError::InvalidReplicationFactor;

@@ -10,7 +10,7 @@ use crate::model::Bug;
 use crate::node::cluster::Cluster;
 use crate::node::partition::{Appended, Isolation, Partition, ServingRole};
 use crate::node::planted_bugs::records::{
-    is_due, with_wrong_value, without_last_record, without_producer,
+    should_corrupt, with_wrong_value, without_last_record, without_producer,
 };
 use crate::node::planted_bugs::{
     FIRST_UNKNOWN_ID, TriggerCounter, is_newly_elected, is_restarted, planted,
@@ -24,15 +24,15 @@ pub fn corrupt_append(
     requested: Arc<Partition>,
     batch: Bytes,
 ) -> (Arc<Partition>, Bytes) {
-    if planted(Bug::LastRecordDropped) && is_due(&batch) {
+    if planted(Bug::LastRecordDropped) && should_corrupt(&batch) {
         return (requested, without_last_record(&batch).unwrap_or(batch));
     }
-    if planted(Bug::ValueCorrupted) && is_due(&batch) {
+    if planted(Bug::ValueCorrupted) && should_corrupt(&batch) {
         return (requested, with_wrong_value(&batch).unwrap_or(batch));
     }
     if planted(Bug::WrongPartition)
         && let Some(other) = another_led(cluster, &requested)
-        && is_due(&batch)
+        && should_corrupt(&batch)
     {
         return (other, without_producer(&batch));
     }
@@ -41,7 +41,7 @@ pub fn corrupt_append(
 
 /// Returns the error with which a leader wrongly rejects `batch` when a planted bug is enabled. These bugs are
 /// `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`. Returns `None` if none applies.
-pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
+pub fn planted_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
     if planted(Bug::UnknownIdAfterRestart)
         && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
     {
@@ -50,7 +50,7 @@ pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError>
     if !planted(Bug::AckAsDuplicate) && !planted(Bug::LateForIdempotent) {
         return None;
     }
-    match partition.serving() {
+    match partition.serving_role() {
         _ if !is_idempotent(batch) => None,
         ServingRole::Leader { epoch: 2.. } if planted(Bug::AckAsDuplicate) => {
             Some(ResponseError::DuplicateSequenceNumber)
@@ -65,7 +65,8 @@ pub fn false_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError>
 /// Implements the planted bug `plain-batch-stored-twice`, which duplicates some non-idempotent batches. Returns a copy
 /// of `batch` for the caller to append, or `None` if the bug is disabled or spares this batch.
 pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
-    let is_due = planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && is_due(batch);
+    let is_due =
+        planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && should_corrupt(batch);
     is_due.then(|| batch.clone())
 }
 
@@ -82,7 +83,7 @@ pub fn corrupt_fetch(batches: Bytes, isolation: Isolation) -> Bytes {
         return batches;
     }
     let mut kept = records::split(batches.clone()).unwrap_or_default();
-    if kept.len() < 2 || !ANSWERS.is_nth(if tears { 10 } else { 3 }) {
+    if kept.len() < 2 || !ANSWERS.count_event(if tears { 10 } else { 3 }) {
         return batches;
     }
     if planted(Bug::FetchRepeatsABatch) {
@@ -95,8 +96,8 @@ pub fn corrupt_fetch(batches: Bytes, isolation: Isolation) -> Bytes {
 
 /// Returns another partition that this node leads, if possible one of the same topic.
 fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition>> {
-    let led = cluster.hosted().into_iter().filter(|other| {
-        let leads = matches!(other.serving(), ServingRole::Leader { .. });
+    let led = cluster.local_replicas().into_iter().filter(|other| {
+        let leads = matches!(other.serving_role(), ServingRole::Leader { .. });
         leads && other.group() != requested.group() && !other.topic().starts_with("__")
     });
     led.max_by_key(|other| other.topic() == requested.topic())
@@ -117,10 +118,10 @@ pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
 
 /// Whether the planted bug `out-of-range-once` rejects this fetch with `OffsetOutOfRange`. That happens only on a
 /// follower, and at most once per process.
-pub fn rejects_offset(serving: ServingRole, max_bytes: i32) -> bool {
+pub fn rejects_offset(role: ServingRole, max_bytes: i32) -> bool {
     static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
     planted(Bug::OutOfRangeOnce)
-        && matches!(serving, ServingRole::Follower { .. })
+        && matches!(role, ServingRole::Follower { .. })
         && max_bytes > 1
         && !HAS_REJECTED.swap(true, Ordering::Relaxed)
 }

@@ -10,7 +10,7 @@ use crate::model::{NodeId, NodeSpec};
 use crate::node::cluster::ApiError;
 use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::partition::ServingRole;
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 
 /// Whether a Fetch request comes from a consumer, whose replica id is negative. Nodes of this
 /// cluster send no Fetch requests: Raft replicates the records.
@@ -19,8 +19,8 @@ pub fn is_consumer(replica: BrokerId) -> bool {
 }
 
 /// The leader epoch of a replica; -1 before the first leader.
-pub fn epoch_of(serving: ServingRole) -> i32 {
-    match serving {
+pub fn leader_epoch(role: ServingRole) -> i32 {
+    match role {
         ServingRole::Leader { epoch } | ServingRole::Follower { epoch, .. } => epoch,
     }
 }
@@ -29,7 +29,7 @@ pub fn epoch_of(serving: ServingRole) -> i32 {
 /// with `FencedLeaderEpoch` if the client's is older, and `UnknownLeaderEpoch` if it is newer. A negative
 /// `client_epoch` means "unknown" and always passes.
 pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
-    let epoch = epoch_of(serving);
+    let epoch = leader_epoch(serving);
     match client_epoch {
         ..0 => Ok(()),
         older if older < epoch => Err(ResponseError::FencedLeaderEpoch),
@@ -41,9 +41,9 @@ pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), Respon
 /// Checks that this replica is the partition's leader in `client_epoch`, the leader epoch from the request. Like Apache
 /// Kafka, it first validates the epoch with [`check_epoch`] and returns any error from that. Then it fails with
 /// `NotLeaderOrFollower` if the replica is a follower.
-pub fn check_leader(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
-    check_epoch(serving, client_epoch)?;
-    match serving {
+pub fn check_leader(role: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
+    check_epoch(role, client_epoch)?;
+    match role {
         ServingRole::Leader { .. } => Ok(()),
         ServingRole::Follower { .. } => Err(ResponseError::NotLeaderOrFollower),
     }
@@ -54,7 +54,7 @@ pub fn check_leader(serving: ServingRole, client_epoch: i32) -> Result<(), Respo
 /// Kafka's metrics replace dots with underscores. Fails with `TopicAlreadyExists` if the name is
 /// taken, and otherwise with `InvalidTopicException`.
 pub fn check_new_name(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
-    valid_name(name).map_err(|why| ApiError::new(ResponseError::InvalidTopicException, why))?;
+    check_name(name).map_err(|why| ApiError::new(ResponseError::InvalidTopicException, why))?;
     if image.topic(name).is_some() {
         let message = format!("topic {name:?} already exists");
         return Err(ApiError::new(ResponseError::TopicAlreadyExists, message));
@@ -90,8 +90,8 @@ pub fn find_topic<'a>(
     })
 }
 
-/// The items that a request has more than once.
-pub fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
+/// Returns the items that occur more than once.
+pub fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     items.filter(|item| !seen.insert(*item)).collect()
 }
@@ -107,7 +107,7 @@ pub fn check_replicas(
     let known = |id: &BrokerId| NodeId::from_broker_id(id.0).filter(|node| nodes.contains(node));
     let replicas: Option<Vec<NodeId>> = ids.iter().map(known).collect();
     match replicas {
-        Some(found) if !found.is_empty() && repeated(found.iter()).is_empty() => Ok(found),
+        Some(found) if !found.is_empty() && duplicates(found.iter()).is_empty() => Ok(found),
         _ => {
             let message = format!(
                 "partition {partition}: replicas must be different broker ids from 1 to {}",
@@ -146,9 +146,9 @@ pub fn cluster_operations(requested: bool) -> i32 {
 }
 
 /// Returns the bit field of the operations that a client may perform on a topic (KIP-430). All are allowed, because
-/// there is no authorizer. Returns `i32::MIN` if the client has not `requested` the field.
-pub fn topic_operations(requested: bool) -> i32 {
-    if requested {
+/// there is no authorizer. Returns `i32::MIN` if the client did not request the field.
+pub fn topic_operations(is_requested: bool) -> i32 {
+    if is_requested {
         COMMON | READ | WRITE | DELETE
     } else {
         NOT_REQUESTED

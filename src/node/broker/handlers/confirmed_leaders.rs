@@ -19,12 +19,15 @@ pub struct ConfirmedLeaders<'a> {
 }
 
 impl<'a> ConfirmedLeaders<'a> {
-    /// Returns the `requested` partitions that this node still leads, as confirmed by a majority of their replicas. A
-    /// partition is left out if it is unknown or its confirmation fails. All are checked concurrently, in one round
-    /// trip.
-    pub async fn confirm(cluster: &'a Cluster, requested: Vec<PartitionName<'a>>) -> Self {
+    /// Returns those of `requested_partitions` that this node still leads, as confirmed by a majority of their
+    /// replicas. A partition is left out if it is unknown or its confirmation fails. All are checked concurrently, in
+    /// one round trip.
+    pub async fn confirm(
+        cluster: &'a Cluster,
+        requested_partitions: Vec<PartitionName<'a>>,
+    ) -> Self {
         let mut confirmed = BTreeMap::new();
-        for name in requested {
+        for name in requested_partitions {
             if let Ok(partition) = cluster.partition(name.0, name.1) {
                 confirmed.insert(name, partition);
             }
@@ -43,7 +46,7 @@ impl<'a> ConfirmedLeaders<'a> {
         client_epoch: i32,
     ) -> Result<Arc<Partition>, ResponseError> {
         let partition = self.cluster.partition(topic, index)?;
-        check_leader(partition.serving(), client_epoch)?;
+        check_leader(partition.serving_role(), client_epoch)?;
         let confirmed = self.confirmed.get(&(topic, index));
         let is_confirmed = confirmed.is_some_and(|one| Arc::ptr_eq(one, &partition));
         is_confirmed

@@ -12,7 +12,7 @@ use kafka_protocol::messages::create_partitions_request::{
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::checks::{check_replicas, find_topic, repeated};
+use super::checks::{check_replicas, duplicates, find_topic};
 use super::{HandlerContext, bounded_timeout, text};
 use crate::model::{NodeId, NodeSpec};
 use crate::node::cluster::{ApiError, CreateMode, NewPartitions, too_many_partitions};
@@ -47,7 +47,7 @@ fn plan(
     image: &MetadataImage,
     request: &CreatePartitionsRequest,
 ) -> Vec<Result<NewPartitions, ApiError>> {
-    let repeated = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
+    let repeated = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
     let plan = |topic: &CreatePartitionsTopic| {
         if repeated.contains(topic.name.as_str()) {
             let message = format!("the request names topic {:?} more than once", &*topic.name);

@@ -39,7 +39,7 @@ pub async fn handle(cx: &HandlerContext, request: &DeleteRecordsRequest) -> Dele
 
 async fn delete(cx: &HandlerContext, topic: &str, requested: &DeleteRecordsPartition) -> Answer {
     let partition = cx.cluster.partition(topic, requested.partition_index)?;
-    check_leader(partition.serving(), -1)?;
+    check_leader(partition.serving_role(), -1)?;
     let image = cx.cluster.image();
     let topic = image.topic(topic);
     let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
@@ -58,7 +58,7 @@ fn check_topic(topic: &TopicImage, configs: TopicConfigs<'_>) -> Result<(), Resp
     if topic.is_internal() {
         return Err(ResponseError::InvalidTopicException);
     }
-    if !configs.is_deleted() {
+    if !configs.has_delete_policy() {
         return Err(ResponseError::PolicyViolation);
     }
     Ok(())

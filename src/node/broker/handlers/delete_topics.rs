@@ -9,7 +9,7 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use uuid::Uuid;
 
-use super::checks::repeated;
+use super::checks::duplicates;
 use super::{HandlerContext, bounded_timeout, text};
 use crate::model::TopicId;
 use crate::node::cluster::ApiError;
@@ -110,8 +110,8 @@ fn requested(version: i16, request: &DeleteTopicsRequest) -> Vec<RequestedTopic>
 /// Finds the topics. A topic that is named more than once, by name or by id, is an error.
 fn find_all(image: &MetadataImage, requested: &[RequestedTopic]) -> Vec<Result<TopicId, ApiError>> {
     let found: Vec<_> = requested.iter().map(|topic| find(image, topic)).collect();
-    let repeated_ids = repeated(found.iter().flatten().copied());
-    let repeated = repeated(requested.iter());
+    let repeated_ids = duplicates(found.iter().flatten().copied());
+    let repeated = duplicates(requested.iter());
     let found = requested.iter().zip(found).map(|(topic, found)| {
         let has_id = |id: &TopicId| repeated_ids.contains(id);
         if !repeated.contains(topic) && !found.as_ref().is_ok_and(has_id) {

@@ -17,7 +17,7 @@ use crate::model::configs::{
 use crate::model::{NodeId, NodeSpec};
 use crate::node::cluster::ApiError;
 use crate::node::metadata::ALL_BROKERS;
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 
 /// Resource types in requests.
 pub const TOPIC: i8 = 2;
@@ -89,7 +89,7 @@ fn topic(
     form: &RequestedParts,
     name: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
-    valid_name(name).map_err(|why| ApiError::new(ResponseError::InvalidTopicException, why))?;
+    check_name(name).map_err(|why| ApiError::new(ResponseError::InvalidTopicException, why))?;
     let topic = find_topic(&view.image, name)?;
     let layers = ConfigLayers {
         topic: Some(&topic.configs),

@@ -24,7 +24,7 @@ pub async fn handle(
     // -1 if unknown, as in Kafka.
     let (total, usable) = space.ok().and_then(Result::ok).unwrap_or((-1, -1));
     let me = cx.cluster.spec().node;
-    let hosted = cx.cluster.hosted();
+    let hosted = cx.cluster.local_replicas();
     // Clients do not see the copy of an extra voter.
     let replicas = hosted
         .iter()

@@ -15,7 +15,7 @@ use super::checks::topic_operations;
 use super::view::{ClusterView, broker_id};
 use super::{HandlerContext, text};
 use crate::node::metadata::TopicImage;
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 
 /// Maximum number of partitions in a response: the default of Kafka's
 /// `max.request.partition.size.limit`.
@@ -74,7 +74,7 @@ fn page<'a>(
             return response.with_next_cursor(Some(cursor(name, 0)));
         }
         let Some(topic) = view.image.topic(name) else {
-            let code = match valid_name(name) {
+            let code = match check_name(name) {
                 Ok(()) => ResponseError::UnknownTopicOrPartition,
                 Err(_) => ResponseError::InvalidTopicException,
             };

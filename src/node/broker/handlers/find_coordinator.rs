@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use crate::node::consumer_groups::GroupCoordinators;
-use crate::node::coordinator::find::{BATCHED, missing, response};
+use crate::node::coordinator::find::{BATCHED, error_entry, response};
 use crate::node::transactions::TransactionCoordinators;
 
 /// The key types of a FindCoordinator request.
@@ -29,7 +29,7 @@ pub async fn handle(
         TRANSACTION => transactions.hosted.find(&keys).await,
         _ => {
             let message = "the key type is neither a group nor a transaction";
-            vec![missing(ResponseError::InvalidRequest, message); keys.len()]
+            vec![error_entry(ResponseError::InvalidRequest, message); keys.len()]
         }
     };
     response(version, keys, coordinators)

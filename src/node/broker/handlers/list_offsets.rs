@@ -67,7 +67,7 @@ pub async fn handle(
     }
     let leaders = ConfirmedLeaders::confirm(&cx.cluster, names).await;
     let mut answers = Vec::new();
-    let isolation = Isolation::of(request.isolation_level);
+    let isolation = Isolation::from_level(request.isolation_level);
     for topic in &request.topics {
         for requested in &topic.partitions {
             let query = OffsetQuery::of(version, requested.timestamp);

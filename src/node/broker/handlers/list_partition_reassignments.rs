@@ -82,7 +82,7 @@ mod tests {
         fixture.topic("a", 2);
         let topic = Arc::make_mut(fixture.image.topics.get_mut("a").unwrap());
         topic.partitions[1].replicas = vec![NodeId(1), NodeId(2)];
-        topic.partitions[1].move_to(
+        topic.partitions[1].start_reassignment(
             &Assignment {
                 replicas: vec![NodeId(3), NodeId(2)],
                 extra_voter: None,

@@ -21,7 +21,7 @@ use crate::model::{TopicId, defaults};
 use crate::node::cluster::{ApiError, CreateMode, NewTopic};
 use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::node::planted_bugs;
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 
 /// The last version in which an empty list requests all topics. Later versions use null.
 const EMPTY_MEANS_ALL: i16 = 0;
@@ -63,7 +63,7 @@ fn missing(image: &MetadataImage, request: &MetadataRequest) -> BTreeSet<String>
     let names = requested.filter_map(|topic| Some(requested_name(topic)?.to_string()));
     names
         .filter(|name| !name.starts_with("__"))
-        .filter(|name| image.topic(name).is_none() && valid_name(name).is_ok())
+        .filter(|name| image.topic(name).is_none() && check_name(name).is_ok())
         .collect()
 }
 
@@ -187,7 +187,7 @@ impl TopicResponseBuilder<'_> {
             (Some(topic), None) => self.found(topic),
             (_, Some(error)) => self.error(*error).with_name(Some(name.clone())),
             (None, None) => {
-                let error = match valid_name(name) {
+                let error = match check_name(name) {
                     Ok(()) => ResponseError::UnknownTopicOrPartition,
                     Err(_) => ResponseError::InvalidTopicException,
                 };

@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::HandlerContext;
-use super::checks::epoch_of;
+use super::checks::leader_epoch;
 use super::confirmed_leaders::ConfirmedLeaders;
 
 /// The result of `Partition::epoch_end` for an epoch that is negative or newer than the last log
@@ -32,12 +32,12 @@ pub async fn handle(
     respond(request, |topic, requested| {
         let name = (topic, requested.partition);
         let partition = leaders.get(name, requested.current_leader_epoch)?;
-        let serving = partition.serving();
+        let serving = partition.serving_role();
         let end = partition.offsets().log_end;
         Ok(epoch_end(
             requested.leader_epoch,
             partition.epoch_end(requested.leader_epoch),
-            (epoch_of(serving), partition.epoch_at(end - 1), end),
+            (leader_epoch(serving), partition.epoch_at(end - 1), end),
         ))
     })
 }

@@ -34,7 +34,9 @@ pub async fn add(
         let partition = groups.hosted.partition_for(&request.group_id).await?;
         let id = &request.transactional_id;
         let partitions = BTreeSet::from([partition]);
-        transactions.add(version, id, producer, partitions).await
+        transactions
+            .add_partitions(version, id, producer, partitions)
+            .await
     };
     let error = added.await.err();
     AddOffsetsToTxnResponse::default().with_error_code(error.map_or(0, |error| error.code()))

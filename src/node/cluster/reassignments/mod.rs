@@ -18,11 +18,11 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
-use super::changes::{no_answer, unexpected};
+use super::changes::{leader_timeout_error, unexpected_response};
 use super::placement::extra_voter;
 use super::{ApiError, Cluster};
 use crate::model::{Bug, GroupId, MemberId, MetadataOutcome, NodeId};
-use crate::node::leadership::{move_partition, next_candidate};
+use crate::node::leadership::{next_candidate, transfer_partition_leadership};
 use crate::node::metadata::{Assignment, Command, PartitionImage};
 use crate::node::planted_bugs::planted;
 use crate::node::raft::{Members, MembershipChange, RaftGroup};
@@ -69,7 +69,11 @@ impl Cluster {
                 }
             }
         };
-        match self.propose(&command, deadline).await.map_err(no_answer)? {
+        match self
+            .propose(&command, deadline)
+            .await
+            .map_err(leader_timeout_error)?
+        {
             MetadataOutcome::Done => Ok(()),
             MetadataOutcome::NoSuchTopic => {
                 let code = ResponseError::UnknownTopicOrPartition;
@@ -82,7 +86,7 @@ impl Cluster {
                     message,
                 ))
             }
-            _ => Err(unexpected()),
+            _ => Err(unexpected_response()),
         }
     }
 }
@@ -107,7 +111,7 @@ fn next_step(partition: &PartitionImage, members: &Members, me: NodeId) -> Step 
         Step::Change(AddLearners(missing))
     } else if !to_promote.is_empty() {
         Step::Change(SetVoters(&members.voters | &target))
-    } else if !partition.target().replicas.contains(&me) {
+    } else if !partition.target_assignment().replicas.contains(&me) {
         Step::TransferLeadership
     } else if members.voters != target || members.is_joint {
         Step::Change(SetVoters(target))
@@ -129,7 +133,10 @@ fn required_nodes(
     members: &Members,
     is_up: impl Fn(NodeId) -> bool,
 ) -> Result<Vec<NodeId>, NodeId> {
-    let (up, down): (Vec<_>, Vec<_>) = partition.target().nodes().partition(|node| is_up(*node));
+    let (up, down): (Vec<_>, Vec<_>) = partition
+        .target_assignment()
+        .nodes()
+        .partition(|node| is_up(*node));
     let are_voters = down
         .iter()
         .all(|node| members.voters.contains(&partition.member(*node)));
@@ -144,12 +151,12 @@ fn required_nodes(
 }
 
 fn target_members(partition: &PartitionImage) -> BTreeSet<MemberId> {
-    let target = partition.target();
+    let target = partition.target_assignment();
     target.nodes().map(|node| partition.member(node)).collect()
 }
 
 fn is_settled(partition: &PartitionImage, members: &Members) -> bool {
-    !partition.reassignment.is_active() && members.are(&target_members(partition))
+    !partition.reassignment.is_active() && members.are_exactly(&target_members(partition))
 }
 
 /// Carries out partition reassignments (KIP-455) until the node shuts down. For each partition that this node leads, it
@@ -235,13 +242,13 @@ impl Cluster {
         {
             Step::End
         } else {
-            next_step(partition, &members, group.me())
+            next_step(partition, &members, group.node_id())
         };
         if !matches!(
             step,
             Step::Change(MembershipChange::AddLearners(_) | MembershipChange::RemoveLearners(_))
         ) {
-            let is_up = |node| self.context.peers.borrow().reaches(group.me(), node);
+            let is_up = |node| self.context.peers.borrow().reaches(group.node_id(), node);
             let mut required = required_nodes(partition, &members, is_up)
                 .map_err(|down| format!("{down} is down"))?;
             // Nodes that are not learners yet get no entries.
@@ -255,7 +262,10 @@ impl Cluster {
                 let changed = group.change_members(&members, &change, term).await;
                 changed.map_err(|error| format!("the members were not changed: {error}"))
             }
-            Step::TransferLeadership => self.leave(group, &partition.target().replicas).await,
+            Step::TransferLeadership => {
+                self.leave(group, &partition.target_assignment().replicas)
+                    .await
+            }
             Step::End if partition.reassignment.is_active() => {
                 self.end_move(group.id(), partition.reassignment.version)
                     .await
@@ -273,7 +283,7 @@ impl Cluster {
             .filter(|node| !target.contains(node))
             .collect::<Vec<_>>();
         let to = next_candidate(group, &peers, &removed).ok_or("no new replica can lead")?;
-        move_partition(group, to, TRANSFER_TIMEOUT).await;
+        transfer_partition_leadership(group, to, TRANSFER_TIMEOUT).await;
         if group.status().leads {
             return Err(format!("{to} has not taken over the leadership"));
         }

@@ -91,7 +91,7 @@ enum MemberIds {
 impl State {
     fn request(&mut self, target: &Assignment, ids: MemberIds) {
         let at = self.partition.reassignment.version + 1 + self.moves as u64;
-        self.partition.move_to(target, at);
+        self.partition.start_reassignment(target, at);
         if ids == MemberIds::Reused {
             self.partition.reassignment.members.clear();
         }
@@ -195,7 +195,7 @@ impl State {
             }
             Step::TransferLeadership => return Some(()),
             Step::End => {
-                self.partition.end_move();
+                self.partition.complete_reassignment();
                 return Some(());
             }
         }
@@ -292,7 +292,7 @@ impl Model for MemberIds {
                 );
             }
             Action::Cancel if is_moving && !state.partition.is_move_cancelled() => {
-                next.request(&state.partition.original(), *self);
+                next.request(&state.partition.original_assignment(), *self);
             }
             Action::Cancel => return None,
             Action::Reconcile(node) => next.reconcile(node)?,

@@ -17,7 +17,7 @@ fn moving(from: &[u64], to: &[u64]) -> PartitionImage {
         loss: RecordLoss::default(),
         reassignment: Reassignment::default(),
     };
-    partition.move_to(&assignment(to), 7);
+    partition.start_reassignment(&assignment(to), 7);
     partition
 }
 
@@ -58,7 +58,7 @@ fn a_reassignment_adds_all_new_voters_before_it_removes_an_old_one() {
 #[test]
 fn canceling_a_reassignment_restores_the_original_replicas() {
     let mut partition = moving(&[1, 2, 3], &[1, 4]);
-    partition.move_to(&partition.original(), 8);
+    partition.start_reassignment(&partition.original_assignment(), 8);
     let step = |voters, learners| {
         next_step(
             &partition,
@@ -94,7 +94,7 @@ fn a_reassignment_requires_all_target_replicas_to_be_up() {
         Some(assignment(&[1, 2, 4]).replicas)
     );
     assert_eq!(required(&partition, &[2]), None);
-    partition.move_to(&partition.original(), 8);
+    partition.start_reassignment(&partition.original_assignment(), 8);
     assert_eq!(
         required(&partition, &[2]),
         Some(assignment(&[1, 3]).replicas)
@@ -109,7 +109,7 @@ fn a_reassignment_requires_only_the_target_replicas_to_be_up() {
         extra_voter: Some(NodeId(2)),
         ..assignment(&[1, 3])
     };
-    partition.move_to(&target, 8);
+    partition.start_reassignment(&target, 8);
     let members = members(&partition, &[1], &[2, 3]);
     let required = |down| required_nodes(&partition, &members, |node| node != NodeId(down));
     assert_eq!(

@@ -93,7 +93,7 @@ fn may_be_elected(group: &RaftGroup) -> bool {
             .count()
             > voters.len() / 2
     };
-    group.can_campaign() && group.configurations().iter().all(exists)
+    group.can_campaign() && group.voter_sets().iter().all(exists)
 }
 
 /// Runs the background task that recovers this node's replicas after a lost or damaged disk, until shutdown.
@@ -178,7 +178,7 @@ impl Recoverer {
                     group.force_voters(term, replica.own.last).await
                 }
                 (None, None) if self.is_stuck(id, &replica) => {
-                    stuck.insert(id, replica.missing());
+                    stuck.insert(id, replica.voters_without_report());
                     continue;
                 }
                 _ => continue,
@@ -194,7 +194,7 @@ impl Recoverer {
         self.retry.record_attempt("recover the replica", failure);
         self.set_stuck(stuck);
         self.initialize_metadata(peers).await;
-        let needs_reports = |group: &Arc<RaftGroup>| group.recovery().needs_reports();
+        let needs_reports = |group: &Arc<RaftGroup>| group.recovery_state().needs_log_ends();
         match (recovered, open.iter().any(needs_reports)) {
             // A replica has recovered. Ask the peers again at once, because this makes leaders
             // resend the entries that the replica rejected before.
@@ -214,10 +214,10 @@ impl Recoverer {
                 || may_be_elected(group)
                 || self.cluster.leadership(id).leader.is_some()
             {
-                return group.recovery() != RecoveryState::Complete;
+                return group.recovery_state() != RecoveryState::Complete;
             }
             // A new partition has no candidate either, until its initializer has written the first entry.
-            let is_complete = group.recovery() == RecoveryState::Complete;
+            let is_complete = group.recovery_state() == RecoveryState::Complete;
             let due = if is_complete {
                 before.get(&id).copied().unwrap_or(now + STUCK_AFTER)
             } else {
@@ -233,7 +233,7 @@ impl Recoverer {
     /// front of a damaged log may name nodes that have left long ago.
     async fn newest_metadata(&self) -> Option<Arc<MetadataImage>> {
         let metadata = self.cluster.groups.get(GroupId::METADATA)?;
-        let is_newest = metadata.recovery() == RecoveryState::Complete
+        let is_newest = metadata.recovery_state() == RecoveryState::Complete
             && self.cluster.read_barrier().await.is_ok();
         is_newest.then(|| self.cluster.image())
     }
@@ -253,7 +253,10 @@ impl Recoverer {
         let terms = terms.chain([self.term_of_last_loss(group.id())]);
         RecoveringReplica {
             own: ReplicaReport::of(group),
-            others: nodes.all().filter(|node| *node != group.me()).collect(),
+            others: nodes
+                .all()
+                .filter(|node| *node != group.node_id())
+                .collect(),
             are_changing: nodes.are_changing,
             reports: reports
                 .map(|report| (report.member.node(), report))
@@ -273,13 +276,15 @@ impl Recoverer {
         accepts: AcceptLoss,
     ) -> Option<RecoveryTarget> {
         let conclusion = replica
-            .conclusion()
-            .filter(|_| replica.own.recovery.needs_reports());
+            .recovery_target()
+            .filter(|_| replica.own.recovery.needs_log_ends());
         match accepts {
             AcceptLoss::Loss if conclusion.is_none() && self.is_blocked(group.id(), replica) => {
                 // Each recorded loss raises the term, so a repetition would interrupt the election.
                 let is_known = |best: &RecoveryTarget| matches!(replica.own.recovery, RecoveryState::CatchesUp { to } if Some(to) <= best.end);
-                replica.best_copy().filter(|best| !is_known(best))
+                replica
+                    .best_recovery_target()
+                    .filter(|best| !is_known(best))
             }
             _ => conclusion,
         }
@@ -319,9 +324,9 @@ impl Recoverer {
     /// majority cannot: they may have had the entries of a later one.
     fn is_blocked(&self, id: GroupId, replica: &RecoveringReplica) -> bool {
         let has_no_leader = self.cluster.leadership(id).leader.is_none();
-        let are_too_many_lost = replica.own.recovery.needs_reports()
+        let are_too_many_lost = replica.own.recovery.needs_log_ends()
             && replica.reports.len() == replica.others.len()
-            && replica.conclusion().is_none();
+            && replica.recovery_target().is_none();
         replica.own.recovery != RecoveryState::Complete && (has_no_leader || are_too_many_lost)
     }
 
@@ -332,7 +337,7 @@ impl Recoverer {
             return false;
         }
         let since = *self.since.entry(id).or_insert_with(Instant::now);
-        since.elapsed() >= STUCK_AFTER && replica.held_entries()
+        since.elapsed() >= STUCK_AFTER && replica.group_had_entries()
     }
 
     fn set_stuck(&self, stuck: BTreeMap<GroupId, Vec<NodeId>>) {
@@ -376,8 +381,8 @@ impl Recoverer {
             return;
         };
         let first = nodes.first() == Some(&self.cluster.spec.node);
-        let is_new =
-            metadata.recovery() == RecoveryState::Complete && metadata.log().state().last.is_none();
+        let is_new = metadata.recovery_state() == RecoveryState::Complete
+            && metadata.log().state().last.is_none();
         let linked = peers.peers.values().all(|peer| {
             peer.linked && peer.alive && nodes.iter().all(|node| peer.receives_from.contains(node))
         });
@@ -404,7 +409,7 @@ impl Cluster {
         for id in ids {
             let group = self.groups.get(id);
             if let Some(group) = group.as_ref().filter(|group| group.status().leads) {
-                group.resend(from).await;
+                group.resend_lost_entries(from).await;
             }
             let report = GroupReport {
                 replica: group.as_deref().map(ReplicaReport::of),

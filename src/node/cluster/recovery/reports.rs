@@ -28,16 +28,16 @@ impl ReplicaReport {
         Self {
             term: voted.max(group.status().term),
             last: state.last,
-            recovery: group.recovery(),
+            recovery: group.recovery_state(),
             member: group.member(),
             leads: group.status().leads,
-            configurations: group.can_campaign().then(|| group.configurations()),
+            configurations: group.can_campaign().then(|| group.voter_sets()),
         }
     }
 
     /// Whether the voter knows where its log ended before any entries were lost.
     fn knows_end(&self) -> bool {
-        !self.recovery.needs_reports()
+        !self.recovery.needs_log_ends()
     }
 
     /// The furthest position that the log may have reached before any entries were lost.
@@ -82,7 +82,7 @@ impl RecoveringReplica {
     /// Returns `None` until all other voters have reported, because any of them could be a leader that still relies on
     /// this replica for the lost entries. Also returns `None` if so many voters have lost data that the reports could
     /// miss a committed entry.
-    pub fn conclusion(&self) -> Option<RecoveryTarget> {
+    pub fn recovery_target(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
         let complete = self.reports.values().filter(|report| report.knows_end());
         let ends: Vec<_> = complete.map(ReplicaReport::end).collect();
@@ -121,14 +121,14 @@ impl RecoveringReplica {
 
     /// Whether this replica's Raft group is known to have ever stored log entries. Checks the local recovery state and
     /// the log ends that the other replicas reported.
-    pub fn held_entries(&self) -> bool {
+    pub fn group_had_entries(&self) -> bool {
         let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
         self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
     }
 
     /// Returns the other Raft voters from which this recovering replica has no reliable report of where their log ends.
     /// Such a voter either has not responded, or cannot give a reliable report because it may have lost entries too.
-    pub fn missing(&self) -> Vec<NodeId> {
+    pub fn voters_without_report(&self) -> Vec<NodeId> {
         let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
         let others = self.others.iter().copied();
         others.filter(|node| !knows(node)).collect()
@@ -157,7 +157,7 @@ impl RecoveringReplica {
     /// voters. Returns `None` until all other voters have reported their log ends.
     ///
     /// Even that log may lack committed entries, so call this only if the user has accepted data loss.
-    pub fn best_copy(&self) -> Option<RecoveryTarget> {
+    pub fn best_recovery_target(&self) -> Option<RecoveryTarget> {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
         let term = self.term().max(self.announced_term);

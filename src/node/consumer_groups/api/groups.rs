@@ -29,17 +29,17 @@ const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
 const CLASSIC: &str = "classic";
 
 /// Returns the state and members of each requested consumer group (DescribeGroups). A group that cannot be described
-/// gets an error code in the response. `shard` finds the coordinator of a group id.
+/// gets an error code in the response.
 pub async fn describe<L: StateLog>(
-    shard: impl Fn(&str) -> CoordinatorLookup<L>,
+    find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     version: i16,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let with_operations = request.include_authorized_operations;
     let groups = request.groups.into_iter().map(|id| {
-        let shard = shard(&id);
+        let find_coordinator = find_coordinator(&id);
         async move {
-            let described = try_describe(shard, version, &id).await;
+            let described = try_describe(find_coordinator, version, &id).await;
             let mut described = described
                 .unwrap_or_else(|error| DescribedGroup::default().with_error_code(error.code()));
             if with_operations {
@@ -148,16 +148,16 @@ fn listed_groups(coordinator: &Coordinator) -> Vec<ListedGroup> {
 }
 
 /// Handles DeleteGroups (KIP-229): deletes consumer groups and their committed offsets. The response has an error code
-/// for each group that cannot be deleted, for example because it has members. `shard` finds the coordinator of a group
-/// id.
+/// for each group that cannot be deleted, for example because it has members. `find_coordinator` finds the coordinator
+/// of a group id.
 pub async fn delete<L: StateLog>(
-    shard: impl Fn(&str) -> CoordinatorLookup<L>,
+    find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
     let results = request.groups_names.into_iter().map(|id| {
-        let shard = shard(&id);
+        let find_coordinator = find_coordinator(&id);
         async move {
-            let result = try_delete(shard, &id).await;
+            let result = try_delete(find_coordinator, &id).await;
             DeletableGroupResult::default()
                 .with_group_id(id)
                 .with_error_code(code(result))
@@ -172,6 +172,6 @@ async fn try_delete<L: StateLog>(
 ) -> Result<(), ResponseError> {
     check_group(id)?;
     shard?
-        .write(|coordinator, request, effects| coordinator.delete(id, request, effects))
+        .write(|coordinator, request, effects| coordinator.delete_group(id, request, effects))
         .await
 }

@@ -41,15 +41,15 @@ pub struct JoinContext<'a> {
 }
 
 /// Responds to JoinGroup: adds the client to a consumer group, or lets it rejoin. If this needs a rebalance, returns at
-/// the end of the join phase. `shard` is the group's coordinator, or the error to respond with.
+/// the end of the join phase. `coordinator` is the group's coordinator, or the error to respond with.
 pub async fn join<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    coordinator: CoordinatorLookup<L>,
     version: i16,
     context: JoinContext<'_>,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
     let member_id = request.member_id.to_string();
-    match try_join(shard, version, context, request).await {
+    match try_join(coordinator, version, context, request).await {
         Ok(Ok(joined)) => {
             let members = joined.members.into_iter().map(joined_member);
             JoinGroupResponse::default()
@@ -177,13 +177,13 @@ fn joined_member(member: JoinedMember) -> JoinGroupResponseMember {
 }
 
 /// Responds to SyncGroup with the member's partition assignment. First waits until the consumer group's leader has sent
-/// the assignments and they are stored. `shard` is the result of looking up the group's coordinator. A failure becomes
+/// the assignments and they are stored. `lookup` is the result of looking up the group's coordinator. A failure becomes
 /// the response's error code.
 pub async fn sync<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    lookup: CoordinatorLookup<L>,
     request: SyncGroupRequest,
 ) -> SyncGroupResponse {
-    match try_sync(shard, request).await {
+    match try_sync(lookup, request).await {
         Ok(synced) => SyncGroupResponse::default()
             .with_protocol_type(synced.protocol_type.map(text))
             .with_protocol_name(synced.protocol.map(text))
@@ -237,13 +237,13 @@ fn read_sync(request: SyncGroupRequest) -> Result<SyncRequest, ResponseError> {
 }
 
 /// Responds to Heartbeat: renews the session of a consumer group member. During a rebalance, responds with
-/// `REBALANCE_IN_PROGRESS` so that the member rejoins. `shard` is the result of looking up the group's coordinator; a
+/// `REBALANCE_IN_PROGRESS` so that the member rejoins. `lookup` is the result of looking up the group's coordinator; a
 /// failed lookup becomes the response's error code.
 pub async fn heartbeat<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    lookup: CoordinatorLookup<L>,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
-    let code = match try_heartbeat(shard, request).await {
+    let code = match try_heartbeat(lookup, request).await {
         // Clients do not expect this error in a Heartbeat response. Success is safe, because the
         // coordinator restarts the sessions of all members when it has loaded their groups.
         Err(ResponseError::CoordinatorLoadInProgress) => 0,
@@ -270,14 +270,14 @@ async fn try_heartbeat<L: StateLog>(
         .await?
 }
 
-/// Handles LeaveGroup: removes the members that `request` names from their consumer group. `shard` is the group's
+/// Handles LeaveGroup: removes the members that `request` names from their consumer group. `lookup` is the group's
 /// coordinator, or the error to respond with.
 pub async fn leave<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    lookup: CoordinatorLookup<L>,
     version: i16,
     request: LeaveGroupRequest,
 ) -> LeaveGroupResponse {
-    let members = match try_leave(shard, version, request).await {
+    let members = match try_leave(lookup, version, request).await {
         Ok(members) => members,
         Err(error) => return LeaveGroupResponse::default().with_error_code(error.code()),
     };

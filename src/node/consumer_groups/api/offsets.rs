@@ -40,22 +40,22 @@ const BATCHED_FETCH: i16 = 8;
 const GROUP_ERROR: i16 = 2;
 
 /// Handles OffsetCommit: stores a consumer group's offsets, and waits until they are committed in the coordinator's
-/// log. `shard` is the result of looking up that coordinator.
+/// log. `lookup` is the result of looking up that coordinator.
 ///
 /// Failures are reported as an error code per partition, for example if the partition is not in the cluster metadata
 /// `image`.
 pub async fn commit<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    lookup: CoordinatorLookup<L>,
     image: &MetadataImage,
     version: i16,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let checked = checked_changes(image, &request);
     let changes = checked.iter().flatten().cloned().collect();
-    let stored = if is_all_unknown(&checked) {
-        shard.map(drop)
+    let stored = if all_partitions_unknown(&checked) {
+        lookup.map(drop)
     } else {
-        store(shard, &request, changes, None).await
+        store(lookup, &request, changes, None).await
     };
     let result = match stored {
         Err(ResponseError::GroupIdNotFound) if version < GROUP_NOT_FOUND => {
@@ -83,40 +83,40 @@ pub async fn commit<L: StateLog>(
 
 /// Whether an offset commit names only partitions that do not exist. Such a commit creates no consumer group and opens
 /// no transaction.
-pub fn is_all_unknown(checked: &[Result<OffsetChange, ResponseError>]) -> bool {
-    let mut checked = checked.iter();
-    checked.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
+pub fn all_partitions_unknown(partition_results: &[Result<OffsetChange, ResponseError>]) -> bool {
+    let mut partition_results = partition_results.iter();
+    partition_results.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
 }
 
-/// Returns the error code for one partition of an offset commit, or 0 on success. `checked` is the result of validating
-/// the offset, and `stored` is the result of writing the commit.
+/// Returns the error code for one partition of an offset commit, or 0 on success.
 ///
-/// If both failed, returns the validation error, with two exceptions. The write errors `NotCoordinator` and
-/// `CoordinatorLoadInProgress` take precedence, because the validation may have used stale topic metadata. Any write
-/// error takes precedence over `OffsetMetadataTooLarge`, because Kafka checks the group before it checks that size.
+/// If both the validation and the write failed, returns the validation error, with two exceptions. The write errors
+/// `NotCoordinator` and `CoordinatorLoadInProgress` take precedence, because the validation may have used stale topic
+/// metadata. Any write error takes precedence over `OffsetMetadataTooLarge`, because Kafka checks the group before it
+/// checks that size.
 pub fn commit_code(
-    checked: &Result<OffsetChange, ResponseError>,
-    stored: Result<(), ResponseError>,
+    validation_result: &Result<OffsetChange, ResponseError>,
+    write_result: Result<(), ResponseError>,
 ) -> i16 {
     let is_unsure = matches!(
-        stored,
+        write_result,
         Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)
     );
-    match checked {
+    match validation_result {
         // Errors of the group take precedence, as in Kafka.
-        Err(ResponseError::OffsetMetadataTooLarge) if stored.is_err() => code(stored),
+        Err(ResponseError::OffsetMetadataTooLarge) if write_result.is_err() => code(write_result),
         Err(error) if !is_unsure => error.code(),
-        _ => code(stored),
+        _ => code(write_result),
     }
 }
 
-/// Commits the offsets in `changes` for the consumer group that `request` names. `shard` is the group's coordinator.
+/// Commits the offsets in `changes` for the consumer group that `request` names. `lookup` is the group's coordinator.
 /// With a `transaction`, the offsets take effect only when it commits.
 ///
 /// Fails if the group id or instance id is too long, this node is not the coordinator, the group rejects the committer,
 /// or the write fails.
 pub async fn store<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    lookup: CoordinatorLookup<L>,
     request: &OffsetCommitRequest,
     changes: Vec<OffsetChange>,
     transaction: Option<OpenTransaction>,
@@ -128,7 +128,7 @@ pub async fn store<L: StateLog>(
         instance: instance.as_deref(),
         generation: request.generation_id_or_member_epoch,
     };
-    shard?
+    lookup?
         .write(|coordinator, id, effects| {
             let commit = OffsetCommit {
                 request: id,
@@ -212,23 +212,21 @@ impl Stability {
 }
 
 /// Responds to OffsetFetch with the committed offsets of the requested consumer groups, or -1 for a partition without
-/// one. From version 8 on, a request can name several groups (KIP-709).
-///
-/// `shard` finds the coordinator of a group id. Failures become error codes in the response.
+/// one. From version 8 on, a request can name several groups (KIP-709). Failures become error codes in the response.
 pub async fn fetch<L: StateLog>(
-    shard: impl Fn(&str) -> CoordinatorLookup<L>,
+    find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     image: &MetadataImage,
     version: i16,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     if version < BATCHED_FETCH {
-        return fetch_one_group(shard(&request.group_id), image, version, request).await;
+        return fetch_one_group(find_coordinator(&request.group_id), image, version, request).await;
     }
     let stability = Stability::of(&request);
     let groups = request.groups.into_iter().map(|requested| {
-        let shard = shard(&requested.group_id);
+        let find_coordinator = find_coordinator(&requested.group_id);
         async move {
-            let fetched = try_fetch(shard, image, &requested, stability).await;
+            let fetched = try_fetch(find_coordinator, image, &requested, stability).await;
             let group = OffsetFetchResponseGroup::default().with_group_id(requested.group_id);
             match fetched {
                 Ok(topics) => group.with_topics(topics),
@@ -378,7 +376,11 @@ fn checked_stable(
 fn partition_offset(index: i32, committed: Option<&OffsetValue>) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions::default()
         .with_partition_index(index)
-        .with_committed_offset(committed.map_or(planted_bugs::no_offset(), |value| value.offset))
+        .with_committed_offset(
+            committed.map_or(planted_bugs::reported_missing_offset(), |value| {
+                value.offset
+            }),
+        )
         .with_committed_leader_epoch(committed.map_or(-1, |value| {
             planted_bugs::committed_epoch(value.leader_epoch)
         }))
@@ -386,14 +388,14 @@ fn partition_offset(index: i32, committed: Option<&OffsetValue>) -> OffsetFetchR
 }
 
 /// Responds to OffsetDelete (KIP-496): deletes a consumer group's committed offsets for the requested partitions. A
-/// partition gets an error if it does not exist, or if a member subscribes to its topic. `shard` is the group's
+/// partition gets an error if it does not exist, or if a member subscribes to its topic. `lookup` is the group's
 /// coordinator, or the error to respond with.
 pub async fn delete<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    lookup: CoordinatorLookup<L>,
     image: &MetadataImage,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let mut results = match try_delete(shard, &request).await {
+    let mut results = match try_delete(lookup, &request).await {
         Ok(results) => results.into_iter(),
         Err(error) => return OffsetDeleteResponse::default().with_error_code(error.code()),
     };

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::offsets::{checked_changes, commit_code, is_all_unknown, store};
+use super::offsets::{all_partitions_unknown, checked_changes, commit_code, store};
 use crate::node::consumer_groups::coordinators::CoordinatorLookup;
 use crate::node::coordinator::{OpenTransaction, StateLog};
 use crate::node::metadata::MetadataImage;
@@ -19,13 +19,13 @@ use crate::node::metadata::MetadataImage;
 /// The first version with the member's id and generation (KIP-447).
 const MEMBERS: i16 = 3;
 
-/// Handles TxnOffsetCommit: stores a consumer group's offsets as part of a transaction. `shard` is the result of
+/// Handles TxnOffsetCommit: stores a consumer group's offsets as part of a transaction. `coordinator` is the result of
 /// looking up the group's coordinator. The response has an error code for each partition.
 ///
 /// `verify` must confirm with the transaction coordinator that the transaction includes the group's partition of
 /// `__consumer_offsets`. If `verify` fails, nothing is stored.
 pub async fn commit<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    coordinator: CoordinatorLookup<L>,
     image: &MetadataImage,
     (version, request): (i16, TxnOffsetCommitRequest),
     verify: impl Future<Output = Result<(), ResponseError>>,
@@ -34,18 +34,18 @@ pub async fn commit<L: StateLog>(
     let checked = checked_changes(image, &plain);
     let changes = checked.iter().flatten().cloned().collect();
     let committed = async {
-        let shard = shard?;
-        if is_all_unknown(&checked) {
+        let coordinator = coordinator?;
+        if all_partitions_unknown(&checked) {
             return Ok(());
         }
         // Taken before the verification: a marker that is written after it rejects the offsets.
         let transaction = OpenTransaction {
             producer_id: request.producer_id.0,
             producer_epoch: request.producer_epoch,
-            guard: shard.transaction_guard(request.producer_id.0),
+            guard: coordinator.transaction_guard(request.producer_id.0),
         };
         verify.await?;
-        store(Ok(shard), &plain, changes, Some(transaction)).await
+        store(Ok(coordinator), &plain, changes, Some(transaction)).await
     };
     let result = committed.await;
     let mut codes = checked

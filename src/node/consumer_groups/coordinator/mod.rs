@@ -108,11 +108,11 @@ impl StateMachine for Coordinator {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.timers.next()
+        self.timers.next_deadline()
     }
 
     fn expire(&mut self, effects: &mut Effects) {
-        for id in self.timers.due(effects.now.at) {
+        for id in self.timers.expired_keys(effects.now.at) {
             self.with(&id, |group| group.expire(effects));
         }
     }
@@ -131,24 +131,24 @@ impl StateMachine for Coordinator {
                 assignment,
             } => {
                 self.with(&id, |group| {
-                    group.assigned(generation, assignment, result, effects);
+                    group.complete_sync(generation, assignment, result, effects);
                 });
             }
             WriteCompletion::StaticRejoin { request, joined } => {
                 self.with(&id, |group| {
-                    group.static_rejoined(request, *joined, result, effects);
+                    group.complete_static_rejoin(request, *joined, result, effects);
                 });
             }
             WriteCompletion::Offsets { changes, request } => {
                 let producer = write.transaction.map(|transaction| transaction.producer_id);
                 self.with(&id, |group| {
-                    group.offsets_mut().end(changes, producer, result);
+                    group.offsets_mut().finish_write(changes, producer, result);
                 });
-                effects.written(request, result);
+                effects.queue_write_response(request, result);
             }
             WriteCompletion::Removal { request } => {
                 self.removed(&id, result, effects.now);
-                effects.written(request, result);
+                effects.queue_write_response(request, result);
             }
         }
     }
@@ -179,7 +179,7 @@ impl Coordinator {
             return;
         }
         self.groups.remove(id);
-        self.timers.arm(id, None);
+        self.timers.set_deadline(id, None);
     }
 
     /// Changes a group, updates its timer, and drops it if it has no state left. A group that has lost its last
@@ -192,7 +192,7 @@ impl Coordinator {
             self.groups.remove(id);
         }
         self.timers
-            .arm(id, deadline.filter(|_| self.groups.contains_key(id)));
+            .set_deadline(id, deadline.filter(|_| self.groups.contains_key(id)));
         Some(result)
     }
 }

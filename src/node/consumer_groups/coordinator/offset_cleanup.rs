@@ -19,17 +19,17 @@ use crate::node::metadata::MetadataImage;
 pub type DeleteResults = Result<Vec<Result<(), ResponseError>>, ResponseError>;
 
 impl Coordinator {
-    /// Deletes the consumer group `id` and all its offsets (DeleteGroups). The response to `request` is delivered
+    /// Deletes the consumer group `group_id` and all its offsets (DeleteGroups). The response to `request` is delivered
     /// through `effects`. It is an error if the group is unknown or still has members.
-    pub fn delete(&mut self, id: &str, request: RequestId, effects: &mut Effects) {
-        let removable = match self.group(id) {
+    pub fn delete_group(&mut self, group_id: &str, request: RequestId, effects: &mut Effects) {
+        let removable = match self.group(group_id) {
             None => Err(ResponseError::GroupIdNotFound),
             Some(group) if !group.is_empty() => Err(ResponseError::NonEmptyGroup),
             Some(_) => Ok(()),
         };
         match removable {
-            Ok(()) => self.remove(id, Some(request), effects),
-            Err(code) => effects.written(Some(request), Err(code)),
+            Ok(()) => self.remove(group_id, Some(request), effects),
+            Err(code) => effects.queue_write_response(Some(request), Err(code)),
         }
     }
 
@@ -52,36 +52,36 @@ impl Coordinator {
         push_in_pieces(id, records, WriteCompletion::Removal { request }, effects);
     }
 
-    /// Handles OffsetDelete (KIP-496): deletes the committed offsets of the consumer group `id`. `offsets` selects them
-    /// as `(topic, partition)` pairs.
+    /// Handles OffsetDelete (KIP-496): deletes the committed offsets of the consumer group `group_id`. `partitions`
+    /// selects them as `(topic, partition)` pairs.
     ///
-    /// Immediately returns one result per pair; the client's `request` completes later, once the deletion is stored. A
-    /// pair fails if a member subscribes to its topic. The whole call fails if the group is unknown, or if its members
-    /// do not use the consumer protocol.
+    /// Immediately returns one result per pair; the client's `request_id` completes later, once the deletion is stored.
+    /// A pair fails if a member subscribes to its topic. The whole call fails if the group is unknown, or if its
+    /// members do not use the consumer protocol.
     pub fn delete_offsets(
         &mut self,
-        id: &str,
-        offsets: &[(String, i32)],
-        request: RequestId,
+        group_id: &str,
+        partitions: &[(String, i32)],
+        request_id: RequestId,
         effects: &mut Effects,
     ) -> DeleteResults {
-        let group = self.group(id).ok_or(ResponseError::GroupIdNotFound);
+        let group = self.group(group_id).ok_or(ResponseError::GroupIdNotFound);
         let known = group
             .and_then(|group| Ok((group.topics_in_use()?, group.offsets().partitions_in_log())));
         let (in_use, stored) = match known {
             Ok(known) => known,
             Err(code) => {
-                effects.written(Some(request), Err(code));
+                effects.queue_write_response(Some(request_id), Err(code));
                 return Err(code);
             }
         };
-        let requested: BTreeSet<&(String, i32)> = offsets.iter().collect();
+        let requested: BTreeSet<&(String, i32)> = partitions.iter().collect();
         let removed = stored
             .into_iter()
             .filter(|offset| requested.contains(offset) && !in_use.contains(&offset.0))
             .map(|(topic, partition)| tombstone(topic, partition));
-        self.change_offsets(id, removed.collect(), Some(request), effects);
-        let results = offsets.iter().map(|(topic, _)| {
+        self.change_offsets(group_id, removed.collect(), Some(request_id), effects);
+        let results = partitions.iter().map(|(topic, _)| {
             let is_unused = (!in_use.contains(topic)).then_some(());
             is_unused.ok_or(ResponseError::GroupSubscribedToTopic)
         });
@@ -97,7 +97,7 @@ impl Coordinator {
         effects: &mut Effects,
     ) {
         if changes.is_empty() {
-            return effects.written(request, Ok(()));
+            return effects.queue_write_response(request, Ok(()));
         }
         self.with(id, |group| group.offsets_mut().begin(&changes));
         let records = changes
@@ -129,9 +129,9 @@ impl Coordinator {
     }
 
     /// Whether [`Self::purge_topics`], which removes the committed offsets of deleted topics, has already run for the
-    /// current cluster metadata. `applied` is the index of the last applied entry of the metadata log.
-    pub fn is_purged_at(&self, applied: u64) -> bool {
-        self.purged_at == Some(applied)
+    /// current cluster metadata. `applied_index` is the index of the last applied entry of the metadata log.
+    pub fn is_purged_at(&self, applied_index: u64) -> bool {
+        self.purged_at == Some(applied_index)
     }
 
     /// Removes the offsets that consumer groups have committed for deleted topics, even if a new topic has the same
@@ -164,7 +164,7 @@ fn expired_of(group: &ConsumerGroup, now: EventTime, retention: Duration) -> Vec
     let Some(in_use) = group.topics_in_use().ok().filter(|_| is_settled) else {
         return Vec::new();
     };
-    let settled = group.offsets().settled();
+    let settled = group.offsets().cleanup_candidates();
     settled
         .filter(|(topic, _, value)| {
             !in_use.contains(*topic) && is_expired(group, value, now, retention)
@@ -174,7 +174,7 @@ fn expired_of(group: &ConsumerGroup, now: EventTime, retention: Duration) -> Vec
 }
 
 fn corrections_of(group: &ConsumerGroup, image: &MetadataImage) -> Vec<OffsetChange> {
-    let settled = group.offsets().settled();
+    let settled = group.offsets().cleanup_candidates();
     let corrections = settled.filter_map(|(topic, partition, value)| {
         let current = image.topic(topic).map(|topic| topic.id);
         if current.is_some() && value.topic == current {
@@ -208,11 +208,12 @@ fn is_expired(
         return now.wall_ms >= at;
     }
     let committed_at = committed.committed_at;
-    let from = if !group.is_empty() || group.protocol_type().is_empty() || group.since() < 0 {
-        committed_at
-    } else {
-        group.since().max(committed_at)
-    };
+    let from =
+        if !group.is_empty() || group.protocol_type().is_empty() || group.state_since_ms() < 0 {
+            committed_at
+        } else {
+            group.state_since_ms().max(committed_at)
+        };
     let age = now.wall_ms.saturating_sub(from);
     u128::try_from(age).is_ok_and(|age| age >= retention.as_millis())
 }

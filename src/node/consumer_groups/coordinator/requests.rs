@@ -14,25 +14,26 @@ use crate::node::coordinator::records::LogRecord;
 use crate::node::planted_bugs;
 
 impl Coordinator {
-    /// Handles JoinGroup: lets a member join or rejoin the consumer group `id`. Responses are queued in `effects`.
+    /// Handles JoinGroup: lets a member join or rejoin the consumer group `group_id`. Responses are queued in
+    /// `effects`.
     ///
     /// An unknown group is created if the request has no member id. With a member id, the request gets
     /// `UnknownMemberId` instead.
-    pub fn join(&mut self, id: &str, join: JoinRequest, effects: &mut Effects) {
-        if let Err(code) = self.check_member_bytes(&join) {
-            return effects.refuse_join(join.request, code, &join.member_id);
+    pub fn join(&mut self, group_id: &str, request: JoinRequest, effects: &mut Effects) {
+        if let Err(code) = self.check_member_bytes(&request) {
+            return effects.refuse_join(request.request, code, &request.member_id);
         }
-        if !self.groups.contains_key(id) {
-            let created = if join.member_id.is_empty() {
-                self.create_group(id, effects.now)
+        if !self.groups.contains_key(group_id) {
+            let created = if request.member_id.is_empty() {
+                self.create_group(group_id, effects.now)
             } else {
                 Err(ResponseError::UnknownMemberId)
             };
             if let Err(code) = created {
-                return effects.refuse_join(join.request, code, &join.member_id);
+                return effects.refuse_join(request.request, code, &request.member_id);
             }
         }
-        self.with(id, |group| group.join(join, effects));
+        self.with(group_id, |group| group.join(request, effects));
     }
 
     /// Passes a SyncGroup request to the consumer group `id`, which responds with the member's assignment once it is
@@ -41,19 +42,19 @@ impl Coordinator {
     pub fn sync(&mut self, id: &str, sync: SyncRequest, effects: &mut Effects) {
         let request = sync.request;
         if self.with(id, |group| group.sync(sync, effects)).is_none() {
-            effects.sync(request, Err(ResponseError::UnknownMemberId));
+            effects.respond_to_sync(request, Err(ResponseError::UnknownMemberId));
         }
     }
 
-    /// Handles Heartbeat: renews a member's session in the consumer group `id`. Fails if the group is unknown, in its
-    /// join phase or being removed. Also fails if the member is unknown, fenced or in the wrong generation.
+    /// Handles Heartbeat: renews a member's session in the consumer group `group_id`. Fails if the group is unknown, in
+    /// its join phase or being removed. Also fails if the member is unknown, fenced or in the wrong generation.
     pub fn heartbeat(
         &mut self,
-        id: &str,
+        group_id: &str,
         member: CommitIdentity<'_>,
         now: EventTime,
     ) -> Result<(), ResponseError> {
-        self.with(id, |group| {
+        self.with(group_id, |group| {
             group.heartbeat(member.member_id, member.instance, member.generation, now)
         })
         .map_or(
@@ -62,11 +63,11 @@ impl Coordinator {
         )
     }
 
-    /// Handles LeaveGroup: removes `members` from the consumer group `id`. Returns one result per member, which is an
-    /// error if the member is unknown or fenced.
+    /// Handles LeaveGroup: removes `members` from the consumer group `group_id`. Returns one result per member, which
+    /// is an error if the member is unknown or fenced.
     pub fn leave(
         &mut self,
-        id: &str,
+        group_id: &str,
         members: &[LeavingMember],
         effects: &mut Effects,
     ) -> Vec<Result<(), ResponseError>> {
@@ -76,25 +77,25 @@ impl Coordinator {
                 .map(|member| group.leave(member, effects))
                 .collect()
         };
-        self.with(id, leave)
+        self.with(group_id, leave)
             .unwrap_or_else(|| vec![Err(ResponseError::UnknownMemberId); members.len()])
     }
 
-    /// Starts an offset commit for the consumer group `id` by adding a log write to `effects`. If the commit is
+    /// Starts an offset commit for the consumer group `group_id` by adding a log write to `effects`. If the commit is
     /// rejected, adds an error response instead.
     ///
     /// A consumer that assigns its own partitions commits without joining the group, and so without a generation. Such
     /// a commit creates the group if it does not exist.
     pub fn commit(
         &mut self,
-        id: &str,
+        group_id: &str,
         committer: CommitIdentity<'_>,
         commit: OffsetCommit,
         effects: &mut Effects,
     ) {
         let request = commit.request;
-        if let Err(code) = self.try_commit(id, committer, commit, effects) {
-            effects.written(Some(request), Err(code));
+        if let Err(code) = self.try_commit(group_id, committer, commit, effects) {
+            effects.queue_write_response(Some(request), Err(code));
         }
     }
 
@@ -133,7 +134,7 @@ impl Coordinator {
         self.with(id, begin).expect("the group exists")?;
         let request = Some(commit.request);
         if records.is_empty() {
-            effects.written(request, Ok(()));
+            effects.queue_write_response(request, Ok(()));
             return Ok(());
         }
         let changes = commit.changes;

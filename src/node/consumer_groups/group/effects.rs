@@ -120,9 +120,9 @@ pub type Effects = coordinator::Effects<GroupResponse, GroupWrite>;
 
 impl Effects {
     /// Queues a successful JoinGroup response.
-    pub fn joined(&mut self, request: RequestId, joined: JoinAccepted) {
+    pub fn accept_join(&mut self, request: RequestId, response: JoinAccepted) {
         self.responses
-            .push((request, GroupResponse::Join(Ok(joined))));
+            .push((request, GroupResponse::Join(Ok(response))));
     }
 
     /// Queues a JoinGroup response with the error `code`.
@@ -134,13 +134,21 @@ impl Effects {
     }
 
     /// Queues a SyncGroup response.
-    pub fn sync(&mut self, request: RequestId, result: Result<SyncAccepted, ResponseError>) {
+    pub fn respond_to_sync(
+        &mut self,
+        request: RequestId,
+        result: Result<SyncAccepted, ResponseError>,
+    ) {
         self.responses.push((request, GroupResponse::Sync(result)));
     }
 
     /// Queues the response to OffsetCommit, OffsetDelete or DeleteGroups. Does nothing if `request` is `None`, which
     /// means that the coordinator itself made the change.
-    pub fn written(&mut self, request: Option<RequestId>, result: Result<(), ResponseError>) {
+    pub fn queue_write_response(
+        &mut self,
+        request: Option<RequestId>,
+        result: Result<(), ResponseError>,
+    ) {
         if let Some(request) = request {
             self.responses
                 .push((request, GroupResponse::Written(result)));
@@ -148,11 +156,11 @@ impl Effects {
     }
 
     /// Responds with an error to the pending JoinGroup or SyncGroup of a member, if any.
-    pub fn fail(&mut self, waiting: PendingRequest, code: ResponseError) {
-        match waiting {
+    pub fn respond_with_error(&mut self, pending_request: PendingRequest, code: ResponseError) {
+        match pending_request {
             PendingRequest::Nothing => {}
             PendingRequest::Join(request) => self.refuse_join(request, code, ""),
-            PendingRequest::Sync(request) => self.sync(request, Err(code)),
+            PendingRequest::Sync(request) => self.respond_to_sync(request, Err(code)),
         }
     }
 }

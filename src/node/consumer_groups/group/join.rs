@@ -155,7 +155,7 @@ impl ConsumerGroup {
             order: self.joins,
         };
         self.members.insert(id, member);
-        self.prepare(effects);
+        self.start_rebalance(effects);
     }
 
     fn rejoin(&mut self, join: JoinRequest, effects: &mut Effects) -> Result<(), ResponseError> {
@@ -172,12 +172,12 @@ impl ConsumerGroup {
         };
         if as_before {
             self.member_mut(&id).renew_session(effects.now.at);
-            let joined = self.joined(&id);
-            effects.joined(join.request, joined);
+            let joined = self.join_response(&id);
+            effects.accept_join(join.request, joined);
             return Ok(());
         }
         self.update_member(&id, join, effects);
-        self.prepare(effects);
+        self.start_rebalance(effects);
         Ok(())
     }
 
@@ -187,7 +187,7 @@ impl ConsumerGroup {
         member.rebalance_timeout = join.rebalance_timeout;
         member.session_timeout = join.session_timeout;
         let before = std::mem::replace(&mut member.waiting, PendingRequest::Join(join.request));
-        effects.fail(before, ResponseError::RebalanceInProgress);
+        effects.respond_with_error(before, ResponseError::RebalanceInProgress);
     }
 
     /// Replaces a static member that joins again under a new id.
@@ -202,9 +202,9 @@ impl ConsumerGroup {
         match &self.state {
             State::Empty | State::Dead => unreachable!("a static member was in the group"),
             State::Preparing(_) => {}
-            State::Completing { .. } => self.prepare(effects),
+            State::Completing { .. } => self.start_rebalance(effects),
             State::Stable { .. } if self.protocol != Some(self.choose_protocol()) => {
-                self.prepare(effects);
+                self.start_rebalance(effects);
             }
             State::Stable { .. } => {
                 let joined = self.rejoined_static(&id, version, leader_before);
@@ -225,7 +225,7 @@ impl ConsumerGroup {
             .remove(old)
             .expect("every static id belongs to a member");
         let waiting = std::mem::replace(&mut member.waiting, PendingRequest::Nothing);
-        effects.fail(waiting, ResponseError::FencedInstanceId);
+        effects.respond_with_error(waiting, ResponseError::FencedInstanceId);
         member.id.clone_from(&id);
         member.client_id.clone_from(&join.client_id);
         member.client_host.clone_from(&join.client_host);
@@ -259,7 +259,7 @@ impl ConsumerGroup {
         version: i16,
         leader_before: Option<String>,
     ) -> JoinAccepted {
-        let mut joined = self.joined(id);
+        let mut joined = self.join_response(id);
         if version >= SKIP_ASSIGNMENT_VERSION {
             joined.skip_assignment = self.is_leader(id);
         } else {
@@ -270,42 +270,41 @@ impl ConsumerGroup {
     }
 
     /// Completes the JoinGroup request of a restarted static member (KIP-345) after the attempt to store its new member
-    /// id. `result` is the outcome of that write. Queues the response in `effects`: `joined` if the write succeeded,
-    /// and its error otherwise.
+    /// id. Queues `success_response` in `effects`, or the error if `write_result` is one.
     ///
     /// Queues nothing if `request` is no longer pending. A success is also not reported during a rebalance, which sends
     /// its own response.
-    pub fn static_rejoined(
+    pub fn complete_static_rejoin(
         &mut self,
         request: RequestId,
-        joined: JoinAccepted,
-        result: Result<(), ResponseError>,
+        success_response: JoinAccepted,
+        write_result: Result<(), ResponseError>,
         effects: &mut Effects,
     ) {
         let is_stable = matches!(self.state, State::Stable { .. });
-        let same_generation = self.generation == joined.generation;
-        let Some(member) = self.members.get_mut(&joined.member_id) else {
+        let same_generation = self.generation == success_response.generation;
+        let Some(member) = self.members.get_mut(&success_response.member_id) else {
             return;
         };
         // Send nothing if the member no longer waits for this JoinGroup, or if a rebalance has
         // started: the JoinGroup then gets its response at the end of the join phase.
-        if member.waiting != PendingRequest::Join(request) || (result.is_ok() && !is_stable) {
+        if member.waiting != PendingRequest::Join(request) || (write_result.is_ok() && !is_stable) {
             return;
         }
         assert!(
-            result.is_err() || same_generation,
+            write_result.is_err() || same_generation,
             "a new generation answers all joins"
         );
         member.waiting = PendingRequest::Nothing;
         member.renew_session(effects.now.at);
-        match result {
-            Ok(()) => effects.joined(request, joined),
+        match write_result {
+            Ok(()) => effects.accept_join(request, success_response),
             Err(code) => effects.refuse_join(request, code, ""),
         }
     }
 
     /// Builds the successful JoinGroup response for the member `id`. Only the group leader gets the member list.
-    pub fn joined(&self, id: &str) -> JoinAccepted {
+    pub fn join_response(&self, id: &str) -> JoinAccepted {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let joined_member = |member: &Member| JoinedMember {
             id: member.id.clone(),

@@ -43,21 +43,21 @@ impl ConsumerGroup {
         }
     }
 
-    /// Removes the member `leaving` from the group, and adds the resulting responses and log writes to `effects`. Fails
-    /// if the member is unknown or fenced, or if the group is being removed.
+    /// Removes a member from the group, and adds the resulting responses and log writes to `effects`. Fails if the
+    /// member is unknown or fenced, or if the group is being removed.
     pub fn leave(
         &mut self,
-        leaving: &LeavingMember,
+        leaving_member: &LeavingMember,
         effects: &mut Effects,
     ) -> Result<(), ResponseError> {
         if self.is_dead() {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
-        if self.pending.remove(&leaving.member_id).is_some() {
+        if self.pending.remove(&leaving_member.member_id).is_some() {
             self.try_complete_join(effects);
             return Ok(());
         }
-        let id = self.leaving_member(leaving)?;
+        let id = self.leaving_member(leaving_member)?;
         self.remove_member(&id, effects);
         Ok(())
     }
@@ -85,7 +85,7 @@ impl ConsumerGroup {
         }
         match &self.state {
             State::Preparing(join_phase) if join_phase.until <= effects.now.at => {
-                self.join_phase_expired(effects);
+                self.handle_join_deadline(effects);
             }
             State::Completing { sync_by, .. } | State::Stable { sync_by }
                 if *sync_by <= effects.now.at && !self.unsynced.is_empty() =>
@@ -117,8 +117,8 @@ impl ConsumerGroup {
             return;
         };
         // This error makes a client that is still running join again as a new member.
-        effects.fail(waiting, ResponseError::UnknownMemberId);
-        self.prepare(effects);
+        effects.respond_with_error(waiting, ResponseError::UnknownMemberId);
+        self.start_rebalance(effects);
         self.try_complete_join(effects);
     }
 

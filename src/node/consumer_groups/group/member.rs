@@ -46,8 +46,8 @@ pub struct Member {
 
 impl Member {
     /// Restores a consumer group member from `value`, its stored state in `__consumer_offsets`. Its new session starts
-    /// at `at`. `protocol` names the group's assignment strategy, and `order` is the member's place in the join order.
-    pub fn restore(value: MemberValue, protocol: &str, order: u64, at: Instant) -> Self {
+    /// at `now`. `protocol` names the group's assignment strategy.
+    pub fn restore(value: MemberValue, protocol: &str, join_order: u64, now: Instant) -> Self {
         let session_timeout = millis(value.session_timeout_ms);
         Self {
             id: value.id,
@@ -63,14 +63,14 @@ impl Member {
             }],
             waiting: PendingRequest::Nothing,
             is_new: false,
-            expires: at + session_timeout,
-            order,
+            expires: now + session_timeout,
+            order: join_order,
         }
     }
 
     /// Converts this member to the form that is stored in `__consumer_offsets`. `protocol` is the consumer group's
     /// assignment strategy, and `assignment` holds the member's encoded partitions.
-    pub fn value(&self, protocol: &str, assignment: Bytes) -> MemberValue {
+    pub fn to_stored(&self, protocol: &str, assignment: Bytes) -> MemberValue {
         MemberValue {
             id: self.id.clone(),
             instance: self.instance.clone(),
@@ -112,9 +112,9 @@ impl Member {
         (!waits_for_us).then_some(self.expires)
     }
 
-    /// Extends the member's session, so that it expires one session timeout after `at`.
-    pub fn renew_session(&mut self, at: Instant) {
-        self.expires = at + self.session_timeout;
+    /// Extends the member's session, so that it expires one session timeout after `now`.
+    pub fn renew_session(&mut self, now: Instant) {
+        self.expires = now + self.session_timeout;
     }
 
     /// The total size in bytes of the metadata that this member sent with its partition assignment strategies.

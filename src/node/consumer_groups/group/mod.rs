@@ -169,11 +169,11 @@ impl ConsumerGroup {
         self.unsynced.clear();
     }
 
-    /// Restarts each member's session timeout at `at`. A new coordinator calls this after loading the group, so that
+    /// Restarts each member's session timeout at `now`. A new coordinator calls this after loading the group, so that
     /// the members have time to reconnect.
-    pub fn restart_sessions(&mut self, at: Instant) {
+    pub fn restart_sessions(&mut self, now: Instant) {
         for member in self.members.values_mut() {
-            member.renew_session(at);
+            member.renew_session(now);
         }
     }
 
@@ -233,7 +233,7 @@ impl ConsumerGroup {
     }
 
     /// When the group entered its state (Unix time in ms); -1 if unknown.
-    pub fn since(&self) -> i64 {
+    pub fn state_since_ms(&self) -> i64 {
         self.since
     }
 
@@ -322,7 +322,7 @@ impl ConsumerGroup {
         members.sort_by_key(|member| member.order);
         let members = members.into_iter().map(|member| {
             let assigned = assignment.get(&member.id).cloned().unwrap_or_default();
-            member.value(protocol, assigned)
+            member.to_stored(protocol, assigned)
         });
         let value = GroupValue {
             protocol_type: self.protocol_type().to_owned(),

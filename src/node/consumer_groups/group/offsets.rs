@@ -57,7 +57,7 @@ impl GroupOffsets {
     /// Returns the committed offsets that cleanup may consider for deletion, as `(topic, partition, offset)`. Skips a
     /// partition if a newer commit is being written or is part of an open transaction, because the deletion could erase
     /// that commit.
-    pub fn settled(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
+    pub fn cleanup_candidates(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
         let all = self.committed.iter().flat_map(|(topic, partitions)| {
             let partitions = partitions.iter();
             partitions.map(move |(partition, value)| (topic.as_str(), *partition, value))
@@ -81,13 +81,13 @@ impl GroupOffsets {
         self.pending.contains_key(&producer)
     }
 
-    /// Stores a consumer offset that was sent in a transaction. `producer` is the transaction's producer id. The offset
-    /// takes effect only if the transaction commits.
-    pub fn add_pending(&mut self, producer: i64, change: OffsetChange) {
+    /// Stores a consumer offset that was sent in the transaction of `producer_id`. The offset takes effect only if the
+    /// transaction commits.
+    pub fn add_pending(&mut self, producer_id: i64, change: OffsetChange) {
         if let Some(value) = change.value {
             self.last_pending += 1;
             let number = self.last_pending;
-            let offsets = self.pending.entry(producer).or_default();
+            let offsets = self.pending.entry(producer_id).or_default();
             let pending = PendingOffset {
                 value,
                 number,
@@ -97,12 +97,12 @@ impl GroupOffsets {
         }
     }
 
-    /// Resolves the offsets that the producer with id `producer` sent in its transaction (KIP-98). On a commit, they
+    /// Resolves the offsets that the producer with id `producer_id` sent in its transaction (KIP-98). On a commit, they
     /// become the consumer group's committed offsets, unless newer ones have replaced them. On an abort, they are
     /// dropped.
-    pub fn end_transaction(&mut self, producer: i64, result: TransactionResult) {
+    pub fn end_transaction(&mut self, producer_id: i64, result: TransactionResult) {
         self.was_used = true;
-        let mut offsets = self.pending.remove(&producer).unwrap_or_default();
+        let mut offsets = self.pending.remove(&producer_id).unwrap_or_default();
         offsets.retain(|_, pending| !pending.is_replaced);
         if result == TransactionResult::Abort {
             return;
@@ -146,7 +146,7 @@ impl GroupOffsets {
     }
 
     /// Marks the consumer offsets in `changes` as being written to the log, which protects them from offset cleanup.
-    /// Call [`Self::end`] when the write has finished.
+    /// Call [`Self::finish_write`] when the write has finished.
     pub fn begin(&mut self, changes: &[OffsetChange]) {
         // Without changes there is no write, and no call of `end`.
         self.was_used |= changes.is_empty();
@@ -156,16 +156,18 @@ impl GroupOffsets {
         }
     }
 
-    /// Applies `changes` to the consumer group's offsets after the log write announced with [`Self::begin`] has
-    /// finished. `stored` is the result of that write; on an error, the changes are dropped. `producer` is the producer
-    /// id if the write is transactional; the changes then wait until the transaction commits.
-    pub fn end(
+    /// Applies `changes` to the consumer group's offsets after their log write has finished, or drops them if
+    /// `write_result` is an error. `producer_id` is set for a transactional write, whose changes wait until the
+    /// transaction commits.
+    ///
+    /// Call [`Self::begin`] before the write.
+    pub fn finish_write(
         &mut self,
         changes: Vec<OffsetChange>,
-        producer: Option<i64>,
-        stored: Result<(), ResponseError>,
+        producer_id: Option<i64>,
+        write_result: Result<(), ResponseError>,
     ) {
-        self.was_used |= stored.is_ok();
+        self.was_used |= write_result.is_ok();
         for change in changes {
             let key = (change.topic.clone(), change.partition);
             if let Some(count) = self.in_flight.get_mut(&key) {
@@ -174,9 +176,9 @@ impl GroupOffsets {
                     self.in_flight.remove(&key);
                 }
             }
-            match producer {
-                _ if stored.is_err() => {}
-                Some(producer) => self.add_pending(producer, change),
+            match producer_id {
+                _ if write_result.is_err() => {}
+                Some(producer_id) => self.add_pending(producer_id, change),
                 None => self.apply(change),
             }
         }

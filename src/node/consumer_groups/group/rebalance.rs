@@ -15,7 +15,7 @@ use crate::node::consumer_groups::limits;
 impl ConsumerGroup {
     /// Starts a rebalance, unless the members are already rejoining or the group is being removed. Waiting SyncGroup
     /// requests get a REBALANCE_IN_PROGRESS response, which is queued in `effects`.
-    pub fn prepare(&mut self, effects: &mut Effects) {
+    pub fn start_rebalance(&mut self, effects: &mut Effects) {
         match self.state {
             State::Preparing(_) | State::Dead => return,
             State::Empty => return self.prepare_first(effects),
@@ -65,7 +65,7 @@ impl ConsumerGroup {
     ///
     /// If the group was empty before this rebalance and members are still arriving, extends the deadline instead, up to
     /// the rebalance timeout. This avoids one rebalance per new member (KIP-134).
-    pub fn join_phase_expired(&mut self, effects: &mut Effects) {
+    pub fn handle_join_deadline(&mut self, effects: &mut Effects) {
         let State::Preparing(join_phase) = &self.state else {
             return;
         };
@@ -141,14 +141,14 @@ impl ConsumerGroup {
         self.transition(State::Completing { storing, sync_by }, effects.now);
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
-            let joined = self.joined(&id);
+            let joined = self.join_response(&id);
             let member = self.member_mut(&id);
             member.is_new = false;
             member.renew_session(effects.now.at);
             if let PendingRequest::Join(request) =
                 std::mem::replace(&mut member.waiting, PendingRequest::Nothing)
             {
-                effects.joined(request, joined);
+                effects.accept_join(request, joined);
             }
             self.unsynced.insert(id);
         }

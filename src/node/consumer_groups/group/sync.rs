@@ -28,10 +28,10 @@ impl ConsumerGroup {
     /// Responds to a SyncGroup request with the member's assignment once the leader's assignments are stored. Responses
     /// and log writes are added to `effects`. An invalid request, such as one from an unknown member or an old
     /// generation, gets an error at once.
-    pub fn sync(&mut self, sync: SyncRequest, effects: &mut Effects) {
-        let request = sync.request;
-        if let Err(code) = self.try_sync(sync, effects) {
-            effects.sync(request, Err(code));
+    pub fn sync(&mut self, sync_request: SyncRequest, effects: &mut Effects) {
+        let request = sync_request.request;
+        if let Err(code) = self.try_sync(sync_request, effects) {
+            effects.respond_to_sync(request, Err(code));
         }
     }
 
@@ -49,7 +49,7 @@ impl ConsumerGroup {
                 self.member_mut(&sync.member_id)
                     .renew_session(effects.now.at);
                 let synced = self.synced(&sync.member_id);
-                effects.sync(sync.request, Ok(synced));
+                effects.respond_to_sync(sync.request, Ok(synced));
                 Ok(())
             }
         }
@@ -78,7 +78,7 @@ impl ConsumerGroup {
         self.unsynced.remove(&sync.member_id);
         let member = self.member_mut(&sync.member_id);
         let before = std::mem::replace(&mut member.waiting, PendingRequest::Sync(sync.request));
-        effects.fail(before, ResponseError::RebalanceInProgress);
+        effects.respond_with_error(before, ResponseError::RebalanceInProgress);
         if is_leader {
             self.store_assignment(sync.assignment, effects);
         }
@@ -96,7 +96,7 @@ impl ConsumerGroup {
         let record = self.metadata_record(&assignment);
         if record.len() > limits::RECORD {
             let result = Err(ResponseError::UnknownServerError);
-            return self.assigned(self.generation, BTreeMap::new(), result, effects);
+            return self.complete_sync(self.generation, BTreeMap::new(), result, effects);
         }
         let done = WriteCompletion::Assignment {
             generation: self.generation,
@@ -108,7 +108,7 @@ impl ConsumerGroup {
     /// Answers the waiting SyncGroup requests with each member's part of `assignment`. `result` is the outcome of
     /// writing the assignment to the log; an error fails the requests and starts a new rebalance. Does nothing if the
     /// group no longer waits for the assignment of `generation`.
-    pub fn assigned(
+    pub fn complete_sync(
         &mut self,
         generation: i32,
         mut assignment: BTreeMap<String, Bytes>,
@@ -123,7 +123,7 @@ impl ConsumerGroup {
         }
         if let Err(code) = result {
             self.fail_syncs(code, effects);
-            return self.prepare(effects);
+            return self.start_rebalance(effects);
         }
         for member in self.members.values_mut() {
             member.assignment = assignment.remove(&member.id).unwrap_or_default();
@@ -140,7 +140,7 @@ impl ConsumerGroup {
             if let PendingRequest::Sync(request) = member.waiting {
                 member.waiting = PendingRequest::Nothing;
                 member.renew_session(effects.now.at);
-                effects.sync(request, Ok(synced));
+                effects.respond_to_sync(request, Ok(synced));
             }
         }
     }
@@ -153,7 +153,7 @@ impl ConsumerGroup {
             if let PendingRequest::Sync(request) = member.waiting {
                 member.waiting = PendingRequest::Nothing;
                 member.renew_session(effects.now.at);
-                effects.sync(request, Err(code));
+                effects.respond_to_sync(request, Err(code));
             }
         }
     }

@@ -69,7 +69,7 @@ impl OffsetValue {
         let mut expires_at = if version == 1 { reader.i64()? } else { -1 };
         let mut topic = None;
         if is_flexible {
-            reader.tags(|tag, mut value| {
+            reader.read_tagged_fields(|tag, mut value| {
                 match tag {
                     TOPIC_ID => {
                         topic = Some(Uuid::from_slice(value.0).map_err(|_| RecordError::Length)?);

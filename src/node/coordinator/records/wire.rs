@@ -165,16 +165,16 @@ impl<'a> Reader<'a> {
         self.text(len as usize)
     }
 
-    /// Passes the number and the value of each tagged field to `read`. Fails if a field is truncated
-    /// or `read` fails.
-    pub fn tags(
+    /// Passes the number and the value of each tagged field to `read_field`. Fails if a field is truncated
+    /// or `read_field` fails.
+    pub fn read_tagged_fields(
         &mut self,
-        mut read: impl FnMut(u32, Reader<'a>) -> Result<(), RecordError>,
+        mut read_field: impl FnMut(u32, Reader<'a>) -> Result<(), RecordError>,
     ) -> Result<(), RecordError> {
         for _ in 0..self.varint()? {
             let tag = self.varint()?;
             let len = self.varint()? as usize;
-            read(tag, Reader(self.take(len)?))?;
+            read_field(tag, Reader(self.take(len)?))?;
         }
         Ok(())
     }
@@ -190,25 +190,25 @@ impl<'a> Reader<'a> {
         self.take(len)
     }
 
-    /// Reads the element count of an array. `least` is the minimum size of an element, in bytes. Fails if the count is
-    /// negative, or the rest of the record is too short for that many elements.
-    pub fn count(&mut self, least: usize) -> Result<usize, RecordError> {
+    /// Reads the element count of an array. Fails if the count is negative, or the rest of the record is too short for
+    /// that many elements of `min_element_bytes` each.
+    pub fn count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).map_err(|_| RecordError::Length)?;
-        self.checked_count(count, least)
+        self.checked_count(count, min_element_bytes)
     }
 
-    /// Reads the 32-bit element count of a nullable array; 0 for null. `least` is the minimum size of one element in
-    /// bytes. Fails if the rest of the record is too short to hold all elements.
-    pub fn nullable_count(&mut self, least: usize) -> Result<usize, RecordError> {
+    /// Reads the 32-bit element count of a nullable array; 0 for null. Fails if the rest of the record is too short for
+    /// that many elements of `min_element_bytes` each.
+    pub fn nullable_count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).unwrap_or(0);
-        self.checked_count(count, least)
+        self.checked_count(count, min_element_bytes)
     }
 
-    /// Reads the element count of a Kafka compact array; 0 for a null array. `least` is the minimum size of an element
-    /// in bytes. Fails if the rest of the record is too short to hold all elements.
-    pub fn compact_count(&mut self, least: usize) -> Result<usize, RecordError> {
+    /// Reads the element count of a Kafka compact array; 0 for a null array. Fails if the rest of the record is too
+    /// short for that many elements of `min_element_bytes` each.
+    pub fn compact_count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
         let count = self.varint()?.saturating_sub(1) as usize;
-        self.checked_count(count, least)
+        self.checked_count(count, min_element_bytes)
     }
 
     fn checked_count(&self, count: usize, least: usize) -> Result<usize, RecordError> {

@@ -39,12 +39,12 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     }
 
     async fn follow(&self, mut appending: watch::Receiver<Option<i32>>) {
-        let mut standby = self.standby();
+        let mut standby = self.new_standby();
         loop {
             let seen = *appending.borrow_and_update();
             if let Some(epoch) = seen {
                 self.lead(epoch, standby, &mut appending).await;
-                standby = self.standby();
+                standby = self.new_standby();
             } else {
                 tokio::select! {
                     changed = appending.changed() => if changed.is_err() {

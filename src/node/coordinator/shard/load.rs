@@ -22,7 +22,7 @@ pub struct StandbyCoordinator<M> {
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// Creates a coordinator with empty state that serves no requests yet. The caller rebuilds the state by replaying
     /// the coordinator's log (a partition of `__consumer_offsets` or `__transaction_state`) from the start.
-    pub fn standby(&self) -> StandbyCoordinator<M> {
+    pub fn new_standby(&self) -> StandbyCoordinator<M> {
         let offsets = self.log.offsets();
         StandbyCoordinator {
             coordinator: (self.create)(),
@@ -42,7 +42,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             let tombstones_upto = self.log.offsets().tombstones_upto;
             if tombstones_upto > standby.next.max(standby.tombstones_upto) {
                 // Compaction may have removed tombstones and markers that were not read yet.
-                *standby = self.standby();
+                *standby = self.new_standby();
                 continue;
             }
             replay(&mut standby.coordinator, &chunk, ReplayMode::Load)?;
@@ -84,13 +84,13 @@ pub struct Chunk {
     batches: Vec<Bytes>,
 }
 
-/// Updates a running coordinator's state with `missed`, the batches in its log that it has not applied yet, such as
-/// transaction markers. Fails if a batch cannot be decoded.
+/// Updates a running coordinator's state with the batches in its log that it has not applied yet, such as transaction
+/// markers. Fails if a batch cannot be decoded.
 pub fn catch_up(
     coordinator: &mut impl StateMachine,
-    missed: &[Chunk],
+    missed_batches: &[Chunk],
 ) -> Result<(), ResponseError> {
-    let mut chunks = missed.iter();
+    let mut chunks = missed_batches.iter();
     chunks.try_for_each(|chunk| replay(coordinator, chunk, ReplayMode::CatchUp))
 }
 

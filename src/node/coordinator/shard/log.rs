@@ -61,7 +61,7 @@ impl StateLog for Partition {
     }
 
     fn loss(&self) -> RecordLoss {
-        Partition::loss(self)
+        Partition::last_data_loss(self)
     }
 
     fn watch_offsets(&self) -> watch::Receiver<Offsets> {

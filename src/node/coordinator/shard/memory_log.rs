@@ -61,18 +61,18 @@ impl MemoryLog {
     }
 
     /// Simulates a loss of leadership in a test: this log now reports that it is a follower.
-    pub fn follow(&self) {
+    pub fn become_follower(&self) {
         self.epoch.send_replace(None);
     }
 
     /// Simulates that another node became the leader without this replica noticing. The replica keeps its role, but
     /// every attempt to confirm its leadership fails.
-    pub fn replace(&self) {
+    pub fn lose_leadership_silently(&self) {
         self.replaced.store(true, Ordering::Relaxed);
     }
 
     /// Sets whether waiting and future appends succeed, wait or fail.
-    pub fn set(&self, mode: Mode) {
+    pub fn set_append_mode(&self, mode: Mode) {
         self.mode.send_replace(mode);
     }
 
@@ -88,7 +88,7 @@ impl MemoryLog {
     }
 
     /// The number of appends in progress.
-    pub fn appending(&self) -> usize {
+    pub fn pending_appends(&self) -> usize {
         self.appending.load(Ordering::Relaxed)
     }
 
@@ -98,7 +98,7 @@ impl MemoryLog {
     }
 
     /// The number of batches in the log.
-    pub fn batches(&self) -> usize {
+    pub fn batch_count(&self) -> usize {
         self.batches.lock().unwrap().len()
     }
 
@@ -106,11 +106,11 @@ impl MemoryLog {
     pub fn put(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let mut batch = BatchBuilder::new();
         batch.push(0, key, value, &[]);
-        self.take(&batch.build());
+        self.append_replicated(&batch.build());
     }
 
     /// Appends and commits a batch, as if replicated from another node. Returns its base offset.
-    pub fn take(&self, batch: &Bytes) -> i64 {
+    pub fn append_replicated(&self, batch: &Bytes) -> i64 {
         let mut batches = self.batches.lock().unwrap();
         let base = batches.last().map_or(0, |last| end(last));
         let mut patched = BytesMut::from(&batch[..]);
@@ -125,15 +125,14 @@ impl MemoryLog {
         base
     }
 
-    /// Simulates compaction: removes all batches that lie entirely before the offset `upto`, including their
-    /// tombstones.
-    pub fn compact(&self, upto: i64) {
+    /// Simulates compaction: removes all batches that lie entirely before `end_offset`, including their tombstones.
+    pub fn compact(&self, end_offset: i64) {
         self.batches
             .lock()
             .unwrap()
-            .retain(|batch| end(batch) > upto);
+            .retain(|batch| end(batch) > end_offset);
         self.offsets
-            .send_modify(|offsets| offsets.tombstones_upto = upto);
+            .send_modify(|offsets| offsets.tombstones_upto = end_offset);
     }
 
     async fn decide(&self, batch: &Bytes) -> Result<i64, ResponseError> {
@@ -141,16 +140,16 @@ impl MemoryLog {
         let mode = modes.wait_for(|mode| *mode != Mode::Hold).await;
         let mode = *mode.expect("the log lives");
         match mode {
-            Mode::Take => Ok(self.take(batch)),
+            Mode::Take => Ok(self.append_replicated(batch)),
             Mode::Hold => unreachable!("waited for another"),
             Mode::Refuse(code) => Err(code),
             Mode::TakeAndRefuse(code) => {
-                self.take(batch);
+                self.append_replicated(batch);
                 Err(code)
             }
             Mode::TakeInTerm(epoch) => {
                 self.lead(epoch);
-                Ok(self.take(batch))
+                Ok(self.append_replicated(batch))
             }
         }
     }

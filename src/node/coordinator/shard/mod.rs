@@ -69,20 +69,20 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// Creates a group or transaction coordinator that stores its state in `log`. It serves requests only while
     /// [`CoordinatorShard::run`] is running.
     ///
-    /// `create` builds the empty state machine into which the log is loaded. `applied` is notified after that load and
-    /// after each append.
+    /// `new_machine` builds the empty state machine into which the log is loaded. `change_notifier` is notified after
+    /// that load and after each append.
     pub fn new(
         log: Arc<L>,
-        create: impl Fn() -> M + Send + Sync + 'static,
-        applied: Arc<Notify>,
+        new_machine: impl Fn() -> M + Send + Sync + 'static,
+        change_notifier: Arc<Notify>,
     ) -> Self {
         Self {
             log,
-            create: Box::new(create),
+            create: Box::new(new_machine),
             state: watch::Sender::new(CoordinatorState::Inactive),
             active: Mutex::new(None),
             wake: Notify::new(),
-            applied,
+            applied: change_notifier,
         }
     }
 
@@ -118,16 +118,16 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     }
 
     /// Calls `request` with the coordinator's state machine, and waits for the response to that request. Returns `None`
-    /// if there is no response within `wait`. Fails if this node is not the coordinator, is still loading its state
+    /// if there is no response within `max_wait`. Fails if this node is not the coordinator, is still loading its state
     /// from the log, or has too many queued writes.
     pub async fn submit(
         &self,
-        wait: Duration,
+        max_wait: Duration,
         request: impl FnOnce(&mut M, RequestId, &mut EffectsOf<M>) + Send,
     ) -> Result<Option<M::Response>, ResponseError> {
         self.wait_until_loaded().await?;
         let response = self.with_active(|active| active.submit(request))??;
-        match timeout(wait, response).await {
+        match timeout(max_wait, response).await {
             Ok(response) => response
                 .map(Some)
                 .map_err(|_| ResponseError::NotCoordinator),

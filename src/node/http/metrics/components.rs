@@ -138,7 +138,7 @@ pub struct SearchLag {
 }
 
 /// Adds a gauge per partition: the number of committed records that are not searchable yet.
-pub fn add_search(families: &mut MetricFamilies, lags: Vec<SearchLag>) {
+pub fn add_search_lag(families: &mut MetricFamilies, lags: Vec<SearchLag>) {
     let help = "Committed records that searches on this node do not find yet.";
     let lags = lags.into_iter().map(|lag| {
         let partition = lag.partition.to_string();

@@ -13,7 +13,7 @@ pub enum Format {
 impl Format {
     /// Returns OpenMetrics if the `Accept` header lists it with version 1.0.0 or without a version,
     /// and `text/plain` has no higher weight. Otherwise returns the classic format.
-    pub fn accepted(headers: &HeaderMap) -> Self {
+    pub fn from_accept_header(headers: &HeaderMap) -> Self {
         let lines = headers.get_all(header::ACCEPT).iter();
         let lines = lines.filter_map(|line| line.to_str().ok());
         let (mut open, mut plain) = (0.0, 0.0);
@@ -83,7 +83,7 @@ mod tests {
         for line in accept {
             headers.append(header::ACCEPT, line.parse().unwrap());
         }
-        Format::accepted(&headers)
+        Format::from_accept_header(&headers)
     }
 
     #[test]

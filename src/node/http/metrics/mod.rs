@@ -22,7 +22,7 @@ pub use components::{SearchLag, SearchLagReader};
 pub use format::Format;
 
 /// Renders all metrics of this node. Fails if the Prometheus encoder rejects a metric family.
-pub fn text(sources: &StatusSources, format: Format) -> prometheus::Result<String> {
+pub fn render(sources: &StatusSources, format: Format) -> prometheus::Result<String> {
     let status = sources.status();
     let mut families = MetricFamilies::default();
     node::add(&mut families, sources, &status);
@@ -31,7 +31,7 @@ pub fn text(sources: &StatusSources, format: Format) -> prometheus::Result<Strin
     components::add_storage(&mut families, &sources.cluster.storage.stats());
     process::add(&mut families);
     if let Some(lags) = &sources.search {
-        components::add_search(&mut families, lags());
+        components::add_search_lag(&mut families, lags());
     }
     let families = families.into_sorted();
     match format {

@@ -41,17 +41,17 @@ pub fn add(families: &mut MetricFamilies, sources: &StatusSources, status: &Node
         (
             "chronik_leader_changes_total",
             "Leader changes in this node's Raft groups, including each group's first leader.",
-            elections.leaders(),
+            elections.leader_count(),
         ),
         (
             "chronik_candidacies_total",
             "Elections that this node started. Leadership transfers do not count.",
-            elections.candidacies(),
+            elections.elections_started(),
         ),
         (
             "chronik_elections_won_total",
             "Elections that this node won, including leadership transfers.",
-            elections.won(),
+            elections.elections_won(),
         ),
     ] {
         families.add(name, help, value as f64);
@@ -77,7 +77,7 @@ fn add_build(families: &mut MetricFamilies) {
 
 fn add_metadata_role(families: &mut MetricFamilies, sources: &StatusSources, status: &NodeStatus) {
     let group = sources.cluster.groups.get(GroupId::METADATA);
-    let own = if group.is_some_and(|group| group.recovery() != RecoveryState::Complete) {
+    let own = if group.is_some_and(|group| group.recovery_state() != RecoveryState::Complete) {
         ReplicaRole::Repairing
     } else if status.metadata.leader == Some(status.node) {
         ReplicaRole::Leader

@@ -58,7 +58,7 @@ pub fn add(families: &mut MetricFamilies, cluster: &Cluster, partitions: &[Parti
     });
     let help = "1 for this replica's role.";
     families.add_all("chronik_partition_role", help, roles);
-    let hosted = cluster.hosted();
+    let hosted = cluster.local_replicas();
     let lags = hosted.iter().filter_map(|partition| {
         let labels = labels(partition.topic(), partition.group().partition);
         Some((labels, lag(cluster, partition)? as f64))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use prometheus::TextEncoder;
 use prometheus::proto::MetricFamily;
 
-use super::components::{SearchLag, add_requests, add_search, add_syncs};
+use super::components::{SearchLag, add_requests, add_search_lag, add_syncs};
 use super::families::MetricFamilies;
 use super::openmetrics;
 use crate::node::broker::BrokerStats;
@@ -87,7 +87,7 @@ fn kafka_api_latency_histograms_are_exported_even_before_the_first_request() {
 #[test]
 fn a_node_exports_search_metrics_only_if_it_has_searchable_partitions() {
     let mut families = MetricFamilies::default();
-    add_search(&mut families, Vec::new());
+    add_search_lag(&mut families, Vec::new());
     assert_eq!(families.into_sorted(), []);
     let mut families = MetricFamilies::default();
     let lag = SearchLag {
@@ -95,7 +95,7 @@ fn a_node_exports_search_metrics_only_if_it_has_searchable_partitions() {
         partition: 2,
         records: 17,
     };
-    add_search(&mut families, vec![lag]);
+    add_search_lag(&mut families, vec![lag]);
     let text = openmetrics::encode(&families.into_sorted());
     let line = "chronik_search_lag_records{partition=\"2\",topic=\"orders\"} 17\n";
     assert!(text.contains(line), "{text}");

@@ -41,7 +41,7 @@ pub enum LastLeader {
 
 impl VoterView<'_> {
     /// The voters that this node reaches in both directions, itself included.
-    pub fn reached(&self) -> BTreeSet<NodeId> {
+    pub fn reachable_voters(&self) -> BTreeSet<NodeId> {
         let reached = |voter: &NodeId| self.peers.reaches(self.me, *voter);
         self.voters.iter().filter(reached).collect()
     }
@@ -150,7 +150,7 @@ impl Campaign {
     /// Records which Raft voters are reachable according to `view`. If one has become reachable again, resets the
     /// election backoff, because its vote may decide the next election.
     pub fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
-        let reached = view.reached();
+        let reached = view.reachable_voters();
         if self.elections > 0 && !reached.is_subset(&self.reached) {
             self.elections = 0;
             let latest = now + RETRY;
@@ -184,7 +184,7 @@ impl Campaign {
     ///
     /// The delay stands for the time to detect a silent leader. It is therefore skipped if `view` has no previous
     /// leader, or shows that the leader has already restarted.
-    pub fn delay(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
+    pub fn delay_election(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
         if !delay.is_zero()
             && self.decide_at.is_none()
             && matches!(view.leader, LastLeader::Running(_))
@@ -206,7 +206,7 @@ impl Campaign {
     /// Returns the reachable voters that have not yet been sent this node's last log position, and marks them as
     /// notified. Voters exchange these positions so that the one with the longest log starts the election.
     pub fn peers_to_notify(&mut self, view: &VoterView<'_>) -> Vec<NodeId> {
-        let reached = view.reached().into_iter();
+        let reached = view.reachable_voters().into_iter();
         reached
             .filter(|voter| *voter != view.me && self.notified.insert(*voter))
             .collect()
@@ -216,18 +216,18 @@ impl Campaign {
     ///
     /// A new campaign is kept for 150 ms, because it may hold log positions from voters that noticed a leader failure
     /// before this node did. After [`Self::start_exchange`], it may be discarded at any time.
-    pub fn is_over(&self, now: Instant) -> bool {
+    pub fn may_discard(&self, now: Instant) -> bool {
         self.decide_at.is_some() || now >= self.since + RETRY
     }
 
     /// Records the last log position of a voter; `None` stands for an empty log.
-    pub fn record(&mut self, from: NodeId, end: Option<LogPosition>) {
-        self.log_ends.insert(from, end);
+    pub fn record_log_end(&mut self, voter: NodeId, log_end: Option<LogPosition>) {
+        self.log_ends.insert(voter, log_end);
     }
 
     /// Decides whether this node should start a Raft election, by comparing its log with those of the reachable voters.
-    /// `end` is where this node's log ends; `None` if it is empty. Does nothing while still waiting for the voters to
-    /// report their log ends.
+    /// `log_end` is where this node's log ends; `None` if it is empty. Does nothing while still waiting for the voters
+    /// to report their log ends.
     ///
     /// Schedules the election if none of them has a longer log. Otherwise schedules another comparison, after a pause
     /// that `jitter`, a random number from 0 to 1, lengthens.
@@ -235,13 +235,13 @@ impl Campaign {
         &mut self,
         now: Instant,
         view: &VoterView<'_>,
-        end: Option<LogPosition>,
+        log_end: Option<LogPosition>,
         jitter: f64,
     ) {
         if self.due_at.is_some() || self.hold_until.is_some_and(|until| now < until) {
             return;
         }
-        let reached = view.reached();
+        let reached = view.reachable_voters();
         let mut others = reached.iter().filter(|voter| **voter != view.me);
         let complete = others.all(|voter| self.log_ends.contains_key(voter));
         if !complete && self.decide_at.is_none_or(|at| now < at) {
@@ -250,11 +250,11 @@ impl Campaign {
         if self
             .log_ends
             .iter()
-            .any(|(node, their)| reached.contains(node) && *their > end)
+            .any(|(node, their)| reached.contains(node) && *their > log_end)
         {
             self.repeat_exchange(now + RETRY.mul_f64(1.0 + jitter));
         } else {
-            self.due_at = Some(now + defaults::NEXT_CANDIDATE * self.rank(view, end));
+            self.due_at = Some(now + defaults::NEXT_CANDIDATE * self.rank(view, log_end));
         }
     }
 
@@ -263,7 +263,7 @@ impl Campaign {
     /// may notice the loss of the leader a little later than this node, and two candidates at once
     /// would split the votes.
     fn rank(&self, view: &VoterView<'_>, end: Option<LogPosition>) -> u32 {
-        let reached = view.reached();
+        let reached = view.reachable_voters();
         let earlier = view.voters.iter().take_while(|voter| *voter != view.me);
         let equal = |voter: &NodeId| self.log_ends.get(voter).is_none_or(|their| *their == end);
         let first = earlier.filter(|voter| reached.contains(voter) && equal(voter));
@@ -271,7 +271,7 @@ impl Campaign {
     }
 
     /// Whether it is time for this node to campaign.
-    pub fn due(&self, now: Instant) -> bool {
+    pub fn is_due(&self, now: Instant) -> bool {
         self.due_at.is_some_and(|at| now >= at)
     }
 

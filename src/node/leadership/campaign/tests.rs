@@ -159,17 +159,17 @@ fn the_voter_with_the_longest_log_campaigns_at_once_and_the_others_wait() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let mut shorter = opened(now);
-    shorter.record(NodeId(3), Some(end(2, 9)));
+    shorter.record_log_end(NodeId(3), Some(end(2, 9)));
     shorter.decide(now, &view(2, &peers, 1), Some(end(2, 8)), 0.0);
-    assert!(!shorter.due(now + RETRY * 10));
+    assert!(!shorter.is_due(now + RETRY * 10));
     // The voter with the longer log no longer responds: the next exchange ends without it.
     let later = now + RETRY + POSITION_TIMEOUT;
     shorter.decide(later, &view(2, &peers, 1), Some(end(2, 8)), 0.0);
-    assert!(shorter.due(later));
+    assert!(shorter.is_due(later));
     let mut longer = opened(now);
-    longer.record(NodeId(3), Some(end(1, 90)));
+    longer.record_log_end(NodeId(3), Some(end(1, 90)));
     longer.decide(now, &view(2, &peers, 1), Some(end(2, 8)), 0.0);
-    assert!(longer.due(now));
+    assert!(longer.is_due(now));
 }
 
 #[test]
@@ -184,11 +184,11 @@ fn a_node_postpones_its_campaign_only_once_for_the_same_ongoing_election() {
         Some(end(2, 8)),
         0.0,
     );
-    assert!(!campaign.due(now + POSITION_TIMEOUT));
+    assert!(!campaign.is_due(now + POSITION_TIMEOUT));
     let later = now + RETRY + POSITION_TIMEOUT;
     campaign.back_off(6, 5, later, 0.0);
     campaign.decide(later, &view(2, &peers, 1), Some(end(2, 8)), 0.0);
-    assert!(campaign.due(later));
+    assert!(campaign.is_due(later));
 }
 
 #[test]
@@ -203,12 +203,12 @@ fn a_candidate_does_not_delay_an_election_if_there_is_no_rival_candidate() {
         Some(end(2, 8)),
         0.0,
     );
-    assert!(campaign.due(now + POSITION_TIMEOUT));
+    assert!(campaign.is_due(now + POSITION_TIMEOUT));
     campaign.count_attempt(6, now, 0.0);
     let later = now + RETRY + POSITION_TIMEOUT;
     campaign.back_off(6, 5, later, 0.0);
     campaign.decide(later, &view(2, &peers, 1), Some(end(2, 8)), 0.0);
-    assert!(campaign.due(later));
+    assert!(campaign.is_due(later));
 }
 
 #[test]
@@ -258,9 +258,9 @@ fn replica_order_decides_which_voter_campaigns_first_when_logs_are_equal() {
     let now = Instant::now();
     let peers = table(&[(1, peer(false, &[])), (2, peer(true, &[2, 3]))]);
     let mut second = opened(now);
-    second.record(NodeId(2), Some(end(2, 8)));
+    second.record_log_end(NodeId(2), Some(end(2, 8)));
     second.decide(now, &view(3, &peers, 1), Some(end(2, 8)), 0.0);
-    assert!(!second.due(now));
+    assert!(!second.is_due(now));
 }
 
 #[test]
@@ -274,8 +274,8 @@ fn a_voter_delays_its_campaign_if_a_preferred_replica_has_not_reported_its_log_e
         Some(end(2, 8)),
         0.0,
     );
-    assert!(!second.due(now + POSITION_TIMEOUT));
-    assert!(second.due(now + POSITION_TIMEOUT + defaults::NEXT_CANDIDATE));
+    assert!(!second.is_due(now + POSITION_TIMEOUT));
+    assert!(second.is_due(now + POSITION_TIMEOUT + defaults::NEXT_CANDIDATE));
 }
 
 #[test]
@@ -284,14 +284,14 @@ fn a_node_starts_an_election_even_if_a_peer_does_not_report_its_log_end_in_time(
     let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
     let mut campaign = opened(now);
     campaign.decide(now, &view(2, &peers, 1), Some(end(2, 8)), 0.0);
-    assert!(!campaign.due(now));
+    assert!(!campaign.is_due(now));
     campaign.decide(
         now + POSITION_TIMEOUT,
         &view(2, &peers, 1),
         Some(end(2, 8)),
         0.0,
     );
-    assert!(campaign.due(now + POSITION_TIMEOUT));
+    assert!(campaign.is_due(now + POSITION_TIMEOUT));
 }
 
 #[test]

@@ -82,7 +82,7 @@ pub struct TimerEffects {
     /// A ping to every peer is due.
     pub ping: bool,
     pub late: Duration,
-    /// When to call [`Detector::wake`] again.
+    /// When to call [`Detector::on_tick`] again.
     pub next: Instant,
 }
 
@@ -148,12 +148,12 @@ enum Liveness {
 }
 
 impl Detector {
-    /// Creates the failure detector of the node `me`. All `peers` initially count as up, and their ping timeouts start
+    /// Creates the failure detector of `local_node`. All `peers` initially count as up, and their ping timeouts start
     /// at `now`.
-    pub fn new(me: NodeId, peers: impl IntoIterator<Item = NodeId>, now: Instant) -> Self {
+    pub fn new(local_node: NodeId, peers: impl IntoIterator<Item = NodeId>, now: Instant) -> Self {
         let peers = peers.into_iter().map(|id| (id, Peer::new(now))).collect();
         Self {
-            me,
+            me: local_node,
             peers,
             ping_at: now,
             next_wake: now,
@@ -174,13 +174,13 @@ impl Detector {
     }
 
     /// The peers whose pings this node receives, in ascending order.
-    pub fn heard(&self) -> impl Iterator<Item = NodeId> {
+    pub fn ping_senders(&self) -> impl Iterator<Item = NodeId> {
         let heard = self.peers.iter().filter(|(_, peer)| peer.is_receiving());
         heard.map(|(id, _)| *id)
     }
 
     /// The peers that this node reaches in both directions, in ascending order.
-    pub fn reached(&self) -> impl Iterator<Item = NodeId> {
+    pub fn reachable_peers(&self) -> impl Iterator<Item = NodeId> {
         let reached = self
             .peers
             .iter()
@@ -190,7 +190,7 @@ impl Detector {
 
     /// Returns the longest recent delay of the failure detector's own timer. Delays are tracked in windows of
     /// [`LATENESS_PERIOD`], and the result covers the current window and the previous one.
-    pub fn worst_lateness(&self) -> Duration {
+    pub fn max_timer_delay(&self) -> Duration {
         self.lateness.current.max(self.lateness.previous)
     }
 
@@ -200,8 +200,8 @@ impl Detector {
     }
 
     /// Updates the state of peer `id` with `event`, and returns what the caller must do next. Ignores unknown peers.
-    pub fn on(&mut self, id: NodeId, now: Instant, event: PeerEvent) -> PeerEventEffects {
-        let own_lateness = self.worst_lateness();
+    pub fn handle_event(&mut self, id: NodeId, now: Instant, event: PeerEvent) -> PeerEventEffects {
+        let own_lateness = self.max_timer_delay();
         let Some(peer) = self.peers.get_mut(&id) else {
             return PeerEventEffects::default();
         };
@@ -223,7 +223,7 @@ impl Detector {
     /// Handles a timer tick: marks a peer as down if its pings have timed out. If the tick is late, first extends the
     /// timeouts, so that a stall of this node does not count against its peers. Returns what the caller must do next,
     /// and when to call again.
-    pub fn wake(&mut self, now: Instant) -> TimerEffects {
+    pub fn on_tick(&mut self, now: Instant) -> TimerEffects {
         let late = now.saturating_duration_since(self.next_wake);
         self.lateness.add(now, late);
         if late > TIMER_GRAIN {

@@ -34,12 +34,12 @@ pub struct PeerTable {
 }
 
 impl PeerTable {
-    /// Whether this node (`me`) and `node` receive each other's pings.
+    /// Whether `local_node` and `node` receive each other's pings.
     ///
     /// A Raft request needs both directions: one for the request and one for its response.
-    pub fn reaches(&self, me: NodeId, node: NodeId) -> bool {
-        let receives_me = |peer: &PeerState| peer.alive && peer.receives_from.contains(&me);
-        node == me || self.peers.get(&node).is_some_and(receives_me)
+    pub fn reaches(&self, local_node: NodeId, node: NodeId) -> bool {
+        let receives_me = |peer: &PeerState| peer.alive && peer.receives_from.contains(&local_node);
+        node == local_node || self.peers.get(&node).is_some_and(receives_me)
     }
 
     /// Whether a node is running, according to its own pings or to a peer that receives them.
@@ -49,9 +49,9 @@ impl PeerTable {
             || self.peers.values().any(receives_node)
     }
 
-    /// Whether this node (`me`) reaches a majority of the voters, itself included. Without a
-    /// majority it can neither commit entries nor know what other nodes have committed.
-    pub fn reaches_majority(&self, me: NodeId, voters: &Voters) -> bool {
-        voters.have_majority(|voter| self.reaches(me, voter))
+    /// Whether `local_node` reaches a majority of the voters, itself included. Without a majority it can neither commit
+    /// entries nor know what other nodes have committed.
+    pub fn reaches_majority(&self, local_node: NodeId, voters: &Voters) -> bool {
+        voters.have_majority(|voter| self.reaches(local_node, voter))
     }
 }

@@ -19,7 +19,7 @@ impl Bench {
     fn new() -> Self {
         let now = Instant::now();
         let mut detector = Detector::new(ME, [PEER, OTHER], now);
-        detector.wake(now);
+        detector.on_tick(now);
         Self {
             detector,
             now,
@@ -37,7 +37,7 @@ impl Bench {
     }
 
     fn on(&mut self, event: PeerEvent) -> PeerEventEffects {
-        self.detector.on(PEER, self.now, event)
+        self.detector.handle_event(PEER, self.now, event)
     }
 
     fn ping(&mut self, heard: &[u64]) -> PeerEventEffects {
@@ -68,7 +68,7 @@ impl Bench {
         let mut published = false;
         while self.detector.next_wake <= until {
             self.now = self.now.max(self.detector.next_wake);
-            published |= self.detector.wake(self.now).publish;
+            published |= self.detector.on_tick(self.now).publish;
         }
         self.now = until;
         published
@@ -79,7 +79,7 @@ impl Bench {
     }
 
     fn heard(&self) -> Vec<u64> {
-        self.detector.heard().map(|id| id.0).collect()
+        self.detector.ping_senders().map(|id| id.0).collect()
     }
 }
 
@@ -112,7 +112,7 @@ fn the_failure_detector_waits_longer_for_a_peer_that_reports_scheduling_delays()
 fn the_failure_detector_waits_longer_for_pings_after_its_own_timer_fired_late() {
     let mut bench = Bench::linked();
     bench.now = bench.detector.next_wake + Duration::from_millis(200);
-    bench.detector.wake(bench.now);
+    bench.detector.on_tick(bench.now);
     bench.ping(&[1]);
     bench.run(599);
     assert!(bench.state().alive, "this node's own timer was late");
@@ -125,14 +125,14 @@ fn the_failure_detector_reports_the_longest_recent_delay_of_its_scheduled_wakeup
     let mut bench = Bench::linked();
     let mut delay = |ms| {
         bench.now = bench.detector.next_wake + Duration::from_millis(ms);
-        bench.detector.wake(bench.now);
-        bench.detector.worst_lateness().as_millis()
+        bench.detector.on_tick(bench.now);
+        bench.detector.max_timer_delay().as_millis()
     };
     assert_eq!([delay(5000), delay(120), delay(30)], [0, 120, 120]);
     bench.run(9_000);
-    assert_eq!(bench.detector.worst_lateness().as_millis(), 120);
+    assert_eq!(bench.detector.max_timer_delay().as_millis(), 120);
     bench.run(20_000);
-    assert_eq!(bench.detector.worst_lateness().as_millis(), 0);
+    assert_eq!(bench.detector.max_timer_delay().as_millis(), 0);
 }
 
 #[test]
@@ -319,7 +319,7 @@ fn time_that_the_local_node_spends_frozen_does_not_count_toward_the_ping_timeout
     let mut bench = Bench::linked();
     bench.run(200);
     bench.now += Duration::from_secs(10);
-    let wake = bench.detector.wake(bench.now);
+    let wake = bench.detector.on_tick(bench.now);
     assert!(!wake.publish && wake.ping);
     assert!(bench.state().alive, "only this node was late");
     bench.run(40);
@@ -333,7 +333,7 @@ fn a_node_that_was_frozen_waits_a_full_ping_timeout_before_marking_a_peer_down()
     let mut bench = Bench::linked();
     bench.now += Duration::from_secs(10);
     bench.ping(&[2, 3]);
-    bench.detector.wake(bench.now);
+    bench.detector.on_tick(bench.now);
     bench.run(249);
     assert!(bench.state().alive);
     bench.run(1);
@@ -345,7 +345,7 @@ fn a_silent_peer_is_marked_down_on_time_even_if_every_timer_tick_is_2_ms_late() 
     let mut bench = Bench::linked();
     while bench.state().alive {
         bench.now = bench.detector.next_wake + Duration::from_millis(2);
-        bench.detector.wake(bench.now);
+        bench.detector.on_tick(bench.now);
     }
     let silence = bench.now - bench.detector.last_ping_at(PEER).unwrap();
     assert!(silence <= Duration::from_millis(260), "{silence:?}");
@@ -379,7 +379,7 @@ fn a_ping_from_one_peer_does_not_prevent_a_silent_peer_from_being_marked_down() 
 fn the_failure_detector_ignores_events_from_an_unknown_node() {
     let mut bench = Bench::new();
     let event = PeerEvent::Accepted { boot: BOOT };
-    let effects = bench.detector.on(NodeId(9), bench.now, event);
+    let effects = bench.detector.handle_event(NodeId(9), bench.now, event);
     assert_eq!(effects, PeerEventEffects::default());
     assert_eq!(bench.detector.table().peers.len(), 2);
 }
@@ -438,7 +438,7 @@ impl Bench {
             Step::Wait(ms) => self.run(ms),
             Step::Stall(ms) => {
                 self.now += Duration::from_millis(ms);
-                self.detector.wake(self.now).publish
+                self.detector.on_tick(self.now).publish
             }
             _ => false,
         }

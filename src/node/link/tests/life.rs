@@ -37,7 +37,7 @@ async fn a_node_marks_a_restarted_peer_as_alive_and_exchanges_requests_with_it_a
     let plan = Plan::new(2);
     let mut nodes = plan.start_all().await;
     let last = nodes.pop().unwrap();
-    last.links.leave();
+    last.links.announce_shutdown();
     nodes[0]
         .until("node-2 is leaving", |table| table.peers[&NodeId(2)].leaving)
         .await;

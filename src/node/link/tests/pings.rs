@@ -67,7 +67,7 @@ async fn closes(identity: impl FnOnce(&Plan) -> LocalIdentity, ping: &'static [u
     let _node = plan.start(1, 10).await;
     let stream = TcpStream::connect(plan.address(1)).await.unwrap();
     let mut messages = Framed::new(stream, LengthDelimitedCodec::new());
-    let hello = identity(&plan).hello(NodeId(1), Channel::Control, 0);
+    let hello = identity(&plan).encode_hello(NodeId(1), Channel::Control, 0);
     messages.send(Bytes::from(hello)).await.unwrap();
     // The node may have closed the connection already.
     let _ = messages.send(Bytes::from_static(ping)).await;

@@ -32,7 +32,7 @@ impl RawPeer {
         let node = plan.start(1, 10).await;
         let stream = TcpStream::connect(plan.address(1)).await.unwrap();
         let tasks = TaskSpawner::new();
-        let (sender, connection) = tuning::client(tasks.clone())
+        let (sender, connection) = tuning::client_builder(tasks.clone())
             .handshake(TokioIo::new(stream))
             .await
             .unwrap();
@@ -180,16 +180,25 @@ async fn a_node_keeps_only_the_newest_connection_from_a_peer() {
     };
     let token = tokio_util::sync::CancellationToken::new;
     let (first, second, third) = (token(), token(), token());
-    link.replace_accepted(hello(1, 5), first.clone()).unwrap();
-    assert!(link.replace_accepted(hello(1, 4), second.clone()).is_err());
+    link.replace_incoming_stream(hello(1, 5), first.clone())
+        .unwrap();
+    assert!(
+        link.replace_incoming_stream(hello(1, 4), second.clone())
+            .is_err()
+    );
     assert!(!first.is_cancelled());
-    link.replace_accepted(hello(1, 6), second.clone()).unwrap();
+    link.replace_incoming_stream(hello(1, 6), second.clone())
+        .unwrap();
     assert!(first.is_cancelled() && !second.is_cancelled());
-    link.remove_accepted(hello(1, 5));
-    assert!(link.replace_accepted(hello(1, 5), third.clone()).is_err());
-    link.replace_accepted(hello(2, 1), third.clone()).unwrap();
+    link.remove_incoming_stream(hello(1, 5));
+    assert!(
+        link.replace_incoming_stream(hello(1, 5), third.clone())
+            .is_err()
+    );
+    link.replace_incoming_stream(hello(2, 1), third.clone())
+        .unwrap();
     assert!(second.is_cancelled());
-    link.remove_accepted(hello(2, 1));
-    link.replace_accepted(hello(2, 1), token()).unwrap();
+    link.remove_incoming_stream(hello(2, 1));
+    link.replace_incoming_stream(hello(2, 1), token()).unwrap();
     assert!(!third.is_cancelled());
 }

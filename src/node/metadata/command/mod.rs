@@ -93,20 +93,22 @@ pub enum Command {
 
 impl Command {
     /// Changes the cluster metadata in `image` as this command specifies, for example by creating a topic. Returns the
-    /// result of the change, or why it was rejected. `at` is the command's index in the metadata log.
-    pub fn apply(self, image: &mut MetadataImage, at: u64) -> MetadataOutcome {
+    /// result of the change, or why it was rejected. `log_index` is the command's index in the metadata log.
+    pub fn apply(self, image: &mut MetadataImage, log_index: u64) -> MetadataOutcome {
         match self {
             Self::CreateTopic {
                 mut topic,
                 max_partitions,
             } => {
-                topic.created_at = at;
+                topic.created_at = log_index;
                 topic.next_producer_id = image.next_producer_id;
                 create(image, topic, max_partitions)
             }
             Self::DeleteTopic { id } => delete(image, id),
-            Self::AlterConfigs { topic, change } => alter_topic(image, topic, change, at),
-            Self::AlterBrokerConfigs { broker, change } => alter_broker(image, broker, change, at),
+            Self::AlterConfigs { topic, change } => alter_topic(image, topic, change, log_index),
+            Self::AlterBrokerConfigs { broker, change } => {
+                alter_broker(image, broker, change, log_index)
+            }
             Self::CreatePartitions {
                 topic,
                 first,
@@ -114,7 +116,7 @@ impl Command {
                 max_partitions,
             } => {
                 for partition in &mut partitions {
-                    partition.added_at = at;
+                    partition.added_at = log_index;
                 }
                 create_partitions(image, topic, (first, &partitions), max_partitions)
             }
@@ -131,9 +133,11 @@ impl Command {
                 partition,
                 target,
             } => change_partition(image, topic, partition, |moving| {
-                moving.move_to(&target, at);
+                moving.start_reassignment(&target, log_index);
             }),
-            Self::CancelMove { topic, partition } => cancel_move(image, topic, partition, at),
+            Self::CancelMove { topic, partition } => {
+                cancel_move(image, topic, partition, log_index)
+            }
             Self::EndMove {
                 topic,
                 partition,
@@ -153,7 +157,7 @@ impl Command {
                     extra_voter,
                 };
                 change_partition(image, topic, partition, |moving| {
-                    moving.move_without_member_ids(&target, at);
+                    moving.move_without_member_ids(&target, log_index);
                 })
             }
             Self::EndReassignment {
@@ -161,7 +165,7 @@ impl Command {
                 partition,
                 replicas,
             } => end_move(image, topic, partition, |moving| {
-                moving.target().replicas == replicas
+                moving.target_assignment().replicas == replicas
             }),
             Self::Noop => MetadataOutcome::Done,
         }
@@ -276,7 +280,7 @@ fn cancel_move(image: &mut MetadataImage, id: TopicId, partition: u32, at: u64) 
     if !partition.reassignment.is_active() {
         return MetadataOutcome::NoMove;
     }
-    partition.move_to(&partition.original(), at);
+    partition.start_reassignment(&partition.original_assignment(), at);
     MetadataOutcome::Done
 }
 
@@ -289,7 +293,7 @@ fn end_move(
 ) -> MetadataOutcome {
     change_partition(image, id, partition, |partition| {
         if has_same_target(partition) {
-            partition.end_move();
+            partition.complete_reassignment();
         }
     })
 }

@@ -77,9 +77,8 @@ impl Compaction {
     /// Starts any log compaction work that is due; call it every second. The leader proposes through Raft how far to
     /// compact, and each replica then compacts its own log.
     ///
-    /// `term` is the current Raft term if this replica leads and accepts appends, and `None` otherwise. `stable` is the
-    /// partition's last stable offset.
-    pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, stable: i64) {
+    /// `term` is the current Raft term if this replica leads and accepts appends, and `None` otherwise.
+    pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, last_stable_offset: i64) {
         self.release_entries();
         if self.is_running() {
             return;
@@ -92,7 +91,7 @@ impl Compaction {
             (self.unsealed, self.dirty) = (None, None);
             return;
         };
-        if let Some(plan) = self.next_plan(configs, stable) {
+        if let Some(plan) = self.next_plan(configs, last_stable_offset) {
             self.group.propose_in_task(plan.encode(), term);
         }
     }
@@ -144,7 +143,7 @@ impl Compaction {
             0 => i64::MAX,
             lag => now.saturating_sub(lag),
         };
-        let found = log.dirty(newest, stable);
+        let found = log.compactable_part(newest, stable);
         let oldest = log.compacted_upto().0;
         let is_dirty = configs.runs_compaction() && found.log_end > oldest;
         let dirty_for = age(&mut self.dirty, is_dirty.then_some(oldest), now);

@@ -18,7 +18,7 @@ pub struct NewestOffsets {
 
 impl NewestOffsets {
     /// Stores the record's offset as the newest one of its key.
-    pub fn note(&mut self, record: KeyedRecord<'_>) {
+    pub fn insert(&mut self, record: KeyedRecord<'_>) {
         if let Some(key) = record.key {
             let key = self.hash(key);
             self.offsets.insert(key, record.offset);

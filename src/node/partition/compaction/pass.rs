@@ -75,7 +75,7 @@ fn run_round(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) ->
             kept = Some(if header.is_control() {
                 batch.clone()
             } else {
-                records::emptied(batch)
+                records::without_records(batch)
             });
         }
         let kept = kept.unwrap_or_default();
@@ -103,7 +103,7 @@ fn newest_offsets(
         if !header.is_control() && !aborted.contain(header) {
             // The filter below logs an error.
             let _ = records::filter(batch, |record| {
-                newest.note(record);
+                newest.insert(record);
                 true
             });
         }
@@ -187,6 +187,6 @@ impl AbortedBatches {
     fn contain(&self, batch: &BatchHeader) -> bool {
         let at = (batch.producer_id, batch.base_offset);
         let after = (self.0).partition_point(|one| (one.producer_id, one.first_offset) <= at);
-        after > 0 && self.0[after - 1].has(batch)
+        after > 0 && self.0[after - 1].contains(batch)
     }
 }

@@ -63,7 +63,7 @@ impl Replica {
         let (storage, damage) = Storage::open(directory, options).unwrap();
         assert_eq!(damage, []);
         let group = GroupId::partition(TopicId(uuid::Uuid::from_u128(7)), 0);
-        let log = storage.group(group, LogKind::Records).unwrap();
+        let log = storage.open_log(group, LogKind::Records).unwrap();
         let (machine, applied) = PartitionApplier::new(log.clone());
         let mut replica = Self {
             log,

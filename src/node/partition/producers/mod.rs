@@ -44,7 +44,7 @@ pub struct BatchKey {
 impl BatchKey {
     /// Extracts the producer id, epoch and sequence range from a batch header. Returns `None` if the batch has no
     /// producer id or no sequence numbers.
-    pub fn of(header: &BatchHeader) -> Option<Self> {
+    pub fn from_header(header: &BatchHeader) -> Option<Self> {
         (header.is_idempotent() && header.base_sequence >= 0).then(|| Self {
             producer: header.producer_id,
             epoch: header.producer_epoch,
@@ -132,20 +132,20 @@ impl Default for ProducerTable {
 
 impl ProducerTable {
     /// Checks by sequence number whether the batch that `key` identifies is new or a duplicate (KIP-98). `in_flight`
-    /// lists the batches that are proposed to Raft but not applied yet, oldest first. `forgotten` is the producer id
-    /// below which the partition may have dropped the state of producers.
+    /// lists the batches that are proposed to Raft but not applied yet, oldest first.
     ///
     /// Fails if the producer epoch is stale or the sequence number is out of order. An unknown producer must start at
-    /// sequence 0, unless its state may have been dropped (KIP-360).
+    /// sequence 0, unless its state may have been dropped (KIP-360): by expiry, or because its id is below
+    /// `min_tracked_id`.
     pub fn check<'a>(
         &self,
         key: &BatchKey,
         in_flight: impl DoubleEndedIterator<Item = &'a BatchKey>,
-        forgotten: i64,
+        min_tracked_id: i64,
     ) -> Result<SequenceCheck, ResponseError> {
         let last_flying = in_flight.rev().find(|other| other.producer == key.producer);
         let known = self.by_id.get(&key.producer);
-        let may_be_forgotten = key.producer < forgotten || key.producer <= self.expired_upto;
+        let may_be_forgotten = key.producer < min_tracked_id || key.producer <= self.expired_upto;
         let (epoch, last) = match (last_flying, known) {
             (Some(flying), _) => (flying.epoch, Some(flying.last)),
             (None, Some(known)) => (known.epoch, known.batches.back().map(|batch| batch.1)),
@@ -186,21 +186,21 @@ impl ProducerTable {
         })
     }
 
-    /// Whether data loss on this partition could explain a gap in a producer's sequence numbers. `key` identifies the
-    /// incoming batch, and `loss` is the first offset that the partition lost.
+    /// Whether this partition's loss of records from `first_lost_offset` on could explain a gap in a producer's
+    /// sequence numbers. `key` identifies the incoming batch.
     ///
     /// True if the producer's last stored batch predates the loss, and the incoming batch is not a retry of one that
     /// was already stored.
-    pub fn may_have_lost_batches(&self, key: &BatchKey, loss: i64) -> bool {
+    pub fn may_have_lost_batches(&self, key: &BatchKey, first_lost_offset: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
-            !known.has_passed(key) && last.is_some_and(|(_, _, offset)| *offset < loss)
+            !known.has_passed(key) && last.is_some_and(|(_, _, offset)| *offset < first_lost_offset)
         })
     }
 
     /// Whether the leader should append its current time to the log. Replicas use these logged times to expire idle
     /// producers.
-    pub fn needs_time(&self, now_ms: i64) -> bool {
+    pub fn needs_time_entry(&self, now_ms: i64) -> bool {
         let would_change = |producer: &ProducerEntry| {
             producer.idle_since == NO_TIME || producer.is_expired(now_ms)
         };
@@ -229,7 +229,7 @@ impl ProducerTable {
 
     /// Remembers the sequence numbers and base offset of an appended batch, so that a retry is recognized as a
     /// duplicate. Only the last `BATCHES_KEPT` batches of each producer are kept.
-    pub fn note(&mut self, key: &BatchKey, base_offset: i64) {
+    pub fn record_batch(&mut self, key: &BatchKey, base_offset: i64) {
         let producer = self.active(key.producer, key.epoch);
         if producer.epoch != key.epoch {
             producer.epoch = key.epoch;
@@ -245,13 +245,13 @@ impl ProducerTable {
 
     /// Marks the batch's producer as active. Use this for a batch without sequence numbers, such as one that a group
     /// coordinator writes on a producer's behalf.
-    pub fn note_without_sequence(&mut self, header: &BatchHeader) {
+    pub fn mark_active(&mut self, header: &BatchHeader) {
         self.active(header.producer_id, header.producer_epoch);
     }
 
     /// Stores the batch's largest timestamp as the time of its producer's last write, for DescribeProducers (KIP-664).
     /// Does nothing for an unknown producer.
-    pub fn note_timestamp(&mut self, header: &BatchHeader) {
+    pub fn record_timestamp(&mut self, header: &BatchHeader) {
         if let Some(producer) = self.by_id.get_mut(&header.producer_id) {
             producer.last_timestamp = header.max_timestamp;
         }

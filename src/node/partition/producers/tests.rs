@@ -12,7 +12,7 @@ fn key(first: i32, last: i32) -> BatchKey {
 fn noted(batches: &[(i32, i32)]) -> ProducerTable {
     let mut producers = ProducerTable::default();
     for (first, last) in batches {
-        producers.note(&key(*first, *last), i64::from(*first) + 100);
+        producers.record_batch(&key(*first, *last), i64::from(*first) + 100);
     }
     producers
 }
@@ -88,7 +88,7 @@ fn a_new_producer_epoch_fences_the_old_epoch_and_must_start_at_sequence_zero() {
     };
     assert_eq!(check(&producers, &newer), Ok(SequenceCheck::Fresh));
     let mut bumped = producers;
-    bumped.note(&newer, 200);
+    bumped.record_batch(&newer, 200);
     assert_eq!(
         check(&bumped, &key(5, 5)),
         Err(ResponseError::InvalidProducerEpoch)
@@ -131,7 +131,7 @@ const DAY: i64 = PRODUCER_ID_EXPIRATION.as_millis() as i64;
 #[test]
 fn a_partition_expires_the_state_of_a_producer_that_has_been_idle_for_over_a_day() {
     let mut producers = ProducerTable::default();
-    producers.note(&key(0, 4), 100);
+    producers.record_batch(&key(0, 4), 100);
     producers.set_time(DAY);
     producers.set_time(2 * DAY);
     assert_eq!(
@@ -155,7 +155,7 @@ fn a_partition_expires_the_state_of_a_producer_that_has_been_idle_for_over_a_day
 fn a_retried_batch_is_still_detected_as_a_duplicate_after_days_of_cluster_downtime() {
     let mut producers = noted(&[(0, 4)]);
     producers.set_time(DAY);
-    producers.note(&key(5, 9), 105);
+    producers.record_batch(&key(5, 9), 105);
     producers.set_time(9 * DAY);
     assert_eq!(
         check(&producers, &key(5, 9)),
@@ -165,13 +165,15 @@ fn a_retried_batch_is_still_detected_as_a_duplicate_after_days_of_cluster_downti
 
 #[test]
 fn the_producer_expiry_check_needs_a_new_timestamp_only_at_intervals() {
-    assert!(!ProducerTable::default().needs_time(DAY));
+    assert!(!ProducerTable::default().needs_time_entry(DAY));
     let mut producers = noted(&[(0, 4)]);
-    assert!(producers.needs_time(DAY));
+    assert!(producers.needs_time_entry(DAY));
     producers.set_time(DAY);
-    assert!(!producers.needs_time(2 * DAY) && producers.needs_time(2 * DAY + 1));
-    producers.note(&key(5, 9), 105);
-    assert!(!producers.needs_time(DAY + 1) && producers.needs_time(DAY + EXPIRE_EVERY_MS));
+    assert!(!producers.needs_time_entry(2 * DAY) && producers.needs_time_entry(2 * DAY + 1));
+    producers.record_batch(&key(5, 9), 105);
+    assert!(
+        !producers.needs_time_entry(DAY + 1) && producers.needs_time_entry(DAY + EXPIRE_EVERY_MS)
+    );
 }
 
 #[test]
@@ -196,7 +198,7 @@ fn idle_producer_state_expires_even_if_it_was_saved_without_timestamps() {
 fn producer_state_is_unchanged_after_encoding_and_decoding() {
     let mut producers = noted(&[(0, 4), (5, 9)]);
     producers.set_time(DAY);
-    producers.note(&key(10, 10), 110);
+    producers.record_batch(&key(10, 10), 110);
     let mut out = BytesMut::new();
     producers.set_time(DAY + 1);
     producers.encode(&mut out);

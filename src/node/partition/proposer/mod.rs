@@ -5,6 +5,7 @@
 //! regains leadership in between, the proposal fails instead of appending a duplicate. Waiting
 //! batches are proposed together as one entry.
 
+mod producer_checks;
 mod wrong_acks;
 
 use std::collections::VecDeque;
@@ -82,7 +83,7 @@ struct PendingEntry {
 
 type CommitFuture = Pin<Box<dyn Future<Output = Result<AppliedEntry, WriteError>> + Send>>;
 
-/// An event for [`Proposer::work`].
+/// An event for [`Proposer::handle_event`].
 pub enum ProposerEvent {
     /// The oldest entry in flight is committed and applied, or has failed.
     Completed(Result<AppliedEntry, WriteError>),
@@ -90,7 +91,7 @@ pub enum ProposerEvent {
 }
 
 /// Appends batches to the log of one partition. The replica's task calls [`Proposer::next`] and
-/// [`Proposer::work`] in a loop.
+/// [`Proposer::handle_event`] in a loop.
 pub struct Proposer {
     topic: Arc<TopicImage>,
     group: Arc<RaftGroup>,
@@ -136,7 +137,8 @@ impl Proposer {
     /// If this replica may append (`permission` is `Some`), batches stay queued while too many writes are pending. If
     /// it may not append, batches are returned at once, so that the caller can reject them.
     pub async fn next(&mut self, permission: Option<AppendPermission>) -> Option<ProposerEvent> {
-        let few = self.commits.len() < MAX_IN_FLIGHT || planted_bugs::takes_without_bound();
+        let few =
+            self.commits.len() < MAX_IN_FLIGHT || planted_bugs::allows_unlimited_uncommitted();
         let has_capacity = permission.is_none() || (few && !self.draining);
         let (log, queue) = (self.group.log(), &mut self.queue);
         let arrival = async {
@@ -168,10 +170,15 @@ impl Proposer {
         self.draining
     }
 
-    /// Proposes arrived batches or completes a finished entry. `permission` is `None` while appends are not allowed.
-    pub async fn work(&mut self, work: ProposerEvent, permission: Option<AppendPermission>) {
+    /// Handles one event: proposes newly arrived record batches to Raft, or processes the result of an earlier
+    /// proposal. `permission` is `None` while appends are not allowed.
+    pub async fn handle_event(
+        &mut self,
+        event: ProposerEvent,
+        permission: Option<AppendPermission>,
+    ) {
         self.note_term(permission.map(|permission| permission.term));
-        match work {
+        match event {
             ProposerEvent::Completed(result) => self.on_completed(&result),
             ProposerEvent::Arrived(first) => self.propose_batches(first, permission).await,
         }
@@ -185,7 +192,7 @@ impl Proposer {
         if term != self.term {
             self.term = term;
             if self.log_end() > 0 {
-                self.last_rejection.note();
+                self.last_rejection.record();
             }
         }
     }
@@ -225,18 +232,21 @@ impl Proposer {
     ) {
         if append.reply.is_closed() {
             // The request has timed out and the client got an error, so the batch is not appended.
-            self.last_rejection.note();
+            self.last_rejection.record();
             return;
         }
-        if planted_bugs::drops_what_it_acks(permission.isr, self.group.replicas().len()) {
+        if planted_bugs::acks_without_storing(permission.isr, self.group.replicas().len()) {
             return self.ack_and_drop(append);
         }
         if let Some(code) = self.rejection(&append, permission) {
-            self.last_rejection.note();
+            self.last_rejection.record();
             return reject(append, code);
         }
         let min_isr = permission.min_isr;
-        let (key, marker) = (BatchKey::of(&append.header), append.source.marker());
+        let (key, marker) = (
+            BatchKey::from_header(&append.header),
+            append.source.marker(),
+        );
         if key.is_some() || marker.is_some() {
             let in_flight = self.in_flight.iter_mut().flatten();
             let mut pending = in_flight.chain(&mut entry.batches);
@@ -251,7 +261,7 @@ impl Proposer {
                 Ok(SequenceCheck::Fresh) => {}
                 Ok(SequenceCheck::First) if self.first_batches.may_begin(&key, Instant::now()) => {}
                 Ok(SequenceCheck::First) => {
-                    self.last_rejection.note();
+                    self.last_rejection.record();
                     return reject(append, ResponseError::NotLeaderOrFollower);
                 }
                 Ok(SequenceCheck::Duplicate(_)) if planted_bugs::planted(Bug::RetryStoredAgain) => {
@@ -268,7 +278,7 @@ impl Proposer {
                 return self.confirm_duplicate(append, offset, min_isr);
             }
             Err(code) => {
-                self.last_rejection.note();
+                self.last_rejection.record();
                 return reject(append, code);
             }
         }
@@ -311,89 +321,10 @@ impl Proposer {
         start.is_some_and(|start| start < loss.offset)
     }
 
-    fn check_sequence(
-        &self,
-        key: &BatchKey,
-        entry: &[PendingBatch],
-        loss: RecordLoss,
-    ) -> Result<SequenceCheck, ResponseError> {
-        let pending = self.in_flight.iter().flatten().chain(entry);
-        let keys: Vec<BatchKey> = pending.filter_map(|batch| batch.key).collect();
-        let forgets_all = planted_bugs::planted(Bug::DedupeLostOnFailover);
-        let forgotten = if forgets_all || self.group.log().log_start() > 0 {
-            i64::MAX
-        } else {
-            self.topic.next_producer_id.max(loss.next_producer_id)
-        };
-        let producers = self.producers.read().expect("no holder panics");
-        match producers.check(key, keys.iter(), forgotten) {
-            Err(ResponseError::OutOfOrderSequenceNumber)
-                if keys.iter().all(|pending| pending.producer != key.producer)
-                    && producers.may_have_lost_batches(key, loss.offset) =>
-            {
-                Ok(SequenceCheck::First)
-            }
-            checked => checked,
-        }
-    }
-
-    /// Checks a batch against its producer's transaction, and a marker against the last one.
-    ///
-    /// The result of a marker in flight is not known yet, so the producer's next batch or marker
-    /// gets a retriable error. Clients begin the next transaction after all markers are written, so
-    /// only batches from before the marker arrive here.
-    fn check_transaction(
-        &self,
-        append: &AppendRequest,
-        entry: &[PendingBatch],
-    ) -> Result<SequenceCheck, ResponseError> {
-        let producer = append.header.producer_id;
-        if !append.header.is_idempotent() {
-            return Ok(SequenceCheck::Fresh);
-        }
-        let mut pending = self.in_flight.iter().flatten().chain(entry);
-        let is_marked = |batch: &PendingBatch| {
-            let marker = batch.marker.as_ref();
-            marker.is_some_and(|marker| marker.producer_id == producer)
-        };
-        if pending.any(is_marked) {
-            return Err(ResponseError::NotEnoughReplicas);
-        }
-        let producers = self.producers.read().expect("no holder panics");
-        let checked = match append.source {
-            BatchSource::Producer if append.header.is_transactional() => {
-                Err(ResponseError::InvalidTxnState)
-            }
-            BatchSource::Producer => producers.check_transaction(producer, None),
-            BatchSource::Transaction(guard) => producers.check_transaction(producer, Some(guard)),
-            BatchSource::Coordinator(marker) => return producers.check_marker(&marker),
-        };
-        checked.map(|()| SequenceCheck::Fresh)
-    }
-
-    /// Rejects a batch that does not continue its producer's sequence, after a majority has
-    /// confirmed that this replica still leads. A leader that was replaced while its process was
-    /// paused lacks the newest batches. It could reject a valid batch, and the client could then
-    /// write duplicates.
-    ///
-    /// After a recent rejection, a sequence gap gets a retriable error. librdkafka treats
-    /// `OutOfOrderSequenceNumber` as data loss: it starts a new producer epoch and then resends
-    /// batches that may already be in the log.
-    fn reject_sequence(&self, append: AppendRequest, code: ResponseError) {
-        let is_gap = code == ResponseError::OutOfOrderSequenceNumber;
-        let is_retriable = is_gap && self.last_rejection.is_recent();
-        let group = Arc::clone(&self.group);
-        self.group.spawn(async move {
-            let leads = group.read_index().await.is_ok();
-            let lost = ResponseError::NotLeaderOrFollower;
-            reject(append, if leads && !is_retriable { code } else { lost });
-        });
-    }
-
     async fn propose(&mut self, mut entry: PendingEntry, term: u64) {
         let log_end = self.log_end();
         let Ok(commit) = self.group.propose(entry.bytes.freeze(), term).await else {
-            self.last_rejection.note();
+            self.last_rejection.record();
             return fail(&mut entry.batches);
         };
         let base = self.predictor.predict(log_end, entry.records);
@@ -407,7 +338,7 @@ impl Proposer {
     fn on_completed(&mut self, result: &Result<AppliedEntry, WriteError>) {
         let batches = self.in_flight.pop_front();
         let mut batches = batches.expect("each commit has its batches");
-        let predicted = self.predictor.complete();
+        let predicted = self.predictor.pop_prediction();
         if let Ok(AppliedEntry {
             index,
             result: ApplyResult::BaseOffset(base),
@@ -420,7 +351,7 @@ impl Proposer {
             }
         } else {
             self.draining = true;
-            self.last_rejection.note();
+            self.last_rejection.record();
             if let Some(base) = predicted.filter(|_| planted_bugs::planted(Bug::AckWhenDeposed)) {
                 self.ack_early(&mut batches, base);
             }
@@ -431,7 +362,7 @@ impl Proposer {
 
     /// Acknowledges a batch that was committed before, at this offset.
     fn confirm_duplicate(&self, append: AppendRequest, offset: i64, min_isr: usize) {
-        let (client, index) = ((append.reply, append.acks), self.group.applied());
+        let (client, index) = ((append.reply, append.acks), self.group.applied_index());
         self.confirm(client, offset, index, min_isr);
     }
 
@@ -460,7 +391,7 @@ impl Proposer {
         self.group.spawn(async move {
             tokio::select! {
                 () = reply.closed() => {}
-                Some(()) = group.wait_matched(index, min_isr) => {
+                Some(()) = group.wait_replicated(index, min_isr) => {
                     send(reply, base_offset, log_start);
                 }
                 else => {}

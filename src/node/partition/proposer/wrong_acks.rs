@@ -23,7 +23,7 @@ impl Proposer {
     /// For planted bugs: acknowledges all in-flight batches before they are committed.
     pub(super) fn ack_in_flight(&mut self) {
         let mut in_flight = std::mem::take(&mut self.in_flight);
-        for (batches, base) in in_flight.iter_mut().zip(self.predictor.bases()) {
+        for (batches, base) in in_flight.iter_mut().zip(self.predictor.base_offsets()) {
             self.ack_early(batches, base);
         }
         self.in_flight = in_flight;

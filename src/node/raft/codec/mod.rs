@@ -24,9 +24,9 @@ const MESSAGE_BYTES: usize = 128;
 /// Buffer size per entry, without the entry's data.
 const ENTRY_BYTES: usize = 64;
 
-/// Encodes a Raft request, prefixed with `to`, the id of the replica that should receive it.
-pub fn encode_for(to: MemberId, request: &impl Serialize) -> Bytes {
-    encode_with_data(to, request, &[])
+/// Encodes a Raft request, prefixed with the id of its `recipient`.
+pub fn encode_for(recipient: MemberId, request: &impl Serialize) -> Bytes {
+    encode_with_data(recipient, request, &[])
 }
 
 /// Removes the recipient's member id from the front of an encoded Raft request, and returns it. Call this before
@@ -74,28 +74,28 @@ pub fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
 }
 
 /// Reads bytes with a 32-bit length prefix, without copying. Fails if they are truncated.
-pub fn take_bytes(from: &mut Bytes) -> io::Result<Bytes> {
-    let length = from.try_get_u32()? as usize;
-    if length > from.len() {
+pub fn take_bytes(buffer: &mut Bytes) -> io::Result<Bytes> {
+    let length = buffer.try_get_u32()? as usize;
+    if length > buffer.len() {
         return Err(malformed("a length beyond the end"));
     }
-    Ok(from.split_to(length))
+    Ok(buffer.split_to(length))
 }
 
-/// An `InvalidData` error with the message `what`.
-pub fn malformed(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+/// An `InvalidData` error with `message`.
+pub fn malformed(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// Encodes an AppendEntries request for the Raft member `to`. The result holds the request's fields, followed by the
-/// raw payloads of its entries.
-pub fn encode_append(to: MemberId, request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
+/// Encodes an AppendEntries request for the Raft member `recipient`. The result holds the request's fields, followed by
+/// the raw payloads of its entries.
+pub fn encode_append(recipient: MemberId, request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
     let entries = request.entries.iter();
     let data = entries.filter_map(|entry| match &entry.payload {
         EntryPayload::Normal(EntryData { bytes }) => Some(bytes),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     });
-    encode_with_data(to, request, &data.collect::<Vec<_>>())
+    encode_with_data(recipient, request, &data.collect::<Vec<_>>())
 }
 
 /// Decodes an AppendEntries request. Fails if it is malformed, truncated or followed by extra bytes.
@@ -110,10 +110,15 @@ pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeCo
     Ok(request)
 }
 
-/// Encodes the message that sends a Raft snapshot to the replica `to`. `vote` identifies the sending leader and its
-/// term.
-pub fn encode_snapshot(to: MemberId, vote: &Vote, meta: &SnapshotMeta, data: &Bytes) -> Bytes {
-    encode_with_data(to, &(vote, meta), &[data])
+/// Encodes the message that sends a Raft snapshot to the replica `recipient`. `vote` identifies the sending leader and
+/// its term.
+pub fn encode_snapshot(
+    recipient: MemberId,
+    vote: &Vote,
+    meta: &SnapshotMeta,
+    data: &Bytes,
+) -> Bytes {
+    encode_with_data(recipient, &(vote, meta), &[data])
 }
 
 /// Decodes a snapshot request into the leader's vote, the snapshot's metadata and its data. Fails if the message is

@@ -25,7 +25,7 @@ fn log_id() -> impl Strategy<Value = Option<LogId>> {
 
 fn vote() -> impl Strategy<Value = Vote> {
     any::<(u64, u64, bool)>().prop_map(|(term, voted_for, committed)| {
-        types::vote(SavedVote {
+        types::to_raft_vote(SavedVote {
             term,
             voted_for,
             committed,

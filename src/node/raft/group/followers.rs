@@ -35,38 +35,38 @@ impl RaftGroup {
 
     /// Lets the leader resend log entries that `peer` acknowledged and then lost, for example with its disk. By
     /// default, openraft assumes that a replica never loses acknowledged entries. Ignores errors from openraft.
-    pub async fn resend(&self, peer: NodeId) {
+    pub async fn resend_lost_entries(&self, peer: NodeId) {
         if let Some(member) = self.member_on(peer) {
             drop(self.raft.trigger().allow_next_revert(&member.0, true).await);
         }
         self.on_peer_reconnect(peer).await;
     }
 
-    /// Starts to transfer the Raft leadership to the follower `to`, which must be connected and caught up. Does nothing
-    /// if `to` is not a voter. Neither waits for the outcome nor reports a failure, so the caller must watch for the
-    /// leader change.
-    pub async fn transfer(&self, to: NodeId) {
-        if let Some(voter) = self.voter_on(to) {
+    /// Starts to transfer the Raft leadership to `follower`, which must be connected and caught up. Does nothing if it
+    /// is not a voter. Neither waits for the outcome nor reports a failure, so the caller must watch for the leader
+    /// change.
+    pub async fn transfer_leadership(&self, follower: NodeId) {
+        if let Some(voter) = self.voter_on(follower) {
             drop(self.raft.trigger().transfer_leader(voter.0).await);
         }
     }
 
-    /// Gives up leadership after a failed leadership transfer to the node `to`. This is needed because openraft accepts
-    /// no more entries in a term once a transfer has begun. Does nothing if this node is not the leader. Errors are
-    /// only logged.
+    /// Gives up leadership after a failed leadership transfer to the node `target`. This is needed because openraft
+    /// accepts no more entries in a term once a transfer has begun. Does nothing if this node is not the leader. Errors
+    /// are only logged.
     ///
-    /// Steps down by voting for `to` in the next term. The vote is safe, because `to` still needs an up-to-date log to
-    /// win.
-    pub async fn step_down(&self, to: NodeId) {
+    /// Steps down by voting for `target` in the next term. The vote is safe, because `target` still needs an up-to-date
+    /// log to win.
+    pub async fn step_down(&self, target: NodeId) {
         let status = self.status();
         if !status.leads {
             return;
         }
         let last = self.log.state().last.map(types::log_id);
-        let to = self
-            .voter_on(to)
+        let target = self
+            .voter_on(target)
             .map_or(recovery::NO_CANDIDATE, |voter| voter.0);
-        let mut request = VoteRequest::new(Vote::new(status.term + 1, to), last);
+        let mut request = VoteRequest::new(Vote::new(status.term + 1, target), last);
         request.leadership_transfer = true;
         if let Err(error) = self.raft.vote(request).await {
             tracing::warn!(group = %self.id, %error, "cannot end the leadership");

@@ -85,7 +85,7 @@ impl Members {
     }
 
     /// Whether the members are exactly `voters`, with no learner and no joint configuration.
-    pub fn are(&self, voters: &BTreeSet<MemberId>) -> bool {
+    pub fn are_exactly(&self, voters: &BTreeSet<MemberId>) -> bool {
         self.voters == *voters && self.learners.is_empty() && !self.is_joint
     }
 }
@@ -114,13 +114,13 @@ impl RaftGroup {
     /// Whether the Raft membership in this replica's log lists this replica as a voter. An earlier replica on the same
     /// node does not count.
     pub fn is_voter(&self) -> bool {
-        self.voter_on(self.me()) == Some(self.me)
+        self.voter_on(self.node_id()) == Some(self.me)
     }
 
     /// Returns the Raft group's sets of voters, as this replica knows them. There is normally one set. During a
     /// membership change there are two, the old and the new (joint consensus). There is none until openraft has first
     /// reported the membership.
-    pub fn configurations(&self) -> Vec<Vec<MemberId>> {
+    pub fn voter_sets(&self) -> Vec<Vec<MemberId>> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let configurations = metrics
@@ -161,7 +161,7 @@ impl RaftGroup {
     /// shutting down.
     pub async fn committed_members(&self, term: u64) -> Option<Members> {
         let guard = self.begin_call().await?;
-        self.read_index_for(&guard).await.ok()?;
+        self.read_index_locked(&guard).await.ok()?;
         let members = self.raft.with_raft_state(move |state| {
             let (newest, committed) = (
                 state.membership_state.effective(),
@@ -180,28 +180,28 @@ impl RaftGroup {
     pub async fn wait_until_caught_up(&self, nodes: &[NodeId]) -> bool {
         let (goal, mut progress) = (self.committed(), self.watch_progress());
         let have_all = || {
-            let matched = self.matched();
-            nodes
-                .iter()
-                .all(|node| *node == self.me() || matched.get(node).is_some_and(|at| *at >= goal))
+            let matched = self.match_indexes();
+            nodes.iter().all(|node| {
+                *node == self.node_id() || matched.get(node).is_some_and(|at| *at >= goal)
+            })
         };
         let waited = async { while !have_all() && progress.changed().await {} };
         tokio::time::timeout(RPC_TIMEOUT, waited).await.is_ok() && have_all()
     }
 
     /// Adds or removes learners, or replaces the voters, as `change` says. Waits until the new membership is committed.
-    /// Fails if the current membership differs from `members`, this node no longer leads in `term`, or the Raft group
-    /// has stopped.
+    /// Fails if the current membership differs from `expected_members`, this node no longer leads in `term`, or the
+    /// Raft group has stopped.
     ///
     /// Do not cancel this future: during shutdown, that can make openraft panic (see [`RaftGroup::begin_call`]).
     pub async fn change_members(
         &self,
-        members: &Members,
+        expected_members: &Members,
         change: &MembershipChange,
         term: u64,
     ) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
-        let ids = |members: &BTreeSet<MemberId>| -> BTreeSet<u64> {
-            members.iter().map(|member| member.0).collect()
+        let ids = |expected_members: &BTreeSet<MemberId>| -> BTreeSet<u64> {
+            expected_members.iter().map(|member| member.0).collect()
         };
         let request = match change {
             MembershipChange::AddLearners(new) => {
@@ -215,7 +215,7 @@ impl RaftGroup {
                 committed_leader_id: CommittedLeaderId::new(term),
             },
             Precondition::LastMembershipLogId {
-                last_membership_log_id: members.entry.map(types::log_id),
+                last_membership_log_id: expected_members.entry.map(types::log_id),
             },
         ];
         self.raft
@@ -226,25 +226,31 @@ impl RaftGroup {
     }
 
     /// Recovers a Raft group that cannot elect a leader: makes all its assigned replicas voters, then starts an
-    /// election. `term` must be higher than the term of every replica. `last` is where the caller expects this
-    /// replica's log to end.
+    /// election. `term` must be higher than the term of every replica.
     ///
-    /// Fails if the log ends elsewhere, the replica is shutting down, or openraft refuses the membership change.
-    pub async fn force_voters(&self, term: u64, last: Option<LogPosition>) -> io::Result<()> {
+    /// Fails if this replica's log does not end at `expected_log_end` (`None` for an empty log), the replica is
+    /// shutting down, or openraft refuses the membership change.
+    pub async fn force_voters(
+        &self,
+        term: u64,
+        expected_log_end: Option<LogPosition>,
+    ) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;
-        if self.log.state().last != last {
+        if self.log.state().last != expected_log_end {
             return Err(io::Error::other("the log has changed"));
         }
         // Entry 0 has term 0, whichever node writes it.
-        let at = last.map_or(LogPosition { term: 0, index: 0 }, |last| LogPosition {
-            term,
-            index: last.index + 1,
+        let at = expected_log_end.map_or(LogPosition { term: 0, index: 0 }, |expected_log_end| {
+            LogPosition {
+                term,
+                index: expected_log_end.index + 1,
+            }
         });
         let voters = types::Voters::new_with_defaults(vec![self.member_ids()], []);
         let request = AppendEntriesRequest {
             vote: Vote::new_committed(term, NO_CANDIDATE),
-            prev_log_id: last.map(types::log_id),
+            prev_log_id: expected_log_end.map(types::log_id),
             entries: vec![Entry {
                 log_id: types::log_id(at),
                 payload: EntryPayload::Membership(voters),

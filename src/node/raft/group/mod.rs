@@ -153,7 +153,7 @@ impl RaftGroup {
             failed_appends: Arc::clone(&failed_appends),
             links: deps.links.clone(),
             group: id,
-            log_end: store.end(),
+            log_end: store.watch_last_index(),
             log: log.clone(),
         };
         let raft = Raft::new(members.me.0, types::raft_config(), network, store, machine).await;
@@ -226,7 +226,7 @@ impl RaftGroup {
     }
 
     /// The Raft term that this replica had on disk when the process started.
-    pub fn first_term(&self) -> u64 {
+    pub fn term_at_startup(&self) -> u64 {
         self.first_term
     }
 
@@ -312,7 +312,7 @@ impl RaftGroup {
     /// `NotLeader` unless a majority confirms that this node leads, and with `Lost` on a timeout or shutdown.
     pub async fn read_index(&self) -> Result<u64, WriteError> {
         let guard = self.begin_call().await.ok_or(WriteError::Lost)?;
-        self.read_index_for(&guard).await
+        self.read_index_locked(&guard).await
     }
 
     /// Confirms that this node leads, and returns the log index that must be applied before a linearizable read. Fails
@@ -320,7 +320,7 @@ impl RaftGroup {
     ///
     /// Use this if you already hold a `CallGuard`, the lock that delays the Raft group's shutdown.
     /// [`RaftGroup::read_index`] would take that lock again, which can deadlock.
-    pub async fn read_index_for(&self, _guard: &CallGuard<'_>) -> Result<u64, WriteError> {
+    pub async fn read_index_locked(&self, _guard: &CallGuard<'_>) -> Result<u64, WriteError> {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let read = tokio::time::timeout(RPC_TIMEOUT, read).await;
         match read.map_err(|_| WriteError::Lost)? {
@@ -331,7 +331,7 @@ impl RaftGroup {
     }
 
     /// The last index known to be replicated to each follower; empty if this node does not lead.
-    pub fn matched(&self) -> BTreeMap<NodeId, u64> {
+    pub fn match_indexes(&self) -> BTreeMap<NodeId, u64> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.iter().flatten();
@@ -361,7 +361,7 @@ impl RaftGroup {
     }
 
     /// The index of the last Raft entry that this replica has applied; 0 if it has applied none.
-    pub fn applied(&self) -> u64 {
+    pub fn applied_index(&self) -> u64 {
         let metrics = self.raft.data_metrics();
         let applied = metrics.borrow_watched().last_applied;
         applied.map_or(0, |id| id.index())
@@ -369,13 +369,13 @@ impl RaftGroup {
 
     /// Waits until at least `count` replicas, including this node's, have the log entry at `index`. Returns `None` if
     /// the Raft group shuts down first. This node must be the leader and already have the entry.
-    pub async fn wait_matched(&self, index: u64, count: usize) -> Option<()> {
+    pub async fn wait_replicated(&self, index: u64, count: usize) -> Option<()> {
         let mut metrics = self.raft.data_metrics();
         loop {
             metrics.borrow_and_update();
-            let matched = self.matched();
+            let matched = self.match_indexes();
             let has = |node: &&NodeId| {
-                **node == self.me() || matched.get(node).is_some_and(|at| *at >= index)
+                **node == self.node_id() || matched.get(node).is_some_and(|at| *at >= index)
             };
             if self.replicas().iter().filter(has).count() >= count {
                 return Some(());
@@ -384,19 +384,19 @@ impl RaftGroup {
         }
     }
 
-    /// Asks openraft to remove the log entries up to and including `upto`, which must be the last entry of a closed
-    /// segment.
+    /// Asks openraft to remove the log entries up to and including `last_entry`, which must be the last entry of a
+    /// closed segment.
     ///
-    /// openraft removes only entries that a snapshot covers, so this first triggers a snapshot at `upto`. If the
+    /// openraft removes only entries that a snapshot covers, so this first triggers a snapshot at `last_entry`. If the
     /// snapshot takes longer than `RPC_TIMEOUT`, returns without removing anything.
-    pub async fn purge(&self, upto: LogPosition) {
-        *self.next_snapshot.lock().expect("no holder panics") = Some(upto);
+    pub async fn purge(&self, last_entry: LogPosition) {
+        *self.next_snapshot.lock().expect("no holder panics") = Some(last_entry);
         drop(self.raft.trigger().snapshot().await);
         let mut snapshot = self.raft.watch_snapshot_progress();
-        let target = Some(types::log_id(upto));
+        let target = Some(types::log_id(last_entry));
         let reached = snapshot.wait_until_ge(&target);
         if tokio::time::timeout(RPC_TIMEOUT, reached).await.is_ok() {
-            drop(self.raft.trigger().purge_log(upto.index).await);
+            drop(self.raft.trigger().purge_log(last_entry.index).await);
         }
     }
 
@@ -416,7 +416,7 @@ impl RaftGroup {
     }
 
     /// The id of this node.
-    pub fn me(&self) -> NodeId {
+    pub fn node_id(&self) -> NodeId {
         self.me.node()
     }
 
@@ -454,12 +454,12 @@ fn publish_status(
     let events = deps.signals.clone();
     let mut last = LastCountedLeader::default();
     let first = RaftStatus::of(&metrics.borrow_watched(), me);
-    last.see(first, me.node(), &events.elections);
+    last.count_change(first, me.node(), &events.elections);
     let (sender, receiver) = watch::channel(first);
     deps.tasks.spawn(async move {
         while metrics.changed().await.is_ok() {
             let now = RaftStatus::of(&metrics.borrow_watched(), me);
-            last.see(now, me.node(), &events.elections);
+            last.count_change(now, me.node(), &events.elections);
             let old = *sender.borrow();
             if old != now {
                 sender.send_replace(now);

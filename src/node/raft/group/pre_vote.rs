@@ -35,7 +35,7 @@ impl RaftGroup {
         let before = self.status();
         let supported = self.has_support(timeout).await;
         // This node may have voted for another candidate in the meantime.
-        if supported && self.status() == before && self.supports(self.me()) {
+        if supported && self.status() == before && self.supports(self.node_id()) {
             self.start_election().await;
         }
     }
@@ -51,7 +51,7 @@ impl RaftGroup {
     }
 
     async fn has_support(&self, timeout: Duration) -> bool {
-        let request = (self.me().0, self.log().state().last);
+        let request = (self.node_id().0, self.log().state().last);
         let ask = async |voter: NodeId| {
             let (method, payload) = (
                 PeerMethod::PreVote,
@@ -64,9 +64,9 @@ impl RaftGroup {
             supports.then_some(voter)
         };
         let voters = self.voters();
-        let others = voters.iter().filter(|voter| *voter != self.me());
+        let others = voters.iter().filter(|voter| *voter != self.node_id());
         let mut responses = others.map(ask).collect::<FuturesUnordered<_>>();
-        let mut supporters = vec![self.me()];
+        let mut supporters = vec![self.node_id()];
         while !voters.have_majority(|voter| supporters.contains(&voter)) {
             match responses.next().await {
                 Some(response) => supporters.extend(response),
@@ -103,7 +103,7 @@ impl RaftGroup {
     fn boot_of(&self, node: NodeId) -> Option<BootId> {
         let peers = self.links.peers();
         let peers = peers.borrow();
-        let reached = peers.reaches(self.me(), node);
+        let reached = peers.reaches(self.node_id(), node);
         peers.peers.get(&node).filter(|_| reached)?.boot
     }
 
@@ -111,7 +111,8 @@ impl RaftGroup {
     /// if the request cannot be decoded.
     pub fn handle_pre_vote(&self, request: Bytes) -> io::Result<Bytes> {
         let (candidate, end): (u64, Option<LogPosition>) = codec::decode(request)?;
-        let is_up_to_date = end >= self.log().state().last && self.recovery().allows_vote(end);
+        let is_up_to_date =
+            end >= self.log().state().last && self.recovery_state().allows_vote(end);
         Ok(codec::encode(
             &(is_up_to_date && self.supports(NodeId(candidate))),
         ))
@@ -169,9 +170,9 @@ mod tests {
         depose(group).await;
         let mut vote = pin!(group.vote(vote_request(group, 6)));
         assert!(futures::poll!(&mut vote).is_pending());
-        assert!(!group.supports(group.me()));
+        assert!(!group.supports(group.node_id()));
         vote.await.unwrap();
-        assert!(group.supports(group.me()));
+        assert!(group.supports(group.node_id()));
     }
 
     #[tokio::test]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::RaftGroup;
 use crate::model::Bug;
 use crate::node::planted_bugs;
-use crate::node::raft::store::synced;
+use crate::node::raft::store::write_and_sync;
 use crate::node::raft::types;
 use crate::node::storage::{LogPosition, Lost};
 
@@ -40,17 +40,17 @@ pub enum RecoveryState {
 impl RecoveryState {
     /// Whether this replica must first learn where the other voters' logs end, because its own log is empty or damaged.
     /// Until then, it may neither vote nor acknowledge entries.
-    pub fn needs_reports(self) -> bool {
+    pub fn needs_log_ends(self) -> bool {
         matches!(self, Self::Empty | Self::Damaged)
     }
 
-    /// Whether a replica in this recovery state may vote for a candidate whose log ends at `last` (`None` for an empty
-    /// log). A replica that may have lost entries votes only if it knows how far its log could have reached, and the
-    /// candidate's log reaches that far.
-    pub fn allows_vote(self, last: Option<LogPosition>) -> bool {
+    /// Whether a replica in this recovery state may vote for a candidate whose log ends at `candidate_log_end` (`None`
+    /// for an empty log). A replica that may have lost entries votes only if it knows how far its log could have
+    /// reached, and the candidate's log reaches that far.
+    pub fn allows_vote(self, candidate_log_end: Option<LogPosition>) -> bool {
         match self {
             Self::Complete => true,
-            Self::CatchesUp { to } => last >= Some(to),
+            Self::CatchesUp { to } => candidate_log_end >= Some(to),
             Self::Empty | Self::Damaged => false,
         }
     }
@@ -58,7 +58,7 @@ impl RecoveryState {
 
 impl RaftGroup {
     /// Whether this replica's log is complete, possibly lost, damaged, or catching up after a loss.
-    pub fn recovery(&self) -> RecoveryState {
+    pub fn recovery_state(&self) -> RecoveryState {
         let state = self.log.state();
         let may_be_lost = || {
             let lost = state.last.is_none() && self.may_be_lost.load(Ordering::Acquire);
@@ -77,42 +77,44 @@ impl RaftGroup {
     pub fn can_campaign(&self) -> bool {
         // Right after the start, openraft has not published the log's membership yet.
         let is_voter = || self.is_voter() || self.members().entry.is_none();
-        self.log.state().last.is_some() && self.recovery() == RecoveryState::Complete && is_voter()
+        self.log.state().last.is_some()
+            && self.recovery_state() == RecoveryState::Complete
+            && is_voter()
     }
 
-    /// Whether this replica may vote for a candidate of `term` whose log ends at `last` (`None` for an empty log).
+    /// Whether this replica may vote for a candidate of `term` whose log ends at `log_end` (`None` for an empty log).
     /// Returns false if this replica may have lost entries that the candidate lacks.
-    pub fn may_vote_for(&self, term: u64, last: Option<LogPosition>) -> bool {
-        match self.recovery() {
+    pub fn may_vote_for(&self, term: u64, log_end: Option<LogPosition>) -> bool {
+        match self.recovery_state() {
             RecoveryState::Empty => {
                 // Term 1 of the metadata group begins only after all nodes have reported empty
                 // logs. So this log cannot have lost an entry, and a vote is safe.
                 let first = self.id.is_metadata() && term == 1;
-                let first = first && last.is_some_and(|last| last.index == 0);
+                let first = first && log_end.is_some_and(|log_end| log_end.index == 0);
                 if first {
                     self.may_be_lost.store(false, Ordering::Release);
                 }
                 first
             }
-            other => other.allows_vote(last),
+            other => other.allows_vote(log_end),
         }
     }
 
     /// Lets this replica rejoin its Raft group after a possible loss of data.
     ///
     /// `term` is the highest term that another voter has reported. This replica grants no more votes in that term,
-    /// because it may have voted before the loss. `end` is the furthest position that its log may have reached before
-    /// the loss; `None` if nothing was lost.
+    /// because it may have voted before the loss. `lost_up_to` is the furthest position that its log may have reached
+    /// before the loss; `None` if nothing was lost.
     ///
     /// Fails if the replica is shutting down or cannot store these values.
-    pub async fn recover(&self, term: u64, end: Option<LogPosition>) -> io::Result<()> {
+    pub async fn recover(&self, term: u64, lost_up_to: Option<LogPosition>) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;
         if term > 0 {
             self.adopt_term(term).await?;
         }
-        if end.is_some() || self.log.state().lost.is_some() {
-            synced(|done| self.log.lost_up_to(end, done)).await?;
+        if lost_up_to.is_some() || self.log.state().lost.is_some() {
+            write_and_sync(|done| self.log.record_possible_loss(lost_up_to, done)).await?;
         }
         self.may_be_lost.store(false, Ordering::Release);
         Ok(())

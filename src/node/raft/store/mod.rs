@@ -33,7 +33,7 @@ impl RaftLogStore {
     }
 
     /// Watches the index of the last log entry.
-    pub fn end(&self) -> watch::Receiver<u64> {
+    pub fn watch_last_index(&self) -> watch::Receiver<u64> {
         self.end.subscribe()
     }
 
@@ -115,7 +115,7 @@ impl RaftLogReader<TypeConfig> for RaftLogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.log.state().vote.map(types::vote))
+        Ok(self.log.state().vote.map(types::to_raft_vote))
     }
 }
 
@@ -135,7 +135,7 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        synced(|done| self.log.save_vote(types::saved_vote(vote), done)).await
+        write_and_sync(|done| self.log.save_vote(types::saved_vote(vote), done)).await
     }
 
     /// Saves the commit position without a sync, so it may be too low after a restart. The node
@@ -188,7 +188,7 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
 
 /// Calls `write` to start a storage write, and waits until the data is synced. `write` must pass the callback that it
 /// receives on to the storage. Fails if the write or the sync fails, or the storage is closed.
-pub async fn synced(write: impl FnOnce(OnSynced) -> io::Result<()>) -> io::Result<()> {
+pub async fn write_and_sync(write: impl FnOnce(OnSynced) -> io::Result<()>) -> io::Result<()> {
     let (sender, result) = oneshot::channel();
     // Sending fails if the receiver was dropped, which happens when the group shuts down.
     write(Box::new(move |result| drop(sender.send(result))))?;
@@ -203,7 +203,7 @@ fn with_planted_bug(mut entry: LogEntry) -> LogEntry {
     if planted_bugs::planted(Bug::ReplicaDiverges)
         && let Payload::Data(batches) = &mut entry.payload
     {
-        *batches = planted_bugs::records::diverged(batches.clone());
+        *batches = planted_bugs::records::corrupt_on_follower(batches.clone());
     }
     entry
 }

@@ -49,7 +49,9 @@ fn replica(
         voter_check: None,
     };
     let (storage, _) = Storage::open(dir.path(), options).unwrap();
-    let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();
+    let log = storage
+        .open_log(GroupId::METADATA, LogKind::Opaque)
+        .unwrap();
     let applier = Box::new(MetadataApplier::default());
     let machine = GroupStateMachine::open(log.clone(), applier, next_snapshot);
     (dir, RaftLogStore::new(log), machine.unwrap())

@@ -16,7 +16,7 @@ use tantivy::collector::SegmentCollector;
 use tantivy::columnar::ColumnType;
 use tantivy::{SegmentReader, TantivyError};
 
-use super::buckets::{HARD_LIMIT, SOFT_LIMIT, weight, widened};
+use super::buckets::{HARD_LIMIT, SOFT_LIMIT, estimated_bytes, raise_bucket_limits};
 use crate::node::search::index::schema::tokenizers;
 use crate::node::search::query::{self, IndexedField};
 use crate::node::search::request::Field;
@@ -58,13 +58,13 @@ pub struct AggregationRequest {
 impl AggregationRequest {
     /// Parses the `aggs` object of a search request. Fails if an aggregation is unknown, malformed or nested too
     /// deeply.
-    pub fn new(requested: &Value) -> Result<Self, SearchError> {
-        let mut requested = requested.clone();
+    pub fn new(aggs_json: &Value) -> Result<Self, SearchError> {
+        let mut aggs_json = aggs_json.clone();
         let mut columns = BTreeMap::new();
-        rename_fields(&mut requested, &mut columns, DEEPEST)?;
+        rename_fields(&mut aggs_json, &mut columns, DEEPEST)?;
         Ok(Self {
-            wide: parse(widened(&requested, SOFT_LIMIT))?,
-            requested: parse(requested)?,
+            wide: parse(raise_bucket_limits(&aggs_json, SOFT_LIMIT))?,
+            requested: parse(aggs_json)?,
             columns,
             context: AggContextParams::new(limits(), tokenizers()),
         })
@@ -84,7 +84,8 @@ impl AggregationRequest {
         let all = match all {
             None => all.insert(part),
             Some(all) => {
-                all.merge_fruits(part).map_err(|error| failed(&error))?;
+                all.merge_fruits(part)
+                    .map_err(|error| to_search_error(&error))?;
                 all
             }
         };
@@ -94,11 +95,11 @@ impl AggregationRequest {
     /// Truncates lists of terms when the results exceed the memory limit. If that is not enough,
     /// returns an error.
     fn fit(&self, all: &mut IntermediateAggregationResults) -> Result<(), SearchError> {
-        if weight(all) <= SOFT_LIMIT {
+        if estimated_bytes(all) <= SOFT_LIMIT {
             return Ok(());
         }
         self.truncate(all, TruncateAt::MemoryLimit)?;
-        let bytes = weight(all);
+        let bytes = estimated_bytes(all);
         if bytes > HARD_LIMIT {
             let what = format!(
                 "the aggregations need {} MiB, the limit is {}: request a smaller [size] or fewer levels",
@@ -121,18 +122,22 @@ impl AggregationRequest {
             TruncateAt::Size => (&self.requested, PruneMode::Final),
         };
         let truncated = all.prune_intermediate_results(request, mode);
-        truncated.map_err(|error| failed(&error))
+        truncated.map_err(|error| to_search_error(&error))
     }
 
-    /// Adds the aggregation results from one part of the search index to a running total. `split` is that part's
-    /// collector. `all` is the total, and is `None` before the first call. Fails if the results are too large or cannot
-    /// be merged.
-    pub fn join(
+    /// Adds the aggregation results in `collector`, which covers one part of the search index, to `total`. `total` is
+    /// `None` before the first call. Fails if the results are too large or cannot be merged.
+    pub fn merge_into(
         &self,
-        all: &mut Option<IntermediateAggregationResults>,
-        split: AggregationSegmentCollector,
+        total: &mut Option<IntermediateAggregationResults>,
+        collector: AggregationSegmentCollector,
     ) -> Result<(), SearchError> {
-        self.add(all, split.harvest().map_err(|error| failed(&error))?)
+        self.add(
+            total,
+            collector
+                .harvest()
+                .map_err(|error| to_search_error(&error))?,
+        )
     }
 
     /// Creates the collector that runs the aggregations on `segment`. Fails if tantivy cannot run them on its columns.
@@ -142,43 +147,43 @@ impl AggregationRequest {
     ) -> Result<AggregationSegmentCollector, SearchError> {
         let (request, context) = (&self.wide, &self.context);
         AggregationSegmentCollector::from_agg_req_and_reader(request, segment, 0, context)
-            .map_err(|error| failed(&error))
+            .map_err(|error| to_search_error(&error))
     }
 
     /// Finds which of the aggregated fields hold numbers or dates in the index segment, and adds their types to
-    /// `kinds`. Fails if a column cannot be read.
-    pub fn note_kinds(
+    /// `field_types`. Fails if a column cannot be read.
+    pub fn collect_field_types(
         &self,
         segment: &SegmentReader,
-        kinds: &mut FieldTypes,
+        field_types: &mut FieldTypes,
     ) -> Result<(), SearchError> {
         for (field, column) in &self.columns {
             let handles = segment.fast_fields().dynamic_column_handles(column);
-            for handle in handles.map_err(|error| failed(&error))? {
+            for handle in handles.map_err(|error| to_search_error(&error))? {
                 let kind = match handle.column_type() {
                     ColumnType::DateTime => FieldType::Date,
                     ColumnType::I64 | ColumnType::U64 | ColumnType::F64 => FieldType::Double,
                     _ => continue,
                 };
-                add_field_type(kinds, field, kind);
+                add_field_type(field_types, field, kind);
             }
         }
         Ok(())
     }
 }
 
-/// Merges a search's partial aggregation results into one; `None` if `parts` is empty. `requested` is the request's
-/// `aggs` JSON. `at` selects the limit at which the bucket lists of `terms` aggregations are truncated.
+/// Merges a search's partial aggregation results into one; `None` if `parts` is empty. `definitions` is the request's
+/// `aggs` JSON. `truncate_at` selects the limit at which the bucket lists of `terms` aggregations are truncated.
 ///
-/// Fails if `requested` or a partial result is malformed, or if merging exceeds the memory or bucket limit for
+/// Fails if `definitions` or a partial result is malformed, or if merging exceeds the memory or bucket limit for
 /// aggregations.
-pub fn joined(
+pub fn merge_results(
     parts: Vec<SerializedAggregations>,
-    requested: &Value,
-    at: TruncateAt,
+    definitions: &Value,
+    truncate_at: TruncateAt,
 ) -> Result<Option<SerializedAggregations>, SearchError> {
-    let all = merged(parts, &AggregationRequest::new(requested)?, at)?;
-    all.as_ref().map(SerializedAggregations::of).transpose()
+    let all = merged(parts, &AggregationRequest::new(definitions)?, truncate_at)?;
+    all.as_ref().map(SerializedAggregations::encode).transpose()
 }
 
 /// Merges the results one by one, so that at most two are deserialized at the same time.
@@ -189,7 +194,7 @@ fn merged(
 ) -> Result<Option<IntermediateAggregationResults>, SearchError> {
     let mut all = None;
     for part in parts {
-        request.add(&mut all, part.open()?)?;
+        request.add(&mut all, part.decode()?)?;
     }
     if let Some(all) = &mut all {
         request.truncate(all, at)?;
@@ -197,19 +202,19 @@ fn merged(
     Ok(all)
 }
 
-/// Merges `parts`, the aggregation results of the searched partitions, into the final result. `requested` is the JSON
+/// Merges `parts`, the aggregation results of the searched partitions, into the final result. `definitions` is the JSON
 /// that defines the aggregations. Fails if either input is malformed, or if the result needs more than `MEMORY` bytes
 /// or has more buckets than `BUCKETS`.
 pub fn conclude(
     parts: Vec<SerializedAggregations>,
-    requested: &Value,
+    definitions: &Value,
 ) -> Result<AggregationResults, SearchError> {
-    let request = AggregationRequest::new(requested)?;
+    let request = AggregationRequest::new(definitions)?;
     // Truncate the lists before they are converted to the final result, so that fewer buckets are
     // converted.
     let all = merged(parts, &request, TruncateAt::Size)?.unwrap_or_default();
     let result = all.into_final_result(request.requested, limits());
-    result.map_err(|error| failed(&error))
+    result.map_err(|error| to_search_error(&error))
 }
 
 fn limits() -> AggregationLimitsGuard {
@@ -217,7 +222,7 @@ fn limits() -> AggregationLimitsGuard {
 }
 
 /// Converts a tantivy error to the matching search error.
-pub fn failed(error: &TantivyError) -> SearchError {
+pub fn to_search_error(error: &TantivyError) -> SearchError {
     use AggregationError::{BucketLimitExceeded, MemoryExceeded};
     match error {
         TantivyError::AggregationError(BucketLimitExceeded { limit, current }) => {
@@ -233,7 +238,7 @@ pub fn failed(error: &TantivyError) -> SearchError {
         TantivyError::InvalidArgument(what) | TantivyError::SchemaError(what) => {
             SearchError::Invalid(what.clone())
         }
-        other => query::failed(other),
+        other => query::to_search_error(other),
     }
 }
 

@@ -26,10 +26,10 @@ pub struct TopHits {
 }
 
 impl TopHits {
-    /// Creates a collector that keeps the search hits that sort first by `keys`. `top` is the number of hits to keep.
-    pub fn new(top: usize, keys: SortKeyReader) -> Self {
+    /// Creates a collector that keeps the first `max_hits` search hits, sorted by `keys`.
+    pub fn new(max_hits: usize, keys: SortKeyReader) -> Self {
         Self {
-            top,
+            top: max_hits,
             keys,
             kept: Vec::new(),
             is_sorted_out: false,
@@ -58,12 +58,12 @@ impl TopHits {
     /// later documents must exceed to qualify, or `None` until there are enough candidates.
     pub fn offer_scored(&mut self, doc: DocId, score: Score) -> Option<Score> {
         self.offered.clear();
-        self.offered.push(Some(SortKeyReader::score(score)));
+        self.offered.push(Some(SortKeyReader::score_key(score)));
         self.keep(doc);
         let worst = self
             .is_sorted_out
             .then(|| &self.kept[self.top - 1].values[0]);
-        worst?.map(SortKeyReader::scored)
+        worst?.map(SortKeyReader::decode_score)
     }
 
     fn keep(&mut self, doc: DocId) {

@@ -34,16 +34,15 @@ const STEP: usize = size_of::<IntermediateHistogramBucketEntry>();
 /// Maximum bytes of the sketch (approximate counter) of a `cardinality` aggregation.
 const SKETCH: usize = 2 << 10;
 
-/// Makes the counts of `terms` aggregations more accurate, by letting each index segment keep more buckets before the
-/// results are merged. Returns an adjusted copy of `asked`, which holds the requested aggregations. `room` is the
-/// memory budget for all buckets, in bytes.
-pub fn widened(asked: &Value, room: usize) -> Value {
-    let Value::Object(named) = asked else {
-        return asked.clone();
+/// Returns a copy of `aggregations` in which each index segment keeps more `terms` buckets before the results are
+/// merged. That makes the counts more accurate. `budget_bytes` is the memory for all buckets together.
+pub fn raise_bucket_limits(aggregations: &Value, budget_bytes: usize) -> Value {
+    let Value::Object(named) = aggregations else {
+        return aggregations.clone();
     };
-    let room = room / named.len().max(1);
+    let budget_bytes = budget_bytes / named.len().max(1);
     let named = named.iter();
-    let widened = named.map(|(name, one)| (name.clone(), one_widened(one, room)));
+    let widened = named.map(|(name, one)| (name.clone(), one_widened(one, budget_bytes)));
     Value::Object(widened.collect())
 }
 
@@ -57,7 +56,7 @@ fn one_widened(one: &Value, room: usize) -> Value {
         terms.insert(String::from("segment_size"), json!(cut));
     }
     if let Some(inner) = one.get_mut("aggs") {
-        *inner = widened(inner, room / parents);
+        *inner = raise_bucket_limits(inner, room / parents);
     }
     one
 }
@@ -98,19 +97,22 @@ fn table(names: usize) -> usize {
 }
 
 /// Estimated bytes of aggregation results in memory.
-pub fn weight(all: &All) -> usize {
+pub fn estimated_bytes(results: &All) -> usize {
     let (mut names, mut inner) = (0, 0);
-    for name in all.keys() {
+    for name in results.keys() {
         names += 1;
         inner += name.len();
-        inner += match all.get(name) {
+        inner += match results.get(name) {
             Some(One::Bucket(Buckets::Terms { buckets })) => {
                 let terms = buckets.entries().iter();
-                let terms = terms.map(|(key, term)| text(key) + weight(&term.sub_aggregation));
+                let terms =
+                    terms.map(|(key, term)| text(key) + estimated_bytes(&term.sub_aggregation));
                 terms.map(|inner| TERM + inner).sum::<usize>()
             }
             Some(One::Bucket(Buckets::Histogram { buckets, .. })) => {
-                let steps = buckets.iter().map(|step| weight(&step.sub_aggregation));
+                let steps = buckets
+                    .iter()
+                    .map(|step| estimated_bytes(&step.sub_aggregation));
                 steps.map(|inner| STEP + inner).sum()
             }
             Some(One::Metric(Metric::Cardinality(_))) => SKETCH,
@@ -139,12 +141,15 @@ mod tests {
     #[test]
     fn the_bucket_limit_of_a_terms_aggregation_is_raised_as_far_as_memory_allows() {
         let asked = json!({ "t": { "terms": { "field": "x", "size": 10, "segment_size": 25 } } });
-        assert_eq!(cut(&widened(&asked, SOFT_LIMIT)["t"]), MAX_TERMS as u64);
+        assert_eq!(
+            cut(&raise_bucket_limits(&asked, SOFT_LIMIT)["t"]),
+            MAX_TERMS as u64
+        );
         let inner =
             json!({ "terms": { "field": "y" }, "aggs": { "m": { "max": { "field": "z" } } } });
         let asked =
             json!({ "t": { "terms": { "field": "x", "size": 10_000 }, "aggs": { "i": inner } } });
-        let wide = widened(&asked, SOFT_LIMIT);
+        let wide = raise_bucket_limits(&asked, SOFT_LIMIT);
         let outer = cut(&wide["t"]);
         assert!((10_000..MAX_TERMS as u64).contains(&outer), "{outer}");
         // Without any memory left, a list still has the requested number of terms.
@@ -162,7 +167,7 @@ mod tests {
             json!({ "t": 1 }),
             json!({ "t": { "terms": 1, "aggs": [] } }),
         ] {
-            assert_eq!(widened(&wrong, SOFT_LIMIT), wrong);
+            assert_eq!(raise_bucket_limits(&wrong, SOFT_LIMIT), wrong);
         }
     }
 }

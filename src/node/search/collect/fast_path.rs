@@ -27,7 +27,7 @@ pub enum QueryFastPath {
 
 impl QueryFastPath {
     /// Chooses, from the type of `query`, which optimization can be used to count or rank its hits.
-    pub fn of(query: &dyn Compiled) -> Self {
+    pub fn for_query(query: &dyn Compiled) -> Self {
         if let Some(query) = query.downcast_ref::<TermQuery>() {
             match query.term().field() {
                 field if field == FIELDS.all => Self::Word,

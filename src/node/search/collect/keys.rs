@@ -9,8 +9,8 @@ use tantivy::columnar::{Column, ColumnType, DynamicColumn, MonotonicallyMappable
 use tantivy::query::Scorer;
 use tantivy::{DateTime, DocId, Score, SegmentReader};
 
-use crate::node::search::order::{ValueClass, directed};
-use crate::node::search::query::{IndexedField, failed, unreadable};
+use crate::node::search::order::{ValueClass, compare_in_order};
+use crate::node::search::query::{IndexedField, to_search_error, unreadable};
 use crate::node::search::request::{Order, Scalar, SortCriterion, SortKey};
 use crate::node::search::results::{Hit, SearchError};
 
@@ -39,7 +39,7 @@ struct ValueColumn {
 impl SortKeyReader {
     /// Creates a reader for the values by which the search hits in `segment` are sorted. If `sort` is empty, hits are
     /// sorted by descending score. Fails if a field is not sortable or its values cannot be read.
-    pub fn of(sort: &[SortCriterion], segment: &SegmentReader) -> Result<Self, SearchError> {
+    pub fn new(sort: &[SortCriterion], segment: &SegmentReader) -> Result<Self, SearchError> {
         let offsets = segment.fast_fields().i64("offset");
         let source = |by: &SortCriterion| Ok((SortKeySource::of(&by.key, segment)?, by.order));
         let mut keys = sort.iter().map(source).collect::<Result<Vec<_>, _>>()?;
@@ -48,7 +48,7 @@ impl SortKeyReader {
         }
         Ok(Self {
             keys,
-            offsets: offsets.map_err(|error| failed(&error))?,
+            offsets: offsets.map_err(|error| to_search_error(&error))?,
         })
     }
 
@@ -60,20 +60,20 @@ impl SortKeyReader {
 
     /// Converts a search hit's relevance score to a sort key: `ValueClass::Number`, and a `u64` that sorts in the same
     /// order as the score.
-    pub fn score(score: Score) -> (ValueClass, u64) {
+    pub fn score_key(score: Score) -> (ValueClass, u64) {
         (ValueClass::Number, f64::from(score).to_u64())
     }
 
-    /// Decodes the score from a sort value that [`Self::score`] has encoded.
-    pub fn scored((_, number): (ValueClass, u64)) -> Score {
+    /// Decodes the score from a sort value that [`Self::score_key`] has encoded.
+    pub fn decode_score((_, number): (ValueClass, u64)) -> Score {
         f64::from_u64(number) as Score
     }
 
-    /// Replaces the contents of `into` with the sort values of `doc`, the scorer's current document.
-    pub fn read(&self, doc: DocId, scorer: &mut dyn Scorer, into: &mut Vec<SortValue>) {
-        into.clear();
-        into.extend(self.keys.iter().map(|(source, order)| match source {
-            SortKeySource::Score => Some(Self::score(scorer.score())),
+    /// Replaces the contents of `sort_values` with the sort values of `doc`, the scorer's current document.
+    pub fn read(&self, doc: DocId, scorer: &mut dyn Scorer, sort_values: &mut Vec<SortValue>) {
+        sort_values.clear();
+        sort_values.extend(self.keys.iter().map(|(source, order)| match source {
+            SortKeySource::Score => Some(Self::score_key(scorer.score())),
             SortKeySource::Position => Some((ValueClass::Number, u64::from(doc))),
             // If the document has several values, the one that sorts first is used.
             SortKeySource::Columns(columns) => {
@@ -89,8 +89,8 @@ impl SortKeyReader {
     /// Orders two documents by their sort values; `Less` if `a` ranks first. Documents without a value come last.
     pub fn compare(&self, a: &[SortValue], b: &[SortValue]) -> Ordering {
         let pairs = a.iter().zip(b).zip(&self.keys);
-        let mut orderings =
-            pairs.map(|((a, b), (_, order))| directed(a.as_ref(), b.as_ref(), *order, Ord::cmp));
+        let mut orderings = pairs
+            .map(|((a, b), (_, order))| compare_in_order(a.as_ref(), b.as_ref(), *order, Ord::cmp));
         let ordering = orderings.find(|ordering| ordering.is_ne());
         ordering.unwrap_or(Ordering::Equal)
     }
@@ -144,7 +144,7 @@ impl SortKeySource {
         };
         let handles = segment.fast_fields().dynamic_column_handles(&name);
         let mut columns = Vec::new();
-        for handle in handles.map_err(|error| failed(&error))? {
+        for handle in handles.map_err(|error| to_search_error(&error))? {
             let column = handle.open().map_err(|error| unreadable(&error))?;
             columns.extend(ValueColumn::of(column));
         }

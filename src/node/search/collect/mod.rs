@@ -21,11 +21,11 @@ use self::fast_path::QueryFastPath;
 use self::keys::SortKeyReader;
 use super::index::split::Split;
 use super::order;
-use super::query::{Compiler, failed, first_past};
+use super::query::{Compiler, first_matching_doc, to_search_error};
 use super::request::{Order, SearchQuery, SortKey};
-use super::results::{PartitionHits, SearchError, SerializedAggregations, check_time};
+use super::results::{PartitionHits, SearchError, SerializedAggregations, check_deadline};
 
-pub use self::aggregations::{TruncateAt, conclude, joined};
+pub use self::aggregations::{TruncateAt, conclude, merge_results};
 
 /// Maximum hits of one query.
 const MAX_HITS: usize = 10_000;
@@ -42,26 +42,25 @@ pub struct SearchScope<'a> {
 }
 
 /// Searches the index of the partition in `scope`, and returns the hits and aggregations. Fails if the query is invalid
-/// or too large (for example, it requests more than `MAX_HITS` hits), the index cannot be read, or the deadline `until`
-/// passes.
+/// or too large (for example, it requests more than `MAX_HITS` hits), the index cannot be read, or `deadline` passes.
 pub fn search_splits(
     scope: &SearchScope<'_>,
     query: &SearchQuery,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<PartitionHits, SearchError> {
     check_limits(query)?;
     let requested = query.aggregations.as_ref().map(AggregationRequest::new);
     let mut run = SplitSearch {
         query,
-        until,
-        compiler: Compiler::new(scope.partition, until),
+        until: deadline,
+        compiler: Compiler::new(scope.partition, deadline),
         requested: requested.transpose()?,
         log_start: scope.log_start,
         found: PartitionHits::default(),
         aggregations: None,
     };
     for split in run.in_order(scope.splits) {
-        check_time(until)?;
+        check_deadline(deadline)?;
         if run.is_done() {
             break;
         }
@@ -69,7 +68,10 @@ pub fn search_splits(
             run.search(searcher, segment)?;
         }
     }
-    let aggregations = run.aggregations.as_ref().map(SerializedAggregations::of);
+    let aggregations = run
+        .aggregations
+        .as_ref()
+        .map(SerializedAggregations::encode);
     Ok(PartitionHits {
         total: run.found.total.min(query.count_to),
         aggregations: aggregations.transpose()?,
@@ -148,15 +150,17 @@ impl SplitSearch<'_> {
 
     fn search(&mut self, searcher: &Searcher, segment: &SegmentReader) -> Result<(), SearchError> {
         let query = self.compiler.compile(&self.query.query, segment)?;
-        let fast_path = QueryFastPath::of(&*query);
-        let keys = SortKeyReader::of(&self.query.sort, segment)?;
+        let fast_path = QueryFastPath::for_query(&*query);
+        let keys = SortKeyReader::new(&self.query.sort, segment)?;
         let scoring = if self.query.top > 0 && keys.need_scores() {
             EnableScoring::enabled_from_searcher(searcher)
         } else {
             EnableScoring::disabled_from_searcher(searcher)
         };
-        let weight = query.weight(scoring).map_err(|error| failed(&error))?;
-        let from = first_past(segment, |offset| offset >= self.log_start)?;
+        let weight = query
+            .weight(scoring)
+            .map_err(|error| to_search_error(&error))?;
+        let from = first_matching_doc(segment, |offset| offset >= self.log_start)?;
         let mut walk = HitVisitor {
             from,
             keys,
@@ -168,7 +172,7 @@ impl SplitSearch<'_> {
         let count = is_whole
             .then(|| fast_path.count(&*weight, segment))
             .transpose();
-        if let Some(count) = count.map_err(|error| failed(&error))?.flatten() {
+        if let Some(count) = count.map_err(|error| to_search_error(&error))?.flatten() {
             self.found.total += u64::from(count);
             if self.query.top == 0 {
                 return Ok(());
@@ -180,7 +184,7 @@ impl SplitSearch<'_> {
         }
         let scorer = weight
             .scorer(segment, 1.0)
-            .map_err(|error| failed(&error))?;
+            .map_err(|error| to_search_error(&error))?;
         self.collect(scorer, walk)
     }
 
@@ -191,7 +195,7 @@ impl SplitSearch<'_> {
         let Some(requested) = &self.requested else {
             return Ok(None);
         };
-        requested.note_kinds(segment, &mut self.found.kinds)?;
+        requested.collect_field_types(segment, &mut self.found.kinds)?;
         requested.collector(segment).map(Some)
     }
 
@@ -216,7 +220,7 @@ impl SplitSearch<'_> {
         let mut offer = |doc: DocId, score: Score| {
             until_check -= 1;
             if until_check == 0 {
-                in_time = check_time(self.until);
+                in_time = check_deadline(self.until);
                 until_check = CHECK_EVERY;
             }
             if in_time.is_err() {
@@ -237,7 +241,7 @@ impl SplitSearch<'_> {
                 }
             })
         };
-        done.map_err(|error| failed(&error))?;
+        done.map_err(|error| to_search_error(&error))?;
         in_time?;
         self.add(best, None)
     }
@@ -266,7 +270,7 @@ impl SplitSearch<'_> {
         while doc != TERMINATED {
             until_check -= 1;
             if until_check == 0 {
-                check_time(self.until)?;
+                check_deadline(self.until)?;
                 until_check = CHECK_EVERY;
             }
             count += 1;
@@ -297,7 +301,7 @@ impl SplitSearch<'_> {
         hits.sort_by(|a, b| order::compare((0, a), (0, b), self.query));
         hits.truncate(self.query.top);
         if let (Some(requested), Some(split)) = (&self.requested, aggregations) {
-            requested.join(&mut self.aggregations, split)?;
+            requested.merge_into(&mut self.aggregations, split)?;
         }
         Ok(())
     }

@@ -44,16 +44,16 @@ struct Bucket<'a> {
 }
 
 impl<'a> AggregationBody<'a> {
-    /// Creates the `aggregations` part of a search response. `requested` is the JSON definition of the requested
-    /// aggregations, `kinds` has the types of their fields, and `results` has their computed values.
+    /// Creates the `aggregations` part of a search response from the JSON `definitions` in the request and their
+    /// computed `results`.
     pub fn new(
-        requested: &'a Value,
-        kinds: &'a FieldTypes,
+        definitions: &'a Value,
+        field_types: &'a FieldTypes,
         results: &'a AggregationResults,
     ) -> Self {
         Self {
-            requested,
-            kinds,
+            requested: definitions,
+            kinds: field_types,
             results,
         }
     }

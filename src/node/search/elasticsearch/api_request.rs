@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::error::ErrorResponse;
-use super::parse::{invalid, shown};
+use super::parse::{invalid, shorten_and_escape};
 
 /// Maximum bytes of a request body.
 const MAX_BODY: usize = 1 << 20;
@@ -51,7 +51,7 @@ impl<S: Send + Sync> FromRequest<S> for ApiRequest {
         };
         match request.read(path, &parts.headers, body).await {
             Ok(()) => Ok(request),
-            Err(error) => Err(request.refuse(&error)),
+            Err(error) => Err(request.error_response(&error)),
         }
     }
 }
@@ -65,7 +65,9 @@ impl ApiRequest {
     ) -> Result<(), ErrorResponse> {
         self.media = accepted(headers)?;
         if let Err(RawPathParamsRejection::InvalidUtf8InPathParam(error)) = &path {
-            return Err(ErrorResponse::argument(format!("Invalid URL: {error}")));
+            return Err(ErrorResponse::illegal_argument(format!(
+                "Invalid URL: {error}"
+            )));
         }
         let path = path.iter().flatten();
         self.path = path
@@ -82,7 +84,7 @@ impl ApiRequest {
             Err(error) if error.is::<LengthLimitError>() => {
                 return Err(ErrorResponse::too_large(MAX_BODY));
             }
-            Err(_) => return Err(ErrorResponse::argument("the body is incomplete")),
+            Err(_) => return Err(ErrorResponse::illegal_argument("the body is incomplete")),
         };
         if self.body.is_empty() {
             return Ok(());
@@ -92,23 +94,23 @@ impl ApiRequest {
 
     /// The topic names in the path, separated by commas and possibly with wildcards. `None` if the route has none.
     pub fn topics(&self) -> Option<&str> {
-        self.in_path("topic")
+        self.path_param("topic")
     }
 
     /// The value of a path parameter; `None` if the route has none of this name.
-    pub fn in_path(&self, name: &str) -> Option<&str> {
+    pub fn path_param(&self, name: &str) -> Option<&str> {
         let found = self.path.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
     }
 
     /// The query string: what follows the `?`. Empty if there is none.
-    pub fn line(&self) -> &str {
+    pub fn query_string(&self) -> &str {
         self.uri.query().unwrap_or_default()
     }
 
     /// The body as JSON; null if it is empty. Fails if the JSON is invalid or nested too deeply.
     pub fn json(&self) -> Result<Value, ErrorResponse> {
-        json(&self.body)
+        parse_json(&self.body)
     }
 
     /// A JSON response with status 200.
@@ -117,13 +119,13 @@ impl ApiRequest {
     }
 
     /// A JSON response with the status and body of the error.
-    pub fn refuse(&self, error: &ErrorResponse) -> Response {
+    pub fn error_response(&self, error: &ErrorResponse) -> Response {
         self.reply_with_status(error.status, &error.body())
     }
 
     /// A JSON response with `status`, or status 500 if `value` cannot be serialized.
     pub fn reply_with_status(&self, status: StatusCode, value: &impl Serialize) -> Response {
-        match self.style().write(value) {
+        match self.json_format().serialize(value) {
             Ok(text) => (status, self.reply_with_text(text)).into_response(),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
         }
@@ -135,8 +137,8 @@ impl ApiRequest {
     }
 
     /// The JSON format that the `pretty` parameter selects.
-    pub fn style(&self) -> JsonFormat {
-        let mut params = form_urlencoded::parse(self.line().as_bytes());
+    pub fn json_format(&self) -> JsonFormat {
+        let mut params = form_urlencoded::parse(self.query_string().as_bytes());
         if params.any(|(key, value)| key == "pretty" && value != "false") {
             JsonFormat::Pretty
         } else {
@@ -154,7 +156,7 @@ pub enum JsonFormat {
 
 impl JsonFormat {
     /// Returns `value` as compact or pretty JSON text. Fails if it cannot be serialized.
-    pub fn write<T: Serialize>(self, value: &T) -> serde_json::Result<String> {
+    pub fn serialize<T: Serialize>(self, value: &T) -> serde_json::Result<String> {
         match self {
             Self::Compact => serde_json::to_string(value),
             Self::Pretty => serde_json::to_string_pretty(value).map(|text| text + "\n"),
@@ -163,7 +165,7 @@ impl JsonFormat {
 }
 
 /// Parses a body of one JSON value; null if it is empty. Fails if the JSON is invalid or nested too deeply.
-pub fn json(body: &[u8]) -> Result<Value, ErrorResponse> {
+pub fn parse_json(body: &[u8]) -> Result<Value, ErrorResponse> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(Value::Null);
     }
@@ -171,7 +173,10 @@ pub fn json(body: &[u8]) -> Result<Value, ErrorResponse> {
         why if why.starts_with("recursion limit") => {
             invalid("the body is nested deeper than 127 levels")
         }
-        why => invalid(format!("the body is not valid JSON: {}", shown(&why))),
+        why => invalid(format!(
+            "the body is not valid JSON: {}",
+            shorten_and_escape(&why)
+        )),
     })
 }
 
@@ -200,7 +205,7 @@ fn major(media: &str) -> Result<&'static str, ErrorResponse> {
     let named = named.unwrap_or(MAJORS[0]);
     let known = MAJORS.into_iter().find(|major| *major == named);
     known.ok_or_else(|| {
-        let (media, majors) = (shown(media), MAJORS.join(" or "));
+        let (media, majors) = (shorten_and_escape(media), MAJORS.join(" or "));
         let reason = format!("[{media}] is not supported: compatible-with must be {majors}");
         ErrorResponse::new(StatusCode::BAD_REQUEST, MEDIA_ERROR, reason)
     })
@@ -221,7 +226,7 @@ fn check_type(headers: &HeaderMap) -> Result<(), ErrorResponse> {
     }
     let reason = format!(
         "Content-Type header [{}] is not supported: use application/json",
-        shown(given)
+        shorten_and_escape(given)
     );
     Err(ErrorResponse::new(
         StatusCode::NOT_ACCEPTABLE,

@@ -47,7 +47,7 @@ async fn read_page(api: &SearchApi, query: &RecordsQuery) -> Result<Value, CallE
     for partition in
         partitions.filter(|partition| query.partition.is_none_or(|only| only == *partition))
     {
-        match admin.range(&query.topic, partition).await {
+        match admin.offset_range(&query.topic, partition).await {
             Ok(range) => {
                 ranges.insert(partition, range);
             }

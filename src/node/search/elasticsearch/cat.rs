@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 
 use super::api_request::ApiRequest;
 use super::error::ErrorResponse;
-use super::parse::{Params, TOPICS, lists, shown, wrong_value};
+use super::parse::{Params, TOPICS, list_contains, shorten_and_escape, wrong_value};
 use super::topics::{MissingTopicsPolicy, resolve, shards};
 use super::{Reply, SOON, SearchApi, health};
 use crate::node::metadata::TopicImage;
@@ -28,18 +28,22 @@ type Row = BTreeMap<&'static str, String>;
 /// or a topic that is unknown or not searchable.
 pub async fn indices(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "v, h, s, local, master_timeout, health";
-    let params = Params::read(request.line(), &[known, TOPICS])?;
+    let params = Params::parse(request.query_string(), &[known, TOPICS])?;
     let columns = match params.get("h") {
         None => COLUMNS
             .split(", ")
-            .filter(|name| !lists(HIDDEN, name))
+            .filter(|name| !list_contains(HIDDEN, name))
             .collect(),
         Some(names) => names
             .split(',')
             .map(column)
             .collect::<Result<Vec<_>, _>>()?,
     };
-    let topics = resolve(api, request.topics(), MissingTopicsPolicy::of(&params)?)?;
+    let topics = resolve(
+        api,
+        request.topics(),
+        MissingTopicsPolicy::from_params(&params)?,
+    )?;
     let mut rows = rows(api, &topics).await;
     if let Some(wanted) = params.get("health") {
         rows.retain(|row| row["health"] == wanted);
@@ -79,8 +83,8 @@ fn column(name: &str) -> Result<&'static str, ErrorResponse> {
     };
     let found = COLUMNS.split(", ").find(|known| *known == name);
     found.ok_or_else(|| {
-        let name = shown(name);
-        ErrorResponse::argument(format!(
+        let name = shorten_and_escape(name);
+        ErrorResponse::illegal_argument(format!(
             "unknown column [{name}]; the columns are {COLUMNS}"
         ))
     })
@@ -104,9 +108,9 @@ fn row(api: &SearchApi, topic: &Arc<TopicImage>, stats: &[IndexStats]) -> Row {
     let sum = |of: fn(&IndexStats) -> u64| stats.iter().map(of).sum::<u64>();
     let replicas = topic.partitions.first().map_or(1, |one| one.replicas.len());
     let size = bytes(sum(|stats| stats.bytes));
-    let health = health::of_topic(&api.search.cluster, topic);
+    let health = health::topic_health(&api.search.cluster, topic);
     Row::from([
-        ("health", health.word().to_owned()),
+        ("health", health.as_str().to_owned()),
         ("status", String::from("open")),
         ("index", topic.name.clone()),
         ("uuid", topic.id.to_string()),
@@ -135,7 +139,7 @@ fn sort(rows: &mut [Row], by: &str) -> Result<(), ErrorResponse> {
     let (name, order) = by.split_once(':').unwrap_or((by, "asc"));
     if !matches!(order, "asc" | "desc") {
         let reason = "[s] must be a column with :asc or :desc";
-        return Err(ErrorResponse::argument(reason));
+        return Err(ErrorResponse::illegal_argument(reason));
     }
     let name = column(name)?;
     let compare = |a: &Row, b: &Row| match (a[name].parse::<u64>(), b[name].parse::<u64>()) {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::api_request::ApiRequest;
 use super::error::ErrorResponse;
 use super::hits::{self, Failures};
-use super::parse::{Params, SearchRequest, record_id, search_request};
+use super::parse::{Params, SearchRequest, parse_document_id, search_request};
 use super::{Reply, SOON, SearchApi, now_ms, topics};
 use crate::node::search::fan_out::Shard;
 use crate::node::search::{Document, DocumentsRequest};
@@ -18,17 +18,17 @@ use crate::node::search::{Document, DocumentsRequest};
 /// there is none. Fails on an invalid parameter, a topic that is unknown or not searchable, or a failed read.
 pub async fn document(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "_source, _source_includes, _source_excludes, preference, realtime, refresh";
-    let params = Params::read(request.line(), &[known])?;
+    let params = Params::parse(request.query_string(), &[known])?;
     let options = search_request(&Value::Null, &params, now_ms())?;
-    let topic = topics::one(api, request.topics().unwrap_or_default())?;
-    let id = request.in_path("id").unwrap_or_default();
+    let topic = topics::find_searchable(api, request.topics().unwrap_or_default())?;
+    let id = request.path_param("id").unwrap_or_default();
     let partitions = topic.partitions.len();
-    let place = record_id(id).filter(|(partition, _)| (*partition as usize) < partitions);
+    let place = parse_document_id(id).filter(|(partition, _)| (*partition as usize) < partitions);
     if let Some((partition, offset)) = place {
         let topic = topic.clone();
         let shard = Shard { topic, partition };
         if let Some(document) = fetch(api, &shard, offset, &options).await? {
-            let mut body = hits::body(&shard, document, &options);
+            let mut body = hits::to_hit(&shard, document, &options);
             body.metadata["_version"] = json!(1);
             body.metadata["_seq_no"] = json!(offset);
             body.metadata["_primary_term"] = json!(1);
@@ -49,7 +49,7 @@ async fn fetch(
     let wanted = DocumentsRequest {
         offsets: vec![offset],
         highlight: None,
-        source: hits::wanted_source(options),
+        source: hits::source_inclusion(options),
     };
     let (shards, wanted) = (std::slice::from_ref(shard), BTreeMap::from([(0, wanted)]));
     let page = api.search.fetch_page(shards, wanted, Instant::now() + SOON);

@@ -30,7 +30,7 @@ impl ErrorResponse {
     }
 
     /// A 400 `illegal_argument_exception`: the request is not supported, or an argument is invalid.
-    pub fn argument(reason: impl Into<String>) -> Self {
+    pub fn illegal_argument(reason: impl Into<String>) -> Self {
         Self::new(
             StatusCode::BAD_REQUEST,
             "illegal_argument_exception",
@@ -55,7 +55,7 @@ impl ErrorResponse {
         );
         Self {
             topic: Some(topic.to_owned()),
-            ..Self::argument(reason)
+            ..Self::illegal_argument(reason)
         }
     }
 
@@ -99,13 +99,13 @@ impl ErrorResponse {
 
 impl From<SearchError> for ErrorResponse {
     fn from(error: SearchError) -> Self {
-        let (status, kind) = of_partition(&error);
+        let (status, kind) = status_and_type(&error);
         Self::new(status, kind, error.to_string())
     }
 }
 
 /// Returns the HTTP status and Elasticsearch's error type for a search error.
-pub fn of_partition(error: &SearchError) -> (StatusCode, &'static str) {
+pub fn status_and_type(error: &SearchError) -> (StatusCode, &'static str) {
     match error {
         SearchError::Invalid(_) => (StatusCode::BAD_REQUEST, "query_shard_exception"),
         SearchError::TooMuch(_) => (StatusCode::BAD_REQUEST, "too_complex_exception"),

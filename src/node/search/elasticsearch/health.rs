@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::api_request::ApiRequest;
 use super::error::ErrorResponse;
-use super::parse::{Params, TOPICS, length, wrong_value};
+use super::parse::{Params, TOPICS, parse_duration, wrong_value};
 use super::topics::{MissingTopicsPolicy, resolve};
 use super::{Reply, SearchApi};
 use crate::node::cluster::Cluster;
@@ -30,7 +30,7 @@ pub enum Health {
 
 impl Health {
     /// The status as Elasticsearch spells it, such as `green`.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Green => "green",
             Self::Yellow => "yellow",
@@ -76,7 +76,7 @@ impl Count {
 }
 
 /// The Elasticsearch health (green, yellow or red) of one topic's partitions.
-pub fn of_topic(cluster: &Cluster, topic: &Arc<TopicImage>) -> Health {
+pub fn topic_health(cluster: &Cluster, topic: &Arc<TopicImage>) -> Health {
     Count::of(cluster, std::iter::once(topic)).health()
 }
 
@@ -84,7 +84,7 @@ pub fn of_topic(cluster: &Cluster, topic: &Arc<TopicImage>) -> Health {
 /// `timeout` expires first. Fails on an unknown or invalid parameter, or a topic that is unknown or not searchable.
 pub async fn health(api: &SearchApi, request: &ApiRequest) -> Reply {
     let known = "wait_for_status, timeout, level, local";
-    let params = Params::read(request.line(), &[known, TOPICS])?;
+    let params = Params::parse(request.query_string(), &[known, TOPICS])?;
     let wanted = match params.get("wait_for_status") {
         None | Some("red") => Health::Red,
         Some("yellow") => Health::Yellow,
@@ -97,13 +97,15 @@ pub async fn health(api: &SearchApi, request: &ApiRequest) -> Reply {
             ));
         }
     };
-    let timeout = params.get("timeout").map(|text| length("timeout", text));
+    let timeout = params
+        .get("timeout")
+        .map(|text| parse_duration("timeout", text));
     let timeout = timeout.transpose()?.unwrap_or(Some(USUAL)).unwrap_or(MOST);
     let until = Instant::now() + timeout.min(MOST);
     if !matches!(params.get("level"), None | Some("cluster")) {
-        return Err(ErrorResponse::argument("[level] must be [cluster]"));
+        return Err(ErrorResponse::illegal_argument("[level] must be [cluster]"));
     }
-    let missing = MissingTopicsPolicy::of(&params)?;
+    let missing = MissingTopicsPolicy::from_params(&params)?;
     let cluster = &api.search.cluster;
     let count = || match request.topics() {
         None => Ok(Count::of(cluster, cluster.image().topics.values())),
@@ -129,7 +131,7 @@ fn summary(cluster: &Cluster, count: Count, timed_out: bool) -> Value {
     };
     json!({
         "cluster_name": cluster.spec().cluster_name,
-        "status": count.health().word(),
+        "status": count.health().as_str(),
         "timed_out": timed_out,
         "number_of_nodes": nodes,
         "number_of_data_nodes": nodes,

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use super::error::{ErrorResponse, of_partition};
+use super::error::{ErrorResponse, status_and_type};
 use super::parse::{SearchRequest, SourceFilter};
 use crate::node::search::fan_out::{Shard, ShardFailure};
 use crate::node::search::order::ShardHit;
@@ -44,13 +44,13 @@ impl Failures {
     }
 
     /// Checks whether a search may return results despite these failures. `shards` lists the searched partitions. Fails
-    /// if all of them failed, or if some failed and `partial` (allow partial results) is false.
-    pub fn check(&self, shards: &[Shard], partial: bool) -> Result<(), ErrorResponse> {
+    /// if all of them failed, or if some failed and `allow_partial` is false.
+    pub fn check(&self, shards: &[Shard], allow_partial: bool) -> Result<(), ErrorResponse> {
         let failed = self.by_shard.len();
         let Some((shard, failure)) = self.by_shard.first_key_value() else {
             return Ok(());
         };
-        if failed < shards.len() && partial {
+        if failed < shards.len() && allow_partial {
             return Ok(());
         }
         let (status, kind) = kind_of(failure);
@@ -71,7 +71,7 @@ impl Failures {
 
     /// Builds the `_shards` object of an Elasticsearch response. It says how many of the searched partitions (`shards`)
     /// succeeded, and which failed and why.
-    pub fn shards(&self, shards: &[Shard]) -> Value {
+    pub fn shards_json(&self, shards: &[Shard]) -> Value {
         let failed = self.by_shard.len();
         let mut summary = json!({
             "total": shards.len(),
@@ -96,9 +96,9 @@ impl Failures {
 
 fn kind_of(failure: &ShardFailure) -> (StatusCode, &'static str) {
     match failure {
-        ShardFailure::Refused(_, error) => of_partition(error),
+        ShardFailure::Refused(_, error) => status_and_type(error),
         ShardFailure::NoLeader | ShardFailure::Unreached(..) => {
-            of_partition(&SearchError::NotLeader)
+            status_and_type(&SearchError::NotLeader)
         }
     }
 }
@@ -125,12 +125,12 @@ pub struct HitBody {
 /// searched partitions. Each `usize` is an index into `shards`.
 ///
 /// `documents` has the hits' records by partition and offset. A hit is left out if its record is missing, for example
-/// because retention deleted it. `found` has each partition's matches, for the total count.
+/// because retention deleted it. `partition_hits` has each partition's matches, for the total count.
 pub fn hits(
     shards: &[Shard],
     page: Vec<ShardHit>,
     mut documents: BTreeMap<(usize, i64), Document>,
-    (request, found): (&SearchRequest, &[(usize, PartitionHits)]),
+    (request, partition_hits): (&SearchRequest, &[(usize, PartitionHits)]),
 ) -> HitList {
     let is_sorted = !request.search_query.sort.is_empty();
     // The best score is only known on the first page, and only if hits are sorted by score.
@@ -139,7 +139,7 @@ pub fn hits(
     let hits = page.into_iter().filter_map(|ShardHit { shard, hit }| {
         // Retention may have deleted the record since it was found.
         let document = documents.remove(&(shard, hit.offset))?;
-        let mut body = body(&shards[shard], document, request);
+        let mut body = to_hit(&shards[shard], document, request);
         body.metadata["_score"] = json!(hit.score);
         if is_sorted {
             let values = hit.sort.iter().map(|value| value.as_ref().map(plain));
@@ -150,12 +150,12 @@ pub fn hits(
     HitList {
         hits: hits.collect(),
         max_score,
-        total: total(found, request),
+        total: total(partition_hits, request),
     }
 }
 
 fn total(found: &[(usize, PartitionHits)], request: &SearchRequest) -> Option<Value> {
-    let count_to = request.count_to()?;
+    let count_to = request.exact_count_limit()?;
     let counts = found.iter().map(|(_, found)| found.total);
     let count = counts.fold(0_u64, u64::saturating_add);
     let value = count.min(count_to);
@@ -169,7 +169,7 @@ fn total(found: &[(usize, PartitionHits)], request: &SearchRequest) -> Option<Va
 
 /// Converts a Kafka record to an Elasticsearch hit. `document` holds the record, and `shard` names its topic and
 /// partition. `request` selects which fields of the record's value appear in the hit's `_source`.
-pub fn body(shard: &Shard, document: Document, request: &SearchRequest) -> HitBody {
+pub fn to_hit(shard: &Shard, document: Document, request: &SearchRequest) -> HitBody {
     let mut metadata = json!({
         "_index": shard.topic.name,
         "_id": format!("{}-{}", shard.partition, document.offset),
@@ -210,7 +210,7 @@ fn headers(headers: &[(String, Option<String>)]) -> Value {
 
 /// Returns whether search hits must include the record values. They must if the request asks for all or part of
 /// `_source`.
-pub fn wanted_source(request: &SearchRequest) -> SourceInclusion {
+pub fn source_inclusion(request: &SearchRequest) -> SourceInclusion {
     match request.source {
         SourceFilter::Nothing => SourceInclusion::Excluded,
         SourceFilter::All | SourceFilter::Paths { .. } => SourceInclusion::Included,

@@ -17,8 +17,12 @@ use crate::node::search::{FieldType, FieldTypes};
 /// `GET /{topics}/_mapping`: returns the field types of each topic. Fails on an invalid parameter, or a topic that is
 /// unknown or not searchable.
 pub async fn mapping(api: &SearchApi, request: &ApiRequest) -> Reply {
-    let params = Params::read(request.line(), &[TOPICS])?;
-    let topics = resolve(api, request.topics(), MissingTopicsPolicy::of(&params)?)?;
+    let params = Params::parse(request.query_string(), &[TOPICS])?;
+    let topics = resolve(
+        api,
+        request.topics(),
+        MissingTopicsPolicy::from_params(&params)?,
+    )?;
     let mut mappings = Map::new();
     for topic in &topics {
         let mapping = json!({ "mappings": of_topic(api, topic).await });
@@ -29,10 +33,10 @@ pub async fn mapping(api: &SearchApi, request: &ApiRequest) -> Reply {
 
 /// `GET|HEAD /{topic}`: describes the topic as an Elasticsearch index, with mappings and settings. Fails on an invalid
 /// parameter, or a topic that is unknown or not searchable.
-pub async fn topic(api: &SearchApi, request: &ApiRequest) -> Reply {
-    Params::read(request.line(), &[TOPICS])?;
+pub async fn describe_index(api: &SearchApi, request: &ApiRequest) -> Reply {
+    Params::parse(request.query_string(), &[TOPICS])?;
     let name = request.topics().unwrap_or_default();
-    let topic = match topics::one(api, name) {
+    let topic = match topics::find_searchable(api, name) {
         // A name that begins with `_`, such as `_nodes`, is an unsupported endpoint, not a missing
         // topic.
         Err(error) if error.status == StatusCode::NOT_FOUND && name.starts_with('_') => {

@@ -37,7 +37,7 @@ use tokio::net::TcpListener;
 
 use self::api_request::ApiRequest;
 use self::error::ErrorResponse;
-use self::parse::{Params, shown};
+use self::parse::{Params, shorten_and_escape};
 use super::Search;
 use crate::node::http;
 use crate::node::now_ms;
@@ -54,10 +54,13 @@ pub struct SearchApi {
 }
 
 impl SearchApi {
-    /// Creates the Elasticsearch-compatible HTTP API. `search` runs the queries, and `node` provides the status of this
-    /// node and its cluster.
-    pub fn new(search: Search, node: http::StatusSources) -> Self {
-        Self { search, node }
+    /// Creates the Elasticsearch-compatible HTTP API. `search` runs the queries, and `status_sources` provides the
+    /// status of this node and its cluster.
+    pub fn new(search: Search, status_sources: http::StatusSources) -> Self {
+        Self {
+            search,
+            node: status_sources,
+        }
     }
 }
 
@@ -72,7 +75,7 @@ type Handler = for<'a> fn(&'a SearchApi, &'a ApiRequest) -> BoxFuture<'a, Reply>
 fn route(methods: MethodFilter, handler: Handler) -> MethodRouter<SearchApi> {
     let handle = move |State(api): State<SearchApi>, request: ApiRequest| async move {
         let reply = handler(&api, &request).await;
-        reply.unwrap_or_else(|error| request.refuse(&error))
+        reply.unwrap_or_else(|error| request.error_response(&error))
     };
     on(methods, handle)
 }
@@ -89,7 +92,9 @@ fn router(api: SearchApi) -> Router {
     let mapping = route(READ, |api, request| mapping::mapping(api, request).boxed());
     let indices = route(READ, |api, request| cat::indices(api, request).boxed());
     let health = route(READ, |api, request| health::health(api, request).boxed());
-    let topic = route(READ, |api, request| mapping::topic(api, request).boxed());
+    let topic = route(READ, |api, request| {
+        mapping::describe_index(api, request).boxed()
+    });
     let cluster = route(READ, |api, request| page::cluster(api, request).boxed());
     let page_data = Router::new()
         .route("/_ui/cluster", cluster)
@@ -148,7 +153,7 @@ async fn with_product(mut response: Response) -> Response {
 
 /// `GET /`: information about the node.
 fn about(api: &SearchApi, request: &ApiRequest) -> Reply {
-    Params::read(request.line(), &[])?;
+    Params::parse(request.query_string(), &[])?;
     let spec = api.search.cluster.spec();
     Ok(request.reply(&json!({
         "name": spec.node.to_string(),
@@ -171,14 +176,14 @@ fn about(api: &SearchApi, request: &ApiRequest) -> Reply {
 }
 
 async fn not_found(request: ApiRequest) -> Response {
-    request.refuse(&no_handler(&request))
+    request.error_response(&no_handler(&request))
 }
 
 fn no_handler(request: &ApiRequest) -> ErrorResponse {
-    ErrorResponse::argument(format!(
+    ErrorResponse::illegal_argument(format!(
         "no handler found for uri [{}] and method [{}]: supported are _search, _count, _msearch, \
          _doc, _mapping, _cat/indices and _cluster/health, read-only",
-        shown(request.uri.path()),
+        shorten_and_escape(request.uri.path()),
         request.method
     ))
 }
@@ -187,11 +192,11 @@ async fn wrong_method(request: ApiRequest) -> Response {
     let reason = format!(
         "incorrect HTTP method for uri [{}] and method [{}]: this API is read-only, use a Kafka \
          client to produce records",
-        shown(request.uri.path()),
+        shorten_and_escape(request.uri.path()),
         request.method
     );
     let kind = "illegal_argument_exception";
-    request.refuse(&ErrorResponse::new(
+    request.error_response(&ErrorResponse::new(
         StatusCode::METHOD_NOT_ALLOWED,
         kind,
         reason,

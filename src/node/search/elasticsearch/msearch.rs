@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, stream};
 use serde_json::Value;
 
-use super::api_request::{ApiRequest, json};
+use super::api_request::{ApiRequest, parse_json};
 use super::error::ErrorResponse;
 use super::parse::{
-    Params, RequestObject, TOPICS, invalid, lists, search_params, search_request, shown, texts,
+    Params, RequestObject, TOPICS, invalid, list_contains, search_params, search_request,
+    shorten_and_escape, string_list,
 };
 use super::search::{SearchTarget, run};
 use super::topics::MissingTopicsPolicy;
@@ -31,7 +32,7 @@ pub async fn msearch(api: &SearchApi, request: &ApiRequest) -> Reply {
     const KNOWN: &str = "max_concurrent_searches, max_concurrent_shard_requests, \
                          ccs_minimize_roundtrips, search_type, rest_total_hits_as_int";
     let begun = Instant::now();
-    let params = Params::read(request.line(), &[KNOWN, TOPICS])?;
+    let params = Params::parse(request.query_string(), &[KNOWN, TOPICS])?;
     let plain_total = params.flag("rest_total_hits_as_int", false)?;
     let until = begun + DEADLINE;
     let searches = pairs(&request.body)?.into_iter();
@@ -41,7 +42,7 @@ pub async fn msearch(api: &SearchApi, request: &ApiRequest) -> Reply {
     while let Some(response) = responses.next().await {
         let text = match response {
             Ok(text) if texts.len() + text.len() > MAX_BYTES => {
-                Err(ErrorResponse::argument(format!(
+                Err(ErrorResponse::illegal_argument(format!(
                     "the responses of this request are larger than {} MiB together",
                     MAX_BYTES >> 20
                 )))
@@ -72,9 +73,9 @@ fn pairs(body: &[u8]) -> Result<Vec<(Value, Value)>, ErrorResponse> {
     }
     if lines.len() / 2 > MOST {
         let reason = format!("a request can have at most {MOST} searches");
-        return Err(ErrorResponse::argument(reason));
+        return Err(ErrorResponse::illegal_argument(reason));
     }
-    let pair = |pair: &[&[u8]]| Ok((json(pair[0])?, json(pair[1])?));
+    let pair = |pair: &[&[u8]]| Ok((parse_json(pair[0])?, parse_json(pair[1])?));
     lines.chunks_exact(2).map(pair).collect()
 }
 
@@ -90,8 +91,8 @@ async fn one(
     let until = until.min(Instant::now() + search.deadline);
     let target = SearchTarget {
         names: names.as_deref().or(request.topics()),
-        missing: MissingTopicsPolicy::of(&params)?,
-        style: request.style(),
+        missing: MissingTopicsPolicy::from_params(&params)?,
+        style: request.json_format(),
         status: Some(200),
     };
     run(api, target, search, until).await
@@ -102,14 +103,17 @@ fn target(header: &Value) -> Result<(Option<String>, Params), ErrorResponse> {
     let mut line = form_urlencoded::Serializer::new(String::new());
     let mut names = None;
     if !header.is_null() {
-        for (key, value) in RequestObject::open("msearch", header)?.entries() {
+        for (key, value) in RequestObject::with_any_keys("msearch", header)?.entries() {
             if let "index" | "indices" = key {
-                names = Some(texts(key, value)?.join(","));
-            } else if lists(OPTIONS, key) {
+                names = Some(string_list(key, value)?.join(","));
+            } else if list_contains(OPTIONS, key) {
                 let text = value.as_str().map(str::to_owned);
                 line.append_pair(key, &text.unwrap_or_else(|| value.to_string()));
             } else {
-                return invalid(format!("[msearch] unknown key [{}]", shown(key)));
+                return invalid(format!(
+                    "[msearch] unknown key [{}]",
+                    shorten_and_escape(key)
+                ));
             }
         }
     }

@@ -16,7 +16,7 @@ use super::parse::{SearchRequest, count_params, count_request, search_params, se
 use super::topics::{MissingTopicsPolicy, resolve, shards};
 use super::{Reply, SearchApi, now_ms, took};
 use crate::node::search::fan_out::{FetchedDocuments, Shard};
-use crate::node::search::order::{ShardHit, merged};
+use crate::node::search::order::{ShardHit, merge_hits};
 use crate::node::search::results::add_field_types;
 use crate::node::search::{
     DocumentsRequest, FieldTypes, PartitionHits, SearchError, SearchQuery, SortKey, conclude,
@@ -33,13 +33,13 @@ const WRITE_TIME: Duration = Duration::from_secs(10);
 /// a topic cannot be searched, the node is overloaded, or all partitions fail. If the request forbids partial results,
 /// one failed partition fails the search.
 pub async fn search(api: &SearchApi, request: &ApiRequest) -> Reply {
-    let params = search_params(request.line())?;
+    let params = search_params(request.query_string())?;
     let search = search_request(&request.json()?, &params, now_ms())?;
     let until = Instant::now() + search.deadline;
     let target = SearchTarget {
         names: request.topics(),
-        missing: MissingTopicsPolicy::of(&params)?,
-        style: request.style(),
+        missing: MissingTopicsPolicy::from_params(&params)?,
+        style: request.json_format(),
         status: None,
     };
     let text = run(api, target, search, until).await?;
@@ -74,21 +74,21 @@ struct SearchBody<'a> {
 /// Runs a search and returns the response as JSON. To limit memory use, it first waits if too many searches are
 /// running.
 ///
-/// Fails if that wait lasts past the deadline `until`, a topic or the query is invalid, or no partition can be
-/// searched. If `request` forbids partial results, fails if any partition cannot be searched.
+/// Fails if that wait lasts past `deadline`, a topic or the query is invalid, or no partition can be searched. If
+/// `request` forbids partial results, fails if any partition cannot be searched.
 pub async fn run(
     api: &SearchApi,
     target: SearchTarget<'_>,
     request: SearchRequest,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<String, ErrorResponse> {
     let begun = Instant::now();
     let shards = shards(&resolve(api, target.names, target.missing)?);
     let pool = api.search.pool(request.search_query.cost());
-    let permit = pool.admit(until).await;
+    let permit = pool.acquire_permit(deadline).await;
     let _permit = permit.map_err(|_| ErrorResponse::busy())?;
-    let (mut found, mut failures) = find(api, &shards, &request.search_query, until).await?;
-    let fetch_until = until.max(Instant::now() + FETCH_TIME);
+    let (mut found, mut failures) = find(api, &shards, &request.search_query, deadline).await?;
+    let fetch_until = deadline.max(Instant::now() + FETCH_TIME);
     let request = Arc::new(request);
     let merging = Arc::clone(&request);
     let merge = move || {
@@ -108,7 +108,7 @@ pub async fn run(
         let body = SearchBody {
             took,
             timed_out: failures.timed_out(),
-            _shards: failures.shards(&shards),
+            _shards: failures.shards_json(&shards),
             hits: hits::hits(&shards, page, documents, (&request, &found)),
             aggregations: aggregations.map(|((results, kinds), requested)| {
                 AggregationBody::new(requested, kinds, results)
@@ -116,7 +116,7 @@ pub async fn run(
             _chronik: lag(&found),
             status: target.status,
         };
-        let text = target.style.write(&body);
+        let text = target.style.serialize(&body);
         text.map_err(|error| SearchError::Failed(error.to_string()))
     };
     Ok(pool.run(Instant::now() + WRITE_TIME, write).await?)
@@ -184,7 +184,7 @@ fn aggregated(
 fn paged(found: &mut ShardHits, request: &SearchRequest) -> Vec<ShardHit> {
     let hits = found.iter_mut();
     let hits = hits.map(|(shard, found)| (*shard, std::mem::take(&mut found.hits)));
-    let best = merged(hits.collect(), &request.search_query).into_iter();
+    let best = merge_hits(hits.collect(), &request.search_query).into_iter();
     best.skip(request.from).take(request.size).collect()
 }
 
@@ -199,7 +199,7 @@ async fn fetch(
         let documents = wanted.entry(*shard).or_insert_with(|| DocumentsRequest {
             offsets: Vec::new(),
             highlight: request.highlight.clone(),
-            source: hits::wanted_source(request),
+            source: hits::source_inclusion(request),
         });
         documents.offsets.push(hit.offset);
     }
@@ -219,9 +219,13 @@ fn lag(found: &ShardHits) -> Value {
 /// Handles `GET|POST /{topics}/_count`: replies with the number of matching records. Fails on an invalid request or
 /// topic, or if no partition answers.
 pub async fn count(api: &SearchApi, request: &ApiRequest) -> Reply {
-    let params = count_params(request.line())?;
+    let params = count_params(request.query_string())?;
     let query = count_request(&request.json()?, &params, now_ms())?;
-    let topics = resolve(api, request.topics(), MissingTopicsPolicy::of(&params)?)?;
+    let topics = resolve(
+        api,
+        request.topics(),
+        MissingTopicsPolicy::from_params(&params)?,
+    )?;
     let shards = shards(&topics);
     let until = Instant::now() + COUNT_DEADLINE;
     let (found, failures) = find(api, &shards, &query, until).await?;
@@ -229,7 +233,7 @@ pub async fn count(api: &SearchApi, request: &ApiRequest) -> Reply {
     let count: u64 = found.iter().map(|(_, found)| found.total).sum();
     Ok(request.reply(&json!({
         "count": count,
-        "_shards": failures.shards(&shards),
+        "_shards": failures.shards_json(&shards),
         "_chronik": lag(&found),
     })))
 }

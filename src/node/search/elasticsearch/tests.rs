@@ -14,7 +14,7 @@ use super::api_request::ApiRequest;
 async fn echo(request: ApiRequest) -> Response {
     match request.json() {
         Ok(body) => request.reply(&body),
-        Err(error) => request.refuse(&error),
+        Err(error) => request.error_response(&error),
     }
 }
 
@@ -23,7 +23,7 @@ async fn named(request: ApiRequest) -> Response {
 }
 
 async fn placed(request: ApiRequest) -> Response {
-    request.reply(&[request.topics(), request.in_path("id")])
+    request.reply(&[request.topics(), request.path_param("id")])
 }
 
 /// Routes that return their input.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::SearchApi;
 use super::error::ErrorResponse;
-use super::parse::{Params, fits, shown};
+use super::parse::{Params, matches_wildcard, shorten_and_escape};
 use crate::node::cluster::Cluster;
 use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::search::fan_out::Shard;
@@ -24,12 +24,15 @@ pub struct MissingTopicsPolicy {
 impl MissingTopicsPolicy {
     /// Reads from the URL parameters whether a request may name topics that do not exist. Fails if `ignore_unavailable`
     /// or `allow_no_indices` is not a boolean, or if `expand_wildcards` has an unsupported value.
-    pub fn of(params: &Params) -> Result<Self, ErrorResponse> {
+    pub fn from_params(params: &Params) -> Result<Self, ErrorResponse> {
         match params.get("expand_wildcards") {
             None | Some("open" | "all" | "open,hidden") => {}
             Some(other) => {
-                let reason = format!("[expand_wildcards] [{}] is not supported", shown(other));
-                return Err(ErrorResponse::argument(reason));
+                let reason = format!(
+                    "[expand_wildcards] [{}] is not supported",
+                    shorten_and_escape(other)
+                );
+                return Err(ErrorResponse::illegal_argument(reason));
             }
         }
         Ok(Self {
@@ -42,30 +45,30 @@ impl MissingTopicsPolicy {
 /// Returns the searchable topics that match `names`, sorted by name. `names` is a comma-separated list of names and `*`
 /// patterns; `None` matches all topics.
 ///
-/// Fails if the list has more than `MAX_NAMES` items. Unless `missing` allows it, also fails if nothing matches, or if
+/// Fails if the list has more than `MAX_NAMES` items. Unless `policy` allows it, also fails if nothing matches, or if
 /// a topic named without a wildcard is unknown or not searchable.
 pub fn resolve(
     api: &SearchApi,
     names: Option<&str>,
-    missing: MissingTopicsPolicy,
+    policy: MissingTopicsPolicy,
 ) -> Result<Vec<Arc<TopicImage>>, ErrorResponse> {
     let cluster = &api.search.cluster;
     let image = cluster.image();
     let names = names.unwrap_or("*");
     if names.split(',').nth(MAX_NAMES).is_some() {
         let reason = format!("a request can name at most {MAX_NAMES} topics");
-        return Err(ErrorResponse::argument(reason));
+        return Err(ErrorResponse::illegal_argument(reason));
     }
     let mut found: Vec<Arc<TopicImage>> = Vec::new();
     for name in names.split(',') {
         match name.strip_prefix('-').filter(|_| !found.is_empty()) {
-            Some(excluded) => found.retain(|topic| !fits(excluded, &topic.name)),
+            Some(excluded) => found.retain(|topic| !matches_wildcard(excluded, &topic.name)),
             None if name == "_all" || name.contains('*') => {
                 let pattern = if name == "_all" { "*" } else { name };
                 let topics = image
                     .topics
                     .values()
-                    .filter(|topic| fits(pattern, &topic.name));
+                    .filter(|topic| matches_wildcard(pattern, &topic.name));
                 found.extend(
                     topics
                         .filter(|topic| is_searchable(cluster, topic))
@@ -74,13 +77,13 @@ pub fn resolve(
             }
             None => match named(cluster, &image, name) {
                 Ok(topic) => found.push(topic),
-                Err(_) if missing.ignore_unavailable => {}
+                Err(_) if policy.ignore_unavailable => {}
                 Err(refusal) => return Err(refusal),
             },
         }
     }
-    if found.is_empty() && !missing.allow_none {
-        return Err(ErrorResponse::no_topic(&shown(names)));
+    if found.is_empty() && !policy.allow_none {
+        return Err(ErrorResponse::no_topic(&shorten_and_escape(names)));
     }
     found.sort_by(|a, b| a.name.cmp(&b.name));
     found.dedup_by(|a, b| a.name == b.name);
@@ -93,7 +96,7 @@ fn named(
     name: &str,
 ) -> Result<Arc<TopicImage>, ErrorResponse> {
     let topic = image.topic(name);
-    let topic = topic.ok_or_else(|| ErrorResponse::no_topic(&shown(name)))?;
+    let topic = topic.ok_or_else(|| ErrorResponse::no_topic(&shorten_and_escape(name)))?;
     if !is_searchable(cluster, topic) {
         return Err(ErrorResponse::not_searchable(name));
     }
@@ -101,7 +104,7 @@ fn named(
 }
 
 /// Looks up a topic by its exact name. Fails if it does not exist or is not searchable.
-pub fn one(api: &SearchApi, name: &str) -> Result<Arc<TopicImage>, ErrorResponse> {
+pub fn find_searchable(api: &SearchApi, name: &str) -> Result<Arc<TopicImage>, ErrorResponse> {
     let cluster = &api.search.cluster;
     named(cluster, &cluster.image(), name)
 }

@@ -15,11 +15,11 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::model::GroupId;
 use crate::node::link::{PeerError, encode};
-use crate::node::search::order::trim;
+use crate::node::search::order::keep_top_hits;
 use crate::node::search::request::FEW;
 use crate::node::search::{
     Document, DocumentsRequest, FieldTypes, IndexStats, PartitionHits, Search, SearchError,
-    SearchQuery, TruncateAt, acquire, joined,
+    SearchQuery, TruncateAt, acquire, merge_results,
 };
 
 /// Maximum bytes of one response. A larger response would block the connection and the thread that
@@ -118,7 +118,7 @@ impl NodeRequest {
     ) -> Result<ShardResponses, SearchError> {
         let merge = |parts: Vec<_>, at| {
             let requested = requested.clone();
-            let merge = move || joined(parts, &requested, at);
+            let merge = move || merge_results(parts, &requested, at);
             search.heavy.run(until, merge)
         };
         let (mut responses, mut all) = (ShardResponses::new(), None);
@@ -188,7 +188,7 @@ async fn trimmed(
     }
     let query = query.clone();
     let trim = move || {
-        trim(found(&mut responses).collect(), &query);
+        keep_top_hits(found(&mut responses).collect(), &query);
         Ok(responses)
     };
     search.light.run(until, trim).await
@@ -208,9 +208,8 @@ impl NodeResponse {
     /// Encodes this search response for the requesting node. A response over 4 MiB would block the connection, so it is
     /// replaced by an error response.
     ///
-    /// Large responses are encoded on a thread pool that `search` provides. Fails if no thread is free by the deadline
-    /// `until`.
-    pub async fn encoded(self, search: &Search, until: Instant) -> Result<Bytes, PeerError> {
+    /// Large responses are encoded on a thread pool of `search`. Fails if no thread is free by `deadline`.
+    pub async fn into_bytes(self, search: &Search, deadline: Instant) -> Result<Bytes, PeerError> {
         let mut responses = self.responses.iter().flatten();
         let is_small = responses.all(|response| match response {
             ShardResponse::Found(found) => found.aggregations.is_none() && found.hits.len() <= FEW,
@@ -220,7 +219,7 @@ impl NodeResponse {
         if is_small {
             return Ok(encode(&self.responses));
         }
-        let encoded = search.light.run(until, move || Ok(self.limited()));
+        let encoded = search.light.run(deadline, move || Ok(self.limited()));
         encoded.await.map_err(PeerError::failed)
     }
 
@@ -310,7 +309,7 @@ mod tests {
             total: 1,
             hits: vec![hit.clone()],
             aggregations: Some(
-                SerializedAggregations::of(&IntermediateAggregationResults::default()).unwrap(),
+                SerializedAggregations::encode(&IntermediateAggregationResults::default()).unwrap(),
             ),
             kinds: FieldTypes::from([(String::from("at"), FieldType::Date)]),
             unmapped: vec![0],
@@ -326,7 +325,7 @@ mod tests {
             Ok(ShardResponse::Found(found)) => found.aggregations.clone(),
             _ => None,
         };
-        assert!(packed(&got[0]).is_some_and(|part| part.open().is_ok()));
+        assert!(packed(&got[0]).is_some_and(|part| part.decode().is_ok()));
         assert_eq!(packed(&got[0]), packed(&sent[0]));
         assert!(matches!(&got[0], Ok(ShardResponse::Found(found)) if found.hits == [hit]));
         assert!(matches!(&got[1], Err(SearchError::Invalid(why)) if why == "why"));

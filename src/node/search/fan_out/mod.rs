@@ -83,16 +83,16 @@ pub struct FetchedDocuments {
 
 /// Sends search requests to partitions on any node.
 impl Search {
-    /// Runs `query` on the leader of each shard (partition), and returns each shard's hits or failure. `until` is the
-    /// deadline. A shard fails if its leader is unknown, unreachable or returns an error.
+    /// Runs `query` on the leader of each shard (partition), and returns the hits or the failure of each shard. A shard
+    /// fails if its leader is unknown, unreachable or returns an error.
     pub async fn find_in_shards(
         &self,
         shards: &[Shard],
         query: &SearchQuery,
-        until: Instant,
+        deadline: Instant,
     ) -> ShardResults<PartitionHits> {
         let request = ShardRequest::Find(query.clone());
-        let responses = self.request(shards, request, until).await;
+        let responses = self.request(shards, request, deadline).await;
         only(responses, |response| match response {
             ShardResponse::Found(found) => Some(found),
             _ => None,
@@ -100,9 +100,11 @@ impl Search {
     }
 
     /// Requests the field types of each shard (partition) from its leader. A shard fails if its leader is unknown,
-    /// returns an error, or does not respond by the deadline `until`.
-    pub async fn mappings(&self, shards: &[Shard], until: Instant) -> ShardResults<FieldTypes> {
-        let responses = self.request(shards, ShardRequest::FieldTypes, until).await;
+    /// returns an error, or does not respond by `deadline`.
+    pub async fn mappings(&self, shards: &[Shard], deadline: Instant) -> ShardResults<FieldTypes> {
+        let responses = self
+            .request(shards, ShardRequest::FieldTypes, deadline)
+            .await;
         only(responses, |response| match response {
             ShardResponse::FieldTypes(mapping) => Some(mapping),
             _ => None,
@@ -110,7 +112,7 @@ impl Search {
     }
 
     /// Requests the search index statistics of each shard (partition) from its leader. A shard's result is an error if
-    /// its leader is unknown, returns an error, or does not respond by `until`.
+    /// its leader is unknown, returns an error, or does not respond by `deadline`.
     ///
     /// Pass [`ShardRequest::Stats`] to describe the index as it is, or [`ShardRequest::FreshStats`] to index the latest
     /// records first.
@@ -118,33 +120,33 @@ impl Search {
         &self,
         shards: &[Shard],
         request: ShardRequest,
-        until: Instant,
+        deadline: Instant,
     ) -> ShardResults<IndexStats> {
-        let responses = self.request(shards, request, until).await;
+        let responses = self.request(shards, request, deadline).await;
         only(responses, |response| match response {
             ShardResponse::Stats(stats) => Some(stats),
             _ => None,
         })
     }
 
-    /// Fetches the documents for one page of search hits. `shards` lists the searched partitions, and `wanted` maps an
-    /// index in that list to the documents to fetch there. The result also lists the partitions that failed or missed
-    /// the deadline `until`.
+    /// Fetches the documents for one page of search hits. `shards` lists the searched partitions, and `requests` maps
+    /// an index in that list to the documents to fetch there. The result also lists the partitions that failed or
+    /// missed the `deadline`.
     ///
     /// Fails with `TooMuch` if the documents together exceed [`PAGE_BYTES`], or a partition's documents do not fit into
     /// one response.
     pub async fn fetch_page(
         &self,
         shards: &[Shard],
-        wanted: BTreeMap<usize, DocumentsRequest>,
-        until: Instant,
+        requests: BTreeMap<usize, DocumentsRequest>,
+        deadline: Instant,
     ) -> Result<FetchedDocuments, SearchError> {
         let mut fetched = FetchedDocuments::default();
-        let fetch = |(index, wanted): (usize, DocumentsRequest)| async move {
-            let documents = self.documents(&shards[index], wanted, until).await;
+        let fetch = |(index, requests): (usize, DocumentsRequest)| async move {
+            let documents = self.documents(&shards[index], requests, deadline).await;
             (index, documents)
         };
-        let mut all = stream::iter(wanted).map(fetch).buffer_unordered(FETCHES);
+        let mut all = stream::iter(requests).map(fetch).buffer_unordered(FETCHES);
         let mut bytes = 0;
         while let Some((index, documents)) = all.next().await {
             match documents {
@@ -354,7 +356,10 @@ fn only<T>(
 /// Adds the size of documents to the size of their page (`bytes`). Returns an error if the page
 /// becomes too large.
 fn add_to_page(bytes: &mut usize, documents: &[Document]) -> Result<(), SearchError> {
-    *bytes += documents.iter().map(Document::weight).sum::<usize>();
+    *bytes += documents
+        .iter()
+        .map(Document::estimated_bytes)
+        .sum::<usize>();
     if *bytes <= PAGE_BYTES {
         return Ok(());
     }
@@ -369,11 +374,11 @@ impl Search {
     /// Handles a search request from another node: decodes `payload`, searches the requested local partitions, and
     /// returns the encoded results. Fails if `payload` is malformed, or the results cannot be encoded within
     /// [`WRITE_TIMEOUT`].
-    pub async fn answer(self, payload: Bytes) -> Result<Bytes, PeerError> {
+    pub async fn handle_peer_request(self, payload: Bytes) -> Result<Bytes, PeerError> {
         let request: NodeRequest = link::decode(&payload)?;
         let response = request.run(&self).await;
         response
-            .encoded(&self, Instant::now() + WRITE_TIMEOUT)
+            .into_bytes(&self, Instant::now() + WRITE_TIMEOUT)
             .await
     }
 }

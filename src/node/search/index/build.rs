@@ -70,7 +70,7 @@ pub fn build(
     let mut builder = Builder {
         writer: writer(directory, tables)?,
         content: SplitMeta {
-            compaction: log.last_compaction(&plan.offsets),
+            compaction: log.compaction_version(&plan.offsets),
             ..SplitMeta::starting_at(plan.offsets.start)
         },
         plan,
@@ -112,7 +112,7 @@ impl Builder {
         };
         let end = (header.last_offset() + 1).min(below);
         let mut aborted = self.plan.aborted.iter();
-        if header.is_control() || aborted.any(|aborted| aborted.has(&header)) {
+        if header.is_control() || aborted.any(|aborted| aborted.contains(&header)) {
             self.content.end = self.content.end.max(end);
             return Ok(());
         }
@@ -141,10 +141,14 @@ impl Builder {
                 return Ok(());
             }
             let document = match self.plan.parts {
-                IndexedParts::All => {
-                    indexed_record::full(self.plan.partition, &record, &mut self.content.kinds)
+                IndexedParts::All => indexed_record::from_record(
+                    self.plan.partition,
+                    &record,
+                    &mut self.content.kinds,
+                ),
+                IndexedParts::Metadata => {
+                    indexed_record::without_content(self.plan.partition, &record)
                 }
-                IndexedParts::Metadata => indexed_record::bare(self.plan.partition, &record),
             };
             self.writer.add_document(document)?;
             self.content.records += 1;
@@ -155,7 +159,7 @@ impl Builder {
 }
 
 /// Creates an index without documents. Fails if the directory cannot be written.
-pub fn empty(directory: impl Into<Box<dyn Directory>>) -> tantivy::Result<Index> {
+pub fn create_empty_index(directory: impl Into<Box<dyn Directory>>) -> tantivy::Result<Index> {
     writer(directory, *TABLES.start())?.finalize()
 }
 

@@ -11,7 +11,7 @@ use tantivy::DateTime;
 use tantivy::schema::{Document, Field, OwnedValue};
 
 use super::date;
-use super::keyword::fits_column;
+use super::keyword::fits_keyword;
 use super::schema::FIELDS;
 use crate::node::search::results::{FieldType, FieldTypes, add_field_type};
 use crate::protocol::records::Record;
@@ -76,7 +76,7 @@ fn texts<'a>(value: &'a OwnedValue, all: &mut Vec<(Field, &'a OwnedValue)>) {
 
 /// A record's value as a JSON object; plain text becomes `{"message": TEXT}`. `None` if it is not
 /// valid UTF-8.
-pub fn object(value: &[u8]) -> Option<Map<String, Json>> {
+pub fn to_json_object(value: &[u8]) -> Option<Map<String, Json>> {
     let text = std::str::from_utf8(value).ok()?;
     parse_object(text).or_else(|| {
         let message = Json::String(text.to_owned());
@@ -91,11 +91,11 @@ pub fn parse_object(text: &str) -> Option<Map<String, Json>> {
 }
 
 /// Converts a Kafka record to a document for the search index. If the record's value is a JSON object, also adds the
-/// path and type of its fields to `kinds`.
-pub fn full(partition: u32, record: &Record, kinds: &mut FieldTypes) -> IndexedRecord {
+/// path and type of its fields to `field_types`.
+pub fn from_record(partition: u32, record: &Record, field_types: &mut FieldTypes) -> IndexedRecord {
     let mut fields = place(partition, record);
     if let Some(key) = record.key.as_deref().and_then(text) {
-        if fits_column(key) {
+        if fits_keyword(key) {
             fields.push((FIELDS.key, OwnedValue::Str(key.to_owned())));
         } else {
             fields.push((FIELDS.long, OwnedValue::Str(LONG_KEY.to_owned())));
@@ -103,13 +103,13 @@ pub fn full(partition: u32, record: &Record, kinds: &mut FieldTypes) -> IndexedR
         fields.push((FIELDS.all, OwnedValue::Str(key.to_owned())));
     }
     fields.extend(headers(record));
-    let object = record.value.as_deref().and_then(object);
+    let object = record.value.as_deref().and_then(to_json_object);
     let own = object.as_ref().and_then(own_moment);
     if let Some(moment) = own.or_else(|| time(record.timestamp)) {
         fields.push((FIELDS.moment, OwnedValue::Date(moment)));
     }
     let doc = object.map(|object| {
-        let mut walk = ValueVisitor::new(kinds, &mut fields);
+        let mut walk = ValueVisitor::new(field_types, &mut fields);
         let doc = walk.object(object, DEEPEST);
         OwnedValue::Object(doc)
     });
@@ -118,7 +118,7 @@ pub fn full(partition: u32, record: &Record, kinds: &mut FieldTypes) -> IndexedR
 
 /// Builds a search index entry with only the partition, offset and timestamp of a record. This is the fallback if the
 /// indexer panics on the record's content.
-pub fn bare(partition: u32, record: &Record) -> IndexedRecord {
+pub fn without_content(partition: u32, record: &Record) -> IndexedRecord {
     let mut fields = place(partition, record);
     let time = time(record.timestamp);
     fields.extend(time.map(|time| (FIELDS.moment, OwnedValue::Date(time))));
@@ -264,7 +264,7 @@ impl<'a> ValueVisitor<'a> {
             self.aside.push((FIELDS.all, OwnedValue::Str(text)));
             return (OwnedValue::Date(moment), FieldType::Date);
         }
-        if !fits_column(&text) {
+        if !fits_keyword(&text) {
             self.note_long();
         }
         (OwnedValue::Str(text), FieldType::Text)

@@ -9,7 +9,7 @@ const LONGEST: usize = 256;
 
 /// Whether `text` is short enough to be indexed as one keyword, for sorting, aggregations and exact matches. The limit
 /// is `LONGEST` characters.
-pub fn fits_column(text: &str) -> bool {
+pub fn fits_keyword(text: &str) -> bool {
     text.len() <= LONGEST || text.chars().nth(LONGEST).is_none()
 }
 
@@ -28,7 +28,7 @@ impl Tokenizer for KeywordTokenizer {
     type TokenStream<'a> = KeywordTokenStream<'a>;
 
     fn token_stream<'a>(&'a mut self, text: &'a str) -> KeywordTokenStream<'a> {
-        let is_left = fits_column(text);
+        let is_left = fits_keyword(text);
         self.token.reset();
         if is_left {
             self.token.position = 0;
@@ -76,7 +76,7 @@ mod tests {
             assert_eq!(words(text), [text]);
         }
         for text in ["x".repeat(LONGEST + 1), "ü".repeat(LONGEST + 1)] {
-            assert!(words(&text).is_empty() && !fits_column(&text));
+            assert!(words(&text).is_empty() && !fits_keyword(&text));
         }
     }
 }

@@ -14,25 +14,33 @@ use super::split_set::create_build_dir;
 use super::{IndexError, build};
 use crate::model::GroupId;
 
-/// Merges `run`, a list of adjacent parts of the search index, into one part that is kept in memory. Fails if the
+/// Merges `splits`, a list of adjacent parts of the search index, into one part that is kept in memory. Fails if the
 /// search library tantivy cannot read or merge them.
-pub fn in_memory(run: &[Arc<Split>]) -> Result<Split, IndexError> {
-    let index = merged(run, RamDirectory::create())?;
-    Ok(Split::new_in_memory(index, content(run))?)
+pub fn merge_in_memory(splits: &[Arc<Split>]) -> Result<Split, IndexError> {
+    let index = merged(splits, RamDirectory::create())?;
+    Ok(Split::new_in_memory(index, content(splits))?)
 }
 
-/// Merges the adjacent splits in `run` into one new split in the directory `home`. A split is a part of a partition's
-/// search index, and `group` identifies that partition. Fails if a split cannot be read or written.
-pub fn to_disk(run: &[Arc<Split>], group: GroupId, home: &Path) -> Result<Split, IndexError> {
-    let build_dir = create_build_dir(home, "join")?;
-    drop(merged(run, SplitDirectory::open(&build_dir))?);
-    Ok(Split::seal((&build_dir, home), group, content(run))?)
+/// Merges adjacent `splits` into one new split in `parent_dir`. A split is a part of a partition's search index, and
+/// `group` identifies that partition. Fails if a split cannot be read or written.
+pub fn merge_to_disk(
+    splits: &[Arc<Split>],
+    group: GroupId,
+    parent_dir: &Path,
+) -> Result<Split, IndexError> {
+    let build_dir = create_build_dir(parent_dir, "join")?;
+    drop(merged(splits, SplitDirectory::open(&build_dir))?);
+    Ok(Split::seal(
+        (&build_dir, parent_dir),
+        group,
+        content(splits),
+    )?)
 }
 
 fn content(run: &[Arc<Split>]) -> SplitMeta {
-    let mut contents = run.iter().map(|split| split.content());
+    let mut contents = run.iter().map(|split| split.metadata());
     let first = contents.next().expect("a run has splits").clone();
-    contents.fold(first, SplitMeta::followed_by)
+    contents.fold(first, SplitMeta::merged_with)
 }
 
 fn merged(
@@ -45,7 +53,7 @@ fn merged(
         .cloned()
         .collect();
     if indices.is_empty() {
-        return build::empty(directory);
+        return build::create_empty_index(directory);
     }
     let mut index = merge_indices(&indices, directory)?;
     index.set_tokenizers(super::schema::tokenizers());

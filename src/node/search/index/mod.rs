@@ -88,9 +88,14 @@ pub enum DiskState {
 }
 
 impl PartitionIndex {
-    /// Creates the search index of a partition, stored in the directory `home`. Existing index files are not loaded
-    /// yet. `aborted` identifies the records of aborted transactions in `log`.
-    pub fn new(group: GroupId, log: GroupLog, aborted: AbortedTransactions, home: PathBuf) -> Self {
+    /// Creates the search index of a partition, stored in `directory`. Existing index files are not loaded yet.
+    /// `aborted` identifies the records of aborted transactions in `log`.
+    pub fn new(
+        group: GroupId,
+        log: GroupLog,
+        aborted: AbortedTransactions,
+        directory: PathBuf,
+    ) -> Self {
         Self {
             group,
             log,
@@ -99,13 +104,13 @@ impl PartitionIndex {
             building: Arc::new(tokio::sync::Mutex::new(DiskState::Unread)),
             is_suspect: AtomicBool::new(false),
             retry: Mutex::default(),
-            home,
+            home: directory,
         }
     }
 
     /// Whether this is the index of `log`. A replica that is removed from this node and added again has a new log.
-    pub fn is_of(&self, log: &GroupLog) -> bool {
-        self.log.is(log)
+    pub fn belongs_to(&self, log: &GroupLog) -> bool {
+        self.log.is_same_log(log)
     }
 
     /// Records that indexing failed with `error`, so that the node's status shows it. `None` clears the error.
@@ -116,7 +121,7 @@ impl PartitionIndex {
 
     /// Requests an integrity check of this search index. Call it when a search cannot read the index. The next indexing
     /// pass verifies the checksums on disk and rebuilds the damaged parts.
-    pub fn mark_suspect(&self) {
+    pub fn request_integrity_check(&self) {
         self.is_suspect.store(true, Ordering::Relaxed);
     }
 
@@ -150,51 +155,60 @@ impl PartitionIndex {
         self.split_set().splits().to_vec()
     }
 
-    /// Returns the first offset in `log_start..below` that is missing from the search index. Returns `below` if the
-    /// whole range is indexed.
-    pub fn indexed_to(&self, below: i64) -> i64 {
-        self.split_set().missing(self.log.log_start()..below).start
+    /// Returns the first offset between the log start and `end_offset` (exclusive) that is missing from the search
+    /// index. Returns `end_offset` if the whole range is indexed.
+    pub fn first_unindexed_offset(&self, end_offset: i64) -> i64 {
+        self.split_set()
+            .first_unindexed_range(self.log.log_start()..end_offset)
+            .start
     }
 
-    /// Returns the length of the first range of offsets that the search index lacks, between the log start and the
-    /// offset `below` (exclusive). Returns 0 if all these offsets are indexed.
-    pub fn missing(&self, below: i64) -> u64 {
-        let missing = self.split_set().missing(self.log.log_start()..below);
+    /// Returns the length of the first range of offsets that the search index lacks, between the log start and
+    /// `end_offset` (exclusive). Returns 0 if all these offsets are indexed.
+    pub fn first_gap_len(&self, end_offset: i64) -> u64 {
+        let missing = self
+            .split_set()
+            .first_unindexed_range(self.log.log_start()..end_offset);
         u64::try_from(missing.end - missing.start).unwrap_or(0)
     }
 
     /// Makes the search index ready for use, and deletes its parts that lie before the log start offset. `guard` proves
-    /// that the caller holds this index's lock. `below` is the exclusive end of the offsets that may be indexed.
+    /// that the caller holds this index's lock. `end_offset` is the exclusive end of the offsets that may be indexed.
     ///
     /// Loads the index from disk on the first call, and again after a search has failed to read it. Loading drops the
     /// parts that are unreadable, differ from the log, or reach past that end.
-    pub fn prepare(&self, guard: &mut IndexingGuard, below: i64) {
+    pub fn prepare(&self, guard: &mut IndexingGuard, end_offset: i64) {
         if self.is_suspect.swap(false, Ordering::Relaxed) {
             tracing::error!(group = %self.group, "a search could not read a split; checking all splits");
             *self.split_set() = SplitSet::default();
             **guard = DiskState::Unread;
         }
         if **guard == DiskState::Unread {
-            let found = split_set::read(&self.home, self.group, |content| {
-                content.end <= below && self.log.epoch_at(content.end - 1) == content.epoch
+            let found = split_set::open_splits(&self.home, self.group, |content| {
+                content.end <= end_offset && self.log.epoch_at(content.end - 1) == content.epoch
             });
-            self.split_set().put(found);
+            self.split_set().add(found);
             **guard = DiskState::Read;
         }
         let expired = self.split_set().expire(self.log.log_start());
         discard(&expired);
     }
 
-    /// Adds the next chunk of unindexed records to the search index. If there are none, updates one part of the index
-    /// that log compaction has made stale. `below` is the exclusive end offset for indexing, and `guard` comes from
-    /// [`Self::lock`].
+    /// Adds the next chunk of unindexed records below `end_offset` to the search index. If there are none, updates one
+    /// part of the index that log compaction has made stale. `guard` comes from [`Self::lock`].
     ///
     /// Returns `false` if there was nothing to do. Fails if the log cannot be read or the index cannot be written.
-    pub fn advance(&self, guard: &mut IndexingGuard, below: i64) -> Result<bool, IndexError> {
-        self.prepare(guard, below);
-        let missing = self.split_set().missing(self.log.log_start()..below);
+    pub fn index_next_chunk(
+        &self,
+        guard: &mut IndexingGuard,
+        end_offset: i64,
+    ) -> Result<bool, IndexError> {
+        self.prepare(guard, end_offset);
+        let missing = self
+            .split_set()
+            .first_unindexed_range(self.log.log_start()..end_offset);
         if missing.is_empty() {
-            return self.refresh(below);
+            return self.refresh(end_offset);
         }
         let count = (missing.end - missing.start) as u64;
         let most = if count >= CHUNK {
@@ -202,16 +216,16 @@ impl PartitionIndex {
         } else {
             BITE.min(count)
         };
-        let split = self.index(missing, below, most)?;
-        if split.content().range().is_empty() {
+        let split = self.index(missing, end_offset, most)?;
+        if split.metadata().range().is_empty() {
             return Ok(false);
         }
         let split = if planted_bugs::loses_split() {
-            split.emptied()
+            split.hide_all_records()
         } else {
             split
         };
-        self.split_set().put(vec![Arc::new(split)]);
+        self.split_set().add(vec![Arc::new(split)]);
         Ok(true)
     }
 
@@ -219,18 +233,18 @@ impl PartitionIndex {
     /// there is none.
     fn refresh(&self, below: i64) -> Result<bool, IndexError> {
         let is_outdated = |split: &Arc<Split>| {
-            let content = split.content();
-            content.compaction < self.log.last_compaction(&content.range())
+            let content = split.metadata();
+            content.compaction < self.log.compaction_version(&content.range())
         };
         let Some(old) = self.splits().into_iter().find(is_outdated) else {
             return Ok(false);
         };
-        let content = old.content();
+        let content = old.metadata();
         // One more, because a split is full as soon as it has all its records.
         let range = content.range();
         let range = self.log.log_start().clamp(range.start, range.end)..range.end;
         let new = self.index(range, below, content.records + 1)?;
-        if new.content().range().is_empty() {
+        if new.metadata().range().is_empty() {
             return Ok(false);
         }
         let replaced = self.split_set().replace(&[old], Arc::new(new));
@@ -281,15 +295,15 @@ impl PartitionIndex {
         Ok(Split::seal((&build_dir, &self.home), self.group, content)?)
     }
 
-    /// Indexes the latest records so that a search can find them. `below` is the exclusive end offset, `until` the
-    /// deadline, and `guard` the indexing lock. On an error, logs it and stops.
+    /// Indexes the latest records before `end_offset`, so that a search can find them. `guard` is the indexing lock.
+    /// Stops at `deadline`, or at an error, which it logs.
     ///
     /// A backlog of 20,000 or more records is left to background indexing, because the search would wait too long.
-    pub fn catch_up(&self, guard: &mut IndexingGuard, below: i64, until: Instant) {
-        self.prepare(guard, below);
+    pub fn catch_up(&self, guard: &mut IndexingGuard, end_offset: i64, deadline: Instant) {
+        self.prepare(guard, end_offset);
         // A longer backlog is left to the indexing thread, because the search would wait too long.
-        while self.missing(below) < CHUNK && Instant::now() < until {
-            match self.advance(guard, below) {
+        while self.first_gap_len(end_offset) < CHUNK && Instant::now() < deadline {
+            match self.index_next_chunk(guard, end_offset) {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => {
@@ -300,9 +314,9 @@ impl PartitionIndex {
         }
     }
 
-    /// Merges several parts of the search index into a larger one. Returns `false` if no merge is needed. Fails if a
-    /// part cannot be read or written.
-    pub fn tidy(&self) -> Result<bool, IndexError> {
+    /// Merges several splits (parts of the search index) into a larger one. Returns `false` if no merge is needed.
+    /// Fails if a split cannot be read or written.
+    pub fn merge_splits(&self) -> Result<bool, IndexError> {
         let Some((run, storage)) = self.split_set().next_merge() else {
             return Ok(false);
         };
@@ -312,7 +326,7 @@ impl PartitionIndex {
     /// Frees memory by moving in-memory parts of the search index to disk. Returns `false` if no part is in memory.
     /// Fails if a part cannot be read or written.
     pub fn move_to_disk(&self) -> Result<bool, IndexError> {
-        let Some(run) = self.split_set().in_memory_run() else {
+        let Some(run) = self.split_set().first_unwritten_splits() else {
             return Ok(false);
         };
         self.merge(&run, SplitStorage::OnDisk)
@@ -320,8 +334,8 @@ impl PartitionIndex {
 
     fn merge(&self, run: &[Arc<Split>], storage: SplitStorage) -> Result<bool, IndexError> {
         let merged = match storage {
-            SplitStorage::InMemory => merge::in_memory(run)?,
-            SplitStorage::OnDisk => merge::to_disk(run, self.group, &self.home)?,
+            SplitStorage::InMemory => merge::merge_in_memory(run)?,
+            SplitStorage::OnDisk => merge::merge_to_disk(run, self.group, &self.home)?,
         };
         let replaced = self.split_set().replace(run, Arc::new(merged));
         discard(&replaced);
@@ -336,21 +350,21 @@ impl PartitionIndex {
     /// The size of the parts of this search index that are not written to disk yet.
     pub fn in_memory_bytes(&self) -> u64 {
         let splits = self.splits();
-        let young = splits.iter().filter(|split| !split.is_sealed());
-        young.map(|split| split.bytes()).sum()
+        let young = splits.iter().filter(|split| !split.is_on_disk());
+        young.map(|split| split.size_bytes()).sum()
     }
 
-    /// Returns the size of the search index, and how far indexing lags behind the log. `below` is the offset after the
-    /// last committed record.
-    pub fn stats(&self, below: i64) -> IndexStats {
+    /// Returns the size of the search index, and how far indexing lags behind the log. `end_offset` is the offset after
+    /// the last committed record.
+    pub fn stats(&self, end_offset: i64) -> IndexStats {
         let splits = self.splits();
-        let sealed = splits.iter().filter(|split| split.is_sealed());
+        let sealed = splits.iter().filter(|split| split.is_on_disk());
         IndexStats {
-            records: splits.iter().map(|split| split.content().records).sum(),
-            indexed_to: self.indexed_to(below),
-            lag: self.missing(below),
+            records: splits.iter().map(|split| split.metadata().records).sum(),
+            indexed_to: self.first_unindexed_offset(end_offset),
+            lag: self.first_gap_len(end_offset),
             splits: sealed.clone().count() as u64,
-            bytes: sealed.map(|split| split.bytes()).sum(),
+            bytes: sealed.map(|split| split.size_bytes()).sum(),
         }
     }
 
@@ -358,7 +372,7 @@ impl PartitionIndex {
     pub fn mapping(&self) -> FieldTypes {
         let mut mapping = FieldTypes::new();
         for split in self.splits() {
-            add_field_types(&mut mapping, &split.content().kinds);
+            add_field_types(&mut mapping, &split.metadata().kinds);
         }
         mapping
     }

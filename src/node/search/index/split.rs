@@ -39,17 +39,17 @@ pub struct SplitMeta {
     /// Value types by path.
     pub kinds: FieldTypes,
     /// The last compaction of these offsets before they were indexed
-    /// ([`crate::node::storage::GroupLog::last_compaction`]).
+    /// ([`crate::node::storage::GroupLog::compaction_version`]).
     #[serde(default)]
     pub compaction: u64,
 }
 
 impl SplitMeta {
-    /// Describes an empty split (a part of a partition's search index) that starts at offset `first`.
-    pub fn starting_at(first: i64) -> Self {
+    /// Describes an empty split (a part of a partition's search index) that starts at offset `first_offset`.
+    pub fn starting_at(first_offset: i64) -> Self {
         Self {
-            first,
-            end: first,
+            first: first_offset,
+            end: first_offset,
             epoch: -1,
             records: 0,
             unread: 0,
@@ -60,7 +60,7 @@ impl SplitMeta {
 
     /// Returns the metadata of the split (a part of the search index) that results from merging this split with `next`.
     /// Panics unless `next` starts at the offset where this split ends.
-    pub fn followed_by(mut self, next: &Self) -> Self {
+    pub fn merged_with(mut self, next: &Self) -> Self {
         assert_eq!(self.end, next.first, "merged splits must have no gap");
         add_field_types(&mut self.kinds, &next.kinds);
         Self {
@@ -114,46 +114,47 @@ pub enum SplitError {
 }
 
 impl Split {
-    /// Creates a split (one piece of a partition's search index) from an in-memory tantivy index. `content` describes
+    /// Creates a split (one piece of a partition's search index) from an in-memory tantivy index. `metadata` describes
     /// which of the partition's records it covers. Fails if tantivy cannot open the index or measure its size.
-    pub fn new_in_memory(index: Index, content: SplitMeta) -> tantivy::Result<Self> {
-        let mut split = Self::over(index, content, None, 0)?;
+    pub fn new_in_memory(index: Index, metadata: SplitMeta) -> tantivy::Result<Self> {
+        let mut split = Self::over(index, metadata, None, 0)?;
         split.bytes = split.searcher.space_usage()?.total().get_bytes();
         Ok(split)
     }
 
-    /// Finalizes a split (a part of the search index) that was built in the directory `from`: writes its manifest,
-    /// moves it into the directory `home`, and opens it. Fails on an I/O error, or if the moved split cannot be opened.
+    /// Finalizes a split (a part of the search index) that was built in the directory `build_dir`: writes its manifest,
+    /// moves it into the directory `parent_dir`, and opens it. Fails on an I/O error, or if the moved split cannot be
+    /// opened.
     pub fn seal(
-        (from, home): (&Path, &Path),
+        (build_dir, parent_dir): (&Path, &Path),
         group: GroupId,
         content: SplitMeta,
     ) -> Result<Self, SplitError> {
         let manifest = SplitManifest {
             format: FORMAT,
             group,
-            files: files(from)?,
+            files: files(build_dir)?,
             content,
         };
-        fs::write(from.join(MANIFEST), model::seal(&manifest)?)?;
+        fs::write(build_dir.join(MANIFEST), model::seal(&manifest)?)?;
         let Range { start, end } = manifest.content.range();
         let name = match manifest.content.compaction {
             0 => format!("{start:020}-{end:020}"),
             // The split that this one replaces may have the same range.
             compaction => format!("{start:020}-{end:020}-{compaction:x}"),
         };
-        let to = home.join(name);
-        remove(&to)?;
-        fs::rename(from, &to)?;
+        let to = parent_dir.join(name);
+        remove_directory(&to)?;
+        fs::rename(build_dir, &to)?;
         Self::open(&to, manifest)
     }
 
-    /// Opens a finished split (one piece of a partition's search index) and verifies its checksums. `home` is the
-    /// split's directory, and `group` is the partition's Raft group. Fails if a file is missing or damaged, the format
-    /// is unsupported, or the split belongs to another partition.
-    pub fn open_sealed(home: &Path, group: GroupId) -> Result<Self, SplitError> {
-        let manifest = read_manifest(home, group)?;
-        let split = Self::open(home, manifest)?;
+    /// Opens the finished split (one piece of a partition's search index) in `directory` and verifies its checksums.
+    /// `group` is the partition's Raft group. Fails if a file is missing or damaged, the format is unsupported, or the
+    /// split belongs to another partition.
+    pub fn open_sealed(directory: &Path, group: GroupId) -> Result<Self, SplitError> {
+        let manifest = read_manifest(directory, group)?;
+        let split = Self::open(directory, manifest)?;
         let damaged = split.index.validate_checksum()?;
         match damaged.into_iter().next() {
             None => Ok(split),
@@ -194,23 +195,23 @@ impl Split {
 
     /// Hides all records in this part of the search index from searches. A planted bug uses this to simulate lost index
     /// data.
-    pub fn emptied(mut self) -> Self {
+    pub fn hide_all_records(mut self) -> Self {
         self.content.records = 0;
         self
     }
 
     /// The metadata of this part of the search index, such as its offset range, record count and field types.
-    pub fn content(&self) -> &SplitMeta {
+    pub fn metadata(&self) -> &SplitMeta {
         &self.content
     }
 
     /// Size in bytes, in memory or on disk.
-    pub fn bytes(&self) -> u64 {
+    pub fn size_bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Whether this split (a part of a partition's search index) is stored on disk rather than in memory.
-    pub fn is_sealed(&self) -> bool {
+    pub fn is_on_disk(&self) -> bool {
         self.home.is_some()
     }
 
@@ -245,7 +246,7 @@ impl Split {
     /// read its open files.
     pub fn discard(&self) {
         if let Some(home) = &self.home
-            && let Err(error) = remove(home)
+            && let Err(error) = remove_directory(home)
         {
             tracing::warn!(split = %home.display(), %error, "cannot remove an old split");
         }
@@ -253,8 +254,8 @@ impl Split {
 }
 
 /// Removes a directory with its content, if it exists. Fails on any I/O error other than `NotFound`.
-pub fn remove(home: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(home) {
+pub fn remove_directory(path: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

@@ -15,8 +15,8 @@ use tantivy::schema::IndexRecordOption;
 
 use super::docs::DocsQuery;
 use super::indexed_field::{FieldPath, IndexedField};
-use super::{Result, SplitCompiler, failed, nothing, unreadable};
-use crate::node::search::results::{SearchError, check_time};
+use super::{Result, SplitCompiler, nothing, to_search_error, unreadable};
+use crate::node::search::results::{SearchError, check_deadline};
 
 /// Maximum words that a pattern may match in one index split.
 const MAX_WORDS: usize = 10_000;
@@ -41,7 +41,7 @@ impl Patterns {
 }
 
 /// Compiles a regular expression that must match a whole word. Fails if it is invalid or too large.
-pub fn pattern(pattern: &str) -> Result<Regex> {
+pub fn compile_regex(pattern: &str) -> Result<Regex> {
     check_length(pattern)?;
     compile(pattern)
 }
@@ -118,7 +118,11 @@ fn wildcards(pattern: &str) -> (String, String) {
 impl SplitCompiler<'_> {
     /// Compiles a query for the words in `field` that start with `prefix`. Fails if the field holds numbers or dates,
     /// more than [`MAX_WORDS`] words match, the search times out, or the index cannot be read.
-    pub fn prefix(&mut self, field: &IndexedField, prefix: &str) -> Result<Box<dyn Compiled>> {
+    pub fn prefix_query(
+        &mut self,
+        field: &IndexedField,
+        prefix: &str,
+    ) -> Result<Box<dyn Compiled>> {
         let wanted = WordPattern {
             prefix: prefix.to_owned(),
             pattern: None,
@@ -165,9 +169,9 @@ impl SplitCompiler<'_> {
         place: &FieldPath,
         wanted: &WordPattern,
     ) -> Result<Box<dyn Compiled>> {
-        let index = self.segment.inverted_index(place.indexed());
-        let index = index.map_err(|error| failed(&error))?;
-        let word = place.word(&wanted.prefix);
+        let index = self.segment.inverted_index(place.schema_field());
+        let index = index.map_err(|error| to_search_error(&error))?;
+        let word = place.word_term(&wanted.prefix);
         let from = word.serialized_value_bytes();
         let skip = from.len() - wanted.prefix.len();
         let mut words = index.terms().range().ge(from);
@@ -193,14 +197,14 @@ impl SplitCompiler<'_> {
 
     fn in_column(&mut self, place: &FieldPath, wanted: &WordPattern) -> Result<Box<dyn Compiled>> {
         let column = self.segment.fast_fields().str(&place.column());
-        let Some(column) = column.map_err(|error| failed(&error))? else {
+        let Some(column) = column.map_err(|error| to_search_error(&error))? else {
             return Ok(nothing());
         };
         let ords = ords(&column, wanted, self.shared.until)?;
         let mut docs = BitSet::with_max_value(self.segment.max_doc());
         for doc in 0..self.segment.max_doc() {
             if doc % 4096 == 0 {
-                check_time(self.shared.until)?;
+                check_deadline(self.shared.until)?;
             }
             let mut values = column.ords().values_for_doc(doc);
             if values.any(|ord| ords.contains(ord as u32)) {
@@ -266,7 +270,7 @@ impl ExpansionLimits {
     fn count_checked(&mut self) -> Result<()> {
         self.checked += 1;
         if self.checked.is_multiple_of(1024) {
-            check_time(self.until)?;
+            check_deadline(self.until)?;
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl FieldPath {
     }
 
     /// Returns the field of the search index's tantivy schema under which this path's values are indexed.
-    pub fn indexed(&self) -> Indexed {
+    pub fn schema_field(&self) -> Indexed {
         self.field
     }
 
@@ -106,7 +106,7 @@ impl FieldPath {
     }
 
     /// An index term that has only the field and its JSON path. The caller appends the value.
-    pub fn bare(&self) -> Term {
+    pub fn term_without_value(&self) -> Term {
         match &self.path {
             Some(path) => Term::from_field_json_path(self.field, path, true),
             None => Term::from_field_text(self.field, ""),
@@ -114,10 +114,10 @@ impl FieldPath {
     }
 
     /// The index term for a word in this field.
-    pub fn word(&self, word: &str) -> Term {
+    pub fn word_term(&self, word: &str) -> Term {
         match &self.path {
             Some(_) => {
-                let mut term = self.bare();
+                let mut term = self.term_without_value();
                 term.append_type_and_str(word);
                 term
             }
@@ -137,7 +137,7 @@ impl FieldPath {
     /// Returns the text to look up in the index field `long` to find records whose value at this JSON path was too long
     /// to index as a keyword. The text is the unescaped path. Returns `None` if `self` names a whole index field,
     /// without a JSON path.
-    pub fn long(&self) -> Option<String> {
+    pub fn long_value_term(&self) -> Option<String> {
         self.path.as_ref().map(|path| path.replace("\\\\", "\\"))
     }
 }

@@ -11,7 +11,7 @@ use tantivy::{BitSet, DocId, SegmentReader};
 
 use super::docs::DocsQuery;
 use super::indexed_field::{FieldPath, IndexedField, NumericField};
-use super::{Result, SplitCompiler, any, failed, joined, nothing, typed, unreadable};
+use super::{Result, SplitCompiler, any, joined, nothing, to_search_error, typed, unreadable};
 use crate::node::search::index::indexed_record::LONG_KEY;
 use crate::node::search::index::schema::{FIELDS, word_analyzer};
 use crate::node::search::request::{Field, Operator, Query, Scalar};
@@ -34,7 +34,7 @@ impl SplitCompiler<'_> {
     /// Compiles a single-field search query, such as a phrase or range query, into executable form. Panics if `query`
     /// is not a single-field query. Fails if the field does not support the query, the query is too large (such as a
     /// pattern that matches too many words), or the index cannot be read.
-    pub fn leaf(&mut self, query: &Query) -> Result<Box<dyn Compiled>> {
+    pub fn compile_leaf(&mut self, query: &Query) -> Result<Box<dyn Compiled>> {
         match query {
             Query::Match { field, text, words } => {
                 self.matching(&IndexedField::of(field), text, *words)
@@ -49,7 +49,7 @@ impl SplitCompiler<'_> {
                 upper,
             } => self.range(field, lower, upper),
             Query::Exists { field } => Ok(exists(&IndexedField::of(field))),
-            Query::Prefix { field, prefix } => self.prefix(&IndexedField::of(field), prefix),
+            Query::Prefix { field, prefix } => self.prefix_query(&IndexedField::of(field), prefix),
             Query::Wildcard { field, pattern } => self.wildcard(&IndexedField::of(field), pattern),
             Query::Regexp { field, pattern } => self.regexp(&IndexedField::of(field), pattern),
             Query::All
@@ -73,10 +73,14 @@ impl SplitCompiler<'_> {
         all.sort_unstable();
         all.dedup();
         self.count(all.len())?;
-        let all = all.iter().map(|word| term(place.word(word))).collect();
+        let all = all.iter().map(|word| term(place.word_term(word))).collect();
         let mut found = vec![joined(all, words)];
         if place.is_document() {
-            found.extend(typed::of_text(text).iter().map(|value| value.query(place)));
+            found.extend(
+                typed::parse_typed_values(text)
+                    .iter()
+                    .map(|value| value.query(place)),
+            );
         }
         Ok(any(found))
     }
@@ -87,13 +91,19 @@ impl SplitCompiler<'_> {
             (IndexedField::Text(place), 2..) => {
                 self.count(words.len())?;
                 let words = words.iter();
-                let words = words.map(|(at, word)| (*at, place.word(word))).collect();
+                let words = words
+                    .map(|(at, word)| (*at, place.word_term(word)))
+                    .collect();
                 let phrase = PhraseQuery::new_with_offset_and_slop(words, slop);
                 let mut found: Vec<Box<dyn Compiled>> = vec![Box::new(phrase)];
                 if place.is_document() {
                     // `-15.375` and dates have several words, but may be indexed as one number or
                     // date. So the query also searches for that number or date.
-                    found.extend(typed::of_text(text).iter().map(|value| value.query(place)));
+                    found.extend(
+                        typed::parse_typed_values(text)
+                            .iter()
+                            .map(|value| value.query(place)),
+                    );
                 }
                 Ok(any(found))
             }
@@ -113,7 +123,7 @@ impl SplitCompiler<'_> {
     fn exactly(&mut self, field: &IndexedField, value: &Scalar) -> Result<Box<dyn Compiled>> {
         match field {
             IndexedField::Text(place) | IndexedField::Exact(place) if !place.is_document() => {
-                Ok(term(place.word(&typed::text(value))))
+                Ok(term(place.word_term(&typed::to_text(value))))
             }
             IndexedField::Text(place)
             | IndexedField::Exact(place)
@@ -123,14 +133,18 @@ impl SplitCompiler<'_> {
                     (IndexedField::Keyword(_), Scalar::Text(text)) => {
                         found.push(self.whole(place, text)?);
                     }
-                    (_, Scalar::Text(text)) => found.push(term(place.word(text))),
+                    (_, Scalar::Text(text)) => found.push(term(place.word_term(text))),
                     _ => {}
                 }
-                found.extend(typed::of(value).iter().map(|value| value.query(place)));
+                found.extend(
+                    typed::interpretations(value)
+                        .iter()
+                        .map(|value| value.query(place)),
+                );
                 Ok(any(found))
             }
             IndexedField::Number(number) => {
-                let value = typed::whole(value)?;
+                let value = typed::to_integer(value)?;
                 self.number(*number, Bound::Included(value), Bound::Included(value))
             }
         }
@@ -140,7 +154,7 @@ impl SplitCompiler<'_> {
     /// text in the column once, and then compares only numbers.
     fn whole(&self, place: &FieldPath, text: &str) -> Result<Box<dyn Compiled>> {
         let column = self.segment.fast_fields().str(&place.column());
-        let Some(column) = column.map_err(|error| failed(&error))? else {
+        let Some(column) = column.map_err(|error| to_search_error(&error))? else {
             return Ok(nothing());
         };
         let ord = column.dictionary().term_ord(text);
@@ -152,11 +166,11 @@ impl SplitCompiler<'_> {
         column
             .ords()
             .get_docids_for_value_range(ord..=ord, all, &mut docs);
-        Ok(self.docs(docs))
+        Ok(self.match_docs(docs))
     }
 
     /// A query that matches exactly these documents.
-    pub fn docs(&self, docs: impl IntoIterator<Item = DocId>) -> Box<dyn Compiled> {
+    pub fn match_docs(&self, docs: impl IntoIterator<Item = DocId>) -> Box<dyn Compiled> {
         let mut set = BitSet::with_max_value(self.segment.max_doc());
         for doc in docs {
             set.insert(doc);
@@ -175,21 +189,23 @@ impl SplitCompiler<'_> {
             return Ok(exists(&field));
         }
         match &field {
-            IndexedField::Number(number) => {
-                self.number(*number, typed::edge(lower)?, typed::edge(upper)?)
-            }
+            IndexedField::Number(number) => self.number(
+                *number,
+                typed::integer_bound(lower)?,
+                typed::integer_bound(upper)?,
+            ),
             IndexedField::Text(place) if !place.is_document() => Err(SearchError::Invalid(
                 String::from("a range needs a field: all text has no order"),
             )),
             IndexedField::Exact(place) => {
-                let word = |value: &Scalar| place.word(&typed::text(value));
+                let word = |value: &Scalar| place.word_term(&typed::to_text(value));
                 Ok(column_range(
                     lower.as_ref().map(word),
                     upper.as_ref().map(word),
                 ))
             }
             IndexedField::Text(place) | IndexedField::Keyword(place) => {
-                typed::ranges(place, lower, upper).map(any)
+                typed::range_queries(place, lower, upper).map(any)
             }
         }
     }
@@ -215,30 +231,33 @@ impl SplitCompiler<'_> {
     /// Finds a range of offsets by binary search, because offsets ascend in an index split.
     fn offsets(&self, lower: Bound<i64>, upper: Bound<i64>) -> Result<Box<dyn Compiled>> {
         let from = match lower {
-            Bound::Included(bound) => first_past(self.segment, |offset| offset >= bound)?,
-            Bound::Excluded(bound) => first_past(self.segment, |offset| offset > bound)?,
+            Bound::Included(bound) => first_matching_doc(self.segment, |offset| offset >= bound)?,
+            Bound::Excluded(bound) => first_matching_doc(self.segment, |offset| offset > bound)?,
             Bound::Unbounded => 0,
         };
         let to = match upper {
-            Bound::Included(bound) => first_past(self.segment, |offset| offset > bound)?,
-            Bound::Excluded(bound) => first_past(self.segment, |offset| offset >= bound)?,
+            Bound::Included(bound) => first_matching_doc(self.segment, |offset| offset > bound)?,
+            Bound::Excluded(bound) => first_matching_doc(self.segment, |offset| offset >= bound)?,
             Bound::Unbounded => self.segment.max_doc(),
         };
-        Ok(self.docs(from..to.max(from)))
+        Ok(self.match_docs(from..to.max(from)))
     }
 }
 
-/// Finds the first document in `segment` whose Kafka offset satisfies `is_past`. Returns the segment's document count
+/// Finds the first document in `segment` whose Kafka offset satisfies `predicate`. Returns the segment's document count
 /// if there is none. Fails if the offset column cannot be read.
 ///
-/// This is a binary search, so `is_past` must also hold for all later offsets.
-pub fn first_past(segment: &SegmentReader, is_past: impl Fn(i64) -> bool) -> Result<DocId> {
+/// This is a binary search, so `predicate` must also hold for all later offsets.
+pub fn first_matching_doc(
+    segment: &SegmentReader,
+    predicate: impl Fn(i64) -> bool,
+) -> Result<DocId> {
     let offsets = segment.fast_fields().i64("offset");
-    let offsets = offsets.map_err(|error| failed(&error))?.values;
+    let offsets = offsets.map_err(|error| to_search_error(&error))?.values;
     let (mut low, mut high) = (0, segment.max_doc());
     while low < high {
         let middle = low.midpoint(high);
-        if is_past(offsets.get_val(middle)) {
+        if predicate(offsets.get_val(middle)) {
             high = middle;
         } else {
             low = middle + 1;
@@ -258,10 +277,10 @@ fn exists(field: &IndexedField) -> Box<dyn Compiled> {
     let long = |mark: &str| term(Term::from_field_text(FIELDS.long, mark));
     match field {
         IndexedField::Text(place) | IndexedField::Keyword(place) if place.is_document() => {
-            let path = place.long().unwrap_or_default();
+            let path = place.long_value_term().unwrap_or_default();
             any(vec![column(place.column()), long(&path)])
         }
-        IndexedField::Exact(place) if place.indexed() == FIELDS.key => {
+        IndexedField::Exact(place) if place.schema_field() == FIELDS.key => {
             any(vec![column(place.column()), long(LONG_KEY)])
         }
         IndexedField::Exact(place) => column(place.column()),

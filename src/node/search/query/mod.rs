@@ -22,9 +22,9 @@ use super::request::{Operator, Query};
 use super::results::SearchError;
 
 pub use self::docs::DocsQuery;
-pub use self::expand::{pattern, wildcard};
+pub use self::expand::{compile_regex, wildcard};
 pub use self::indexed_field::IndexedField;
-pub use self::leaf::{first_past, words_of};
+pub use self::leaf::{first_matching_doc, words_of};
 
 /// Maximum nesting of queries.
 const DEEPEST: usize = 64;
@@ -47,12 +47,12 @@ struct SplitCompiler<'a> {
 type Result<T> = std::result::Result<T, SearchError>;
 
 impl Compiler {
-    /// Creates a query compiler for one partition. `until` is the deadline of the search.
-    pub fn new(partition: u32, until: Instant) -> Self {
+    /// Creates a query compiler for a search of one partition that must finish by `deadline`.
+    pub fn new(partition: u32, deadline: Instant) -> Self {
         Self {
             partition,
             patterns: Patterns::default(),
-            until,
+            until: deadline,
         }
     }
 
@@ -69,7 +69,7 @@ impl Compiler {
 }
 
 /// Converts a tantivy error to the matching search error.
-pub fn failed(error: &TantivyError) -> SearchError {
+pub fn to_search_error(error: &TantivyError) -> SearchError {
     match error {
         TantivyError::InvalidArgument(what) => SearchError::Invalid(what.clone()),
         disk @ (TantivyError::IoError(_)
@@ -132,7 +132,7 @@ impl SplitCompiler<'_> {
                 }
                 Ok(Box::new(BoostQuery::new(self.query(query, deeper)?, *by)))
             }
-            leaf => self.leaf(leaf),
+            leaf => self.compile_leaf(leaf),
         }
     }
 

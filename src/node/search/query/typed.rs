@@ -14,7 +14,7 @@ use super::Result;
 use super::indexed_field::FieldPath;
 use super::leaf::column_range;
 use crate::node::search::index::date;
-use crate::node::search::request::{Scalar, limit};
+use crate::node::search::request::{Scalar, bound_value};
 use crate::node::search::results::SearchError;
 
 /// A value as it is indexed.
@@ -27,7 +27,7 @@ pub enum TypedValue {
 
 impl TypedValue {
     fn term(self, place: &FieldPath) -> Term {
-        let mut term = place.bare();
+        let mut term = place.term_without_value();
         match self {
             Self::Number(number) => match number.normalize() {
                 NumericalValue::I64(number) => term.append_type_and_fast_value(number),
@@ -40,9 +40,9 @@ impl TypedValue {
         term
     }
 
-    /// Builds a search query for the records that have this value in a field. `place` is the path of that field.
-    pub fn query(self, place: &FieldPath) -> Box<dyn Compiled> {
-        let term = self.term(place);
+    /// Builds a search query for the records that have this value at `field_path`.
+    pub fn query(self, field_path: &FieldPath) -> Box<dyn Compiled> {
+        let term = self.term(field_path);
         match self {
             // The inverted index stores dates in seconds only, so this searches the column.
             Self::Date(_) => column_range(Bound::Included(term.clone()), Bound::Included(term)),
@@ -54,7 +54,7 @@ impl TypedValue {
 }
 
 /// Parses text as a number, as a boolean and as a date, and returns each result that is valid.
-pub fn of_text(text: &str) -> Vec<TypedValue> {
+pub fn parse_typed_values(text: &str) -> Vec<TypedValue> {
     let text = text.trim();
     let number = text.parse::<NumericalValue>().ok().filter(is_finite);
     let truth = text.parse().ok().map(TypedValue::Bool);
@@ -81,9 +81,9 @@ fn is_finite(number: &NumericalValue) -> bool {
 
 /// Returns every way to read a search query's `value` as a number, boolean or date, so that it can match fields of
 /// those types. For example, an integer yields both a number and a date in Unix milliseconds.
-pub fn of(value: &Scalar) -> Vec<TypedValue> {
+pub fn interpretations(value: &Scalar) -> Vec<TypedValue> {
     match value {
-        Scalar::Text(text) => of_text(text),
+        Scalar::Text(text) => parse_typed_values(text),
         Scalar::Integer(number) => {
             let own = TypedValue::Number(NumericalValue::I64(*number));
             std::iter::once(own).chain(ms(*number)).collect()
@@ -98,7 +98,7 @@ pub fn of(value: &Scalar) -> Vec<TypedValue> {
 }
 
 /// Formats a value as text. A date becomes its ms since the epoch.
-pub fn text(value: &Scalar) -> String {
+pub fn to_text(value: &Scalar) -> String {
     match value {
         Scalar::Text(text) => text.clone(),
         Scalar::Integer(number) | Scalar::Date(number) => number.to_string(),
@@ -109,8 +109,8 @@ pub fn text(value: &Scalar) -> String {
 
 /// Converts a query value to an integer, to compare it with a record's offset, partition or timestamp. Fails on a
 /// fraction, a boolean, or text that is neither an integer nor a date.
-pub fn whole(value: &Scalar) -> Result<i64> {
-    let invalid = || SearchError::Invalid(format!("{:?} is not a whole number", text(value)));
+pub fn to_integer(value: &Scalar) -> Result<i64> {
+    let invalid = || SearchError::Invalid(format!("{:?} is not a whole number", to_text(value)));
     match value {
         Scalar::Integer(number) | Scalar::Date(number) => Ok(*number),
         Scalar::Float(number) if number.fract() == 0.0 => Ok(*number as i64),
@@ -124,11 +124,11 @@ pub fn whole(value: &Scalar) -> Result<i64> {
 
 /// Converts the lower or upper bound of a range query to an integer bound. A date becomes ms since the Unix epoch.
 /// Fails if the value is neither a whole number nor a date.
-pub fn edge(edge: &Bound<Scalar>) -> Result<Bound<i64>> {
-    Ok(match edge {
+pub fn integer_bound(bound: &Bound<Scalar>) -> Result<Bound<i64>> {
+    Ok(match bound {
         Bound::Unbounded => Bound::Unbounded,
-        Bound::Included(value) => Bound::Included(whole(value)?),
-        Bound::Excluded(value) => Bound::Excluded(whole(value)?),
+        Bound::Included(value) => Bound::Included(to_integer(value)?),
+        Bound::Excluded(value) => Bound::Excluded(to_integer(value)?),
     })
 }
 
@@ -147,28 +147,28 @@ pub fn time_range(field: Field, lower: Bound<i64>, upper: Bound<i64>) -> Box<dyn
     column_range(lower.map(term), upper.map(term))
 }
 
-/// Builds the queries for values between `lower` and `upper` in the field that `place` names. A field can hold text,
+/// Builds the queries for values between `lower` and `upper` in the field at `field_path`. A field can hold text,
 /// numbers and dates, so there is one query for each of these types that both bounds convert to. Fails if there is no
 /// such type.
-pub fn ranges(
-    place: &FieldPath,
+pub fn range_queries(
+    field_path: &FieldPath,
     lower: &Bound<Scalar>,
     upper: &Bound<Scalar>,
 ) -> Result<Vec<Box<dyn Compiled>>> {
     let text = |value: &Scalar| match value {
-        Scalar::Text(text) => Some(place.word(text)),
+        Scalar::Text(text) => Some(field_path.word_term(text)),
         _ => None,
     };
     let date = |value: &Scalar| {
-        let mut values = of(value).into_iter();
+        let mut values = interpretations(value).into_iter();
         let date = values.find(|value| matches!(value, TypedValue::Date(_)))?;
-        Some(date.term(place))
+        Some(date.term(field_path))
     };
     // tantivy needs both ends to have the same type. If one is a float, both are floats.
-    let mut numbers = [lower, upper].into_iter().filter_map(limit);
+    let mut numbers = [lower, upper].into_iter().filter_map(bound_value);
     let are_whole = numbers.all(|value| matches!(number(value), Some(NumericalValue::I64(_))));
     let number = |value: &Scalar| {
-        let mut term = place.bare();
+        let mut term = field_path.term_without_value();
         match number(value)? {
             NumericalValue::I64(number) if are_whole => term.append_type_and_fast_value(number),
             NumericalValue::I64(number) => term.append_type_and_fast_value(number as f64),
@@ -184,7 +184,7 @@ pub fn ranges(
     ];
     let ranges: Vec<Box<dyn Compiled>> = ranges.into_iter().flatten().collect();
     if ranges.is_empty() {
-        let values = [limit(lower), limit(upper)];
+        let values = [bound_value(lower), bound_value(upper)];
         return Err(SearchError::Invalid(no_range(values).to_owned()));
     }
     Ok(ranges)
@@ -203,10 +203,12 @@ fn no_range(ends: [Option<&Scalar>; 2]) -> &'static str {
 }
 
 fn number(value: &Scalar) -> Option<NumericalValue> {
-    of(value).into_iter().find_map(|value| match value {
-        TypedValue::Number(number) => Some(number),
-        TypedValue::Bool(_) | TypedValue::Date(_) => None,
-    })
+    interpretations(value)
+        .into_iter()
+        .find_map(|value| match value {
+            TypedValue::Number(number) => Some(number),
+            TypedValue::Bool(_) | TypedValue::Date(_) => None,
+        })
 }
 
 /// A query for the values from `lower` to `upper`, which `term` converts to terms of one type.

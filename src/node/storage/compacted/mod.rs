@@ -117,15 +117,15 @@ impl LogView {
         last.map_or(self.log_start, |segment| segment.end_offset)
     }
 
-    /// Adds `new`, a segment written by log compaction. Removes and returns the older compacted segments that end
-    /// within its offset range.
-    pub fn compact(&mut self, new: Segment) -> Vec<Segment> {
+    /// Adds a segment written by log compaction. Removes and returns the older compacted segments that end within its
+    /// offset range.
+    pub fn add_compacted_segment(&mut self, new_segment: Segment) -> Vec<Segment> {
         let is_replaced = |old: &mut Segment| {
-            new.base_offset < old.end_offset && old.end_offset <= new.end_offset
+            new_segment.base_offset < old.end_offset && old.end_offset <= new_segment.end_offset
         };
         let replaced = self.compacted.extract_if(.., is_replaced).collect();
-        let at = (self.compacted).partition_point(|old| old.end_offset <= new.base_offset);
-        self.compacted.insert(at, new);
+        let at = (self.compacted).partition_point(|old| old.end_offset <= new_segment.base_offset);
+        self.compacted.insert(at, new_segment);
         replaced
     }
 
@@ -173,10 +173,10 @@ impl GroupLog {
         };
     }
 
-    /// Returns the size in bytes at which this log rolls a segment. That is `wanted`, the topic's segment size, capped
-    /// at the node-wide segment size.
-    pub fn segment_bytes(&self, wanted: u64) -> u64 {
-        wanted.min(self.shared().segment_bytes)
+    /// Returns the size in bytes at which this log rolls a segment: `topic_segment_bytes`, capped at the node-wide
+    /// segment size.
+    pub fn segment_bytes(&self, topic_segment_bytes: u64) -> u64 {
+        topic_segment_bytes.min(self.shared().segment_bytes)
     }
 
     /// Returns this replica's compaction progress as two offsets. Records before the first offset are compacted.
@@ -188,7 +188,7 @@ impl GroupLog {
 
     /// Returns a version number that grows each time compaction rewrites the part of the log that `offsets` covers. It
     /// is 0 if that part was never compacted.
-    pub fn last_compaction(&self, offsets: &Range<i64>) -> u64 {
+    pub fn compaction_version(&self, offsets: &Range<i64>) -> u64 {
         let view = &self.inner.lock().view;
         let overlaps =
             |one: &&Segment| one.base_offset < offsets.end && one.end_offset > offsets.start;
@@ -199,16 +199,16 @@ impl GroupLog {
     /// Returns the end offset and size of the part of the log that is ready for compaction. That part ends before the
     /// first segment that is not ready.
     ///
-    /// A segment is ready if it accepts no more appends, ends at or before `stable` (the last stable offset), and has
-    /// no timestamp after `newest` (Unix time in ms).
-    pub fn dirty(&self, newest: i64, stable: i64) -> DirtyLog {
+    /// A segment is ready if it accepts no more appends, ends at or before `last_stable_offset`, and has no timestamp
+    /// after `max_timestamp` (Unix time in ms).
+    pub fn compactable_part(&self, max_timestamp: i64, last_stable_offset: i64) -> DirtyLog {
         let segment_bytes = self.shared().segment_bytes;
         let view = &self.inner.lock().view;
         let from = view.compacted_end();
         let can_compact = |segment: &&Segment| {
             view.ends_sealed_segment(segment.last.index, segment_bytes)
-                && segment.end_offset <= stable
-                && segment.max_timestamp <= newest
+                && segment.end_offset <= last_stable_offset
+                && segment.max_timestamp <= max_timestamp
         };
         let mut found = DirtyLog {
             upto: from,
@@ -230,15 +230,15 @@ impl GroupLog {
     }
 
     /// Adds a compacted segment to this log or trims old ones, as `change` specifies. Readers see the result at once,
-    /// and the disk write is queued. `visible` is the caller's lock on this log's in-memory state. Fails if the storage
-    /// has stopped.
+    /// and the disk write is queued. `log_guard` is the caller's lock on this log's in-memory state. Fails if the
+    /// storage has stopped.
     pub fn change_compacted(
         &self,
-        mut visible: MutexGuard<'_, VisibleLog>,
+        mut log_guard: MutexGuard<'_, VisibleLog>,
         change: LogChange,
     ) -> io::Result<()> {
-        visible.change(&change)?;
-        let op = self.op(&mut visible, vec![change], None);
+        log_guard.apply_change(&change)?;
+        let op = self.build_write_op(&mut log_guard, vec![change], None);
         self.shared().queue.push(op, Urgency::Now)
     }
 }
@@ -277,11 +277,14 @@ mod tests {
     fn a_new_compacted_segment_replaces_older_ones_that_lie_within_its_offset_range() {
         let mut view = LogView::default();
         for (number, base, end) in [(1, 0, 10), (2, 10, 20), (3, 20, 30)] {
-            assert_eq!(view.compact(segment(number, base, end)), []);
+            assert_eq!(view.add_compacted_segment(segment(number, base, end)), []);
         }
-        assert_eq!(numbers(&view.compact(segment(4, 0, 15))), [1]);
+        assert_eq!(numbers(&view.add_compacted_segment(segment(4, 0, 15))), [1]);
         assert_eq!(numbers(&view.compacted), [4, 2, 3]);
-        assert_eq!(numbers(&view.compact(segment(5, 15, 40))), [2, 3]);
+        assert_eq!(
+            numbers(&view.add_compacted_segment(segment(5, 15, 40))),
+            [2, 3]
+        );
         assert_eq!(numbers(&view.compacted), [4, 5]);
         assert_eq!((view.first_offset(), view.compacted_end()), (0, 40));
     }
@@ -289,8 +292,8 @@ mod tests {
     #[test]
     fn the_last_compacted_segment_is_not_deleted_while_it_overlaps_the_raft_log() {
         let mut view = LogView::default();
-        view.compact(segment(1, 0, 10));
-        view.compact(segment(2, 10, 20));
+        view.add_compacted_segment(segment(1, 0, 10));
+        view.add_compacted_segment(segment(2, 10, 20));
         assert!(view.trim_compacted(9, 5).is_empty());
         assert_eq!(numbers(&view.trim_compacted(30, 0)), [1]);
         assert_eq!((view.first_offset(), view.tombstones_upto), (10, 5));

@@ -12,57 +12,61 @@ use crate::node::storage::view::Segment;
 use crate::protocol::records::BatchHeader;
 
 impl Reader<'_> {
-    /// Reads record batches from the compacted segments into `selected`, starting at offset `from`. Returns the offset
-    /// at which the caller continues in the uncompacted part of the log. Fails if a segment is damaged or cannot be
-    /// read.
-    pub fn compacted_batches(&self, from: i64, selected: &mut BatchCollector) -> io::Result<i64> {
-        let (segments, end) = self.compacted(from..i64::MAX);
-        let mut next = from;
+    /// Reads record batches from the compacted segments into `collector`, starting at offset `start_offset`. Returns
+    /// the offset at which the caller continues in the uncompacted part of the log. Fails if a segment is damaged or
+    /// cannot be read.
+    pub fn compacted_batches(
+        &self,
+        start_offset: i64,
+        collector: &mut BatchCollector,
+    ) -> io::Result<i64> {
+        let (segments, end) = self.compacted(start_offset..i64::MAX);
+        let mut next = start_offset;
         for segment in segments {
-            if selected.full {
+            if collector.full {
                 break;
             }
-            selected.skip_to(next);
+            collector.skip_to(next);
             let mut row = self.first_row(&segment, next)?;
-            while row <= segment.last.index && !selected.full {
-                let rows = self.compacted_rows(&segment, row, selected.left())?;
+            while row <= segment.last.index && !collector.full {
+                let rows = self.compacted_rows(&segment, row, collector.remaining_bytes())?;
                 row += rows.len() as u64;
-                selected.take(self.log.id, self.blocks(&segment, rows)?)?;
+                collector.add_batches(self.log.id, self.blocks(&segment, rows)?)?;
             }
             next = segment.end_offset;
         }
-        let next = end.max(from);
-        selected.skip_to(next);
+        let next = end.max(start_offset);
+        collector.skip_to(next);
         Ok(next)
     }
 
-    /// Passes the header of each compacted batch in `offsets` to `is_last`, in order, until that returns true. `wanted`
-    /// speeds up searches by time: it gets the largest timestamp of several adjacent batches, and returns false to skip
-    /// them all.
+    /// Passes the header of each compacted batch in `offsets` to `should_stop`, in order, until that returns true.
+    /// `timestamp_filter` speeds up searches by time: it gets the largest timestamp of several adjacent batches, and
+    /// returns false to skip them all.
     ///
     /// Returns the part of `offsets` that is not compacted, which the caller must read from the Raft log. Fails if a
     /// segment is damaged or cannot be read.
     pub fn scan_compacted(
         &self,
         offsets: &Range<i64>,
-        wanted: impl Fn(i64) -> bool,
-        mut is_last: impl FnMut(&BatchHeader) -> bool,
+        timestamp_filter: impl Fn(i64) -> bool,
+        mut should_stop: impl FnMut(&BatchHeader) -> bool,
     ) -> io::Result<Range<i64>> {
         let (segments, end) = self.compacted(offsets.clone());
         let later = end.max(offsets.start)..offsets.end;
         let mut next = offsets.start;
         for segment in segments {
             let mut row = self.first_row(&segment, next)?;
-            while wanted(segment.max_timestamp) && row <= segment.last.index {
+            while timestamp_filter(segment.max_timestamp) && row <= segment.last.index {
                 let rows = self.compacted_rows(&segment, row, 0)?;
                 row += rows.len() as u64;
-                if !rows.iter().any(|row| wanted(row.max_timestamp)) {
+                if !rows.iter().any(|row| timestamp_filter(row.max_timestamp)) {
                     continue;
                 }
                 for header in self.headers(&segment, rows)? {
                     let is_inside =
                         header.last_offset() >= next && header.base_offset < offsets.end;
-                    if is_inside && is_last(&header) {
+                    if is_inside && should_stop(&header) {
                         return Ok(later);
                     }
                 }
@@ -73,8 +77,8 @@ impl Reader<'_> {
     }
 
     fn headers(&self, segment: &Segment, rows: Vec<IndexRow>) -> io::Result<Vec<BatchHeader>> {
-        let pieces = self.blocks(segment, rows)?.data();
-        let batches = pieces.iter().flat_map(|piece| batches::walk(piece));
+        let pieces = self.blocks(segment, rows)?.into_batch_buffers();
+        let batches = pieces.iter().flat_map(|piece| batches::iter_batches(piece));
         let headers = batches.map(|batch| batch.map(|batch| batch.header));
         headers.collect()
     }
@@ -104,7 +108,9 @@ impl Reader<'_> {
 
     fn row(&self, segment: &Segment, index: u64) -> io::Result<IndexRow> {
         let (id, directory) = (self.log.id, &self.log.directory);
-        let rows = self.files()?.rows(id, directory, segment, index, 1)?;
+        let rows = self
+            .file_cache()?
+            .read_rows(id, directory, segment, index, 1)?;
         Ok(rows[0])
     }
 
@@ -119,7 +125,9 @@ impl Reader<'_> {
         const AT_ONCE: u64 = 16;
         let count = (segment.last.index + 1 - from).min(AT_ONCE);
         let (id, directory) = (self.log.id, &self.log.directory);
-        let mut rows = self.files()?.rows(id, directory, segment, from, count)?;
+        let mut rows = self
+            .file_cache()?
+            .read_rows(id, directory, segment, from, count)?;
         let mut bytes = 0;
         let fitting = rows.iter().take_while(|row| {
             bytes += row.length as usize;
@@ -130,7 +138,9 @@ impl Reader<'_> {
     }
 
     fn blocks(&self, segment: &Segment, rows: Vec<IndexRow>) -> io::Result<ConsecutiveEntries> {
-        let data = self.files()?.data(&self.log.directory, segment, &rows)?;
+        let data = self
+            .file_cache()?
+            .read_payloads(&self.log.directory, segment, &rows)?;
         Ok(ConsecutiveEntries {
             rows,
             bytes: EntryBytes::Together(data, BTreeMap::new()),

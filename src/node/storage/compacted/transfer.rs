@@ -33,7 +33,7 @@ pub struct CompactedSegments {
 
 impl CompactedSegments {
     /// Converts these compacted segments into the `LogChange` operations that add them to a log.
-    pub fn changes(self) -> impl Iterator<Item = LogChange> {
+    pub fn into_changes(self) -> impl Iterator<Item = LogChange> {
         let trim = LogChange::TrimCompacted {
             log_start: 0,
             tombstones_upto: self.tombstones_upto,
@@ -56,14 +56,14 @@ pub struct CopiedFile {
 impl CopiedFile {
     /// Writes a chunk received from another replica at byte `position`, and syncs the file after its last chunk. Fails
     /// if the disk is out of space, or if the write or the sync fails.
-    pub fn write(&self, piece: &[u8], position: u64) -> io::Result<()> {
-        let (capacity, length) = (self.file.capacity(), piece.len() as u64);
-        if length > capacity.above_reserve() {
+    pub fn write(&self, chunk: &[u8], position: u64) -> io::Result<()> {
+        let (capacity, length) = (self.file.capacity(), chunk.len() as u64);
+        if length > capacity.bytes_above_reserve() {
             return Err(no_space());
         }
-        self.file.write_at(piece, position)?;
-        capacity.wrote(length);
-        if position + piece.len() as u64 >= self.length {
+        self.file.write_at(chunk, position)?;
+        capacity.record_write(length);
+        if position + chunk.len() as u64 >= self.length {
             self.file.sync()?;
         }
         Ok(())
@@ -108,23 +108,28 @@ impl GroupLog {
         Ok(piece.freeze())
     }
 
-    /// Creates empty local files into which another replica's compacted segments can be copied. `of` describes those
-    /// segments. Returns the same description with locally assigned file numbers, and the files to fill.
+    /// Creates empty local files into which another replica's compacted segments can be copied. `source_segments`
+    /// describes those segments. Returns the same description with locally assigned file numbers, and the files to
+    /// fill.
     ///
     /// Does blocking I/O. Fails if the disk is out of space, a segment ends before it starts, or a file cannot be
     /// created.
     pub fn create_copy(
         &self,
-        of: CompactedSegments,
+        source_segments: CompactedSegments,
     ) -> io::Result<(CompactedSegments, Vec<CopiedFile>)> {
         let shared = self.shared();
-        let bytes: u64 = of.segments.iter().map(|segment| segment.bytes).sum();
-        if bytes > shared.disk.capacity.above_reserve() {
+        let bytes: u64 = source_segments
+            .segments
+            .iter()
+            .map(|segment| segment.bytes)
+            .sum();
+        if bytes > shared.disk.capacity.bytes_above_reserve() {
             return Err(no_space());
         }
         shared.disk.create_dir(&self.inner.directory)?;
         shared.disk.sync_dir("groups")?;
-        let (mut copy, mut copied) = (of, Vec::new());
+        let (mut copy, mut copied) = (source_segments, Vec::new());
         for segment in &mut copy.segments {
             if segment.last.index < segment.first {
                 return Err(damaged(
@@ -132,7 +137,7 @@ impl GroupLog {
                 ));
             }
             let sent = files(segment);
-            segment.number = shared.next_number();
+            segment.number = shared.next_segment_number();
             for ((name, length), (own, _)) in sent.into_iter().zip(files(segment)) {
                 let file = shared
                     .disk
@@ -156,13 +161,13 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Cleans up after compacted segments were copied from another replica. `copy` lists the copied segments; those
-    /// that did not become part of this log are deleted. Does blocking I/O. Fails if a file cannot be deleted.
-    pub fn discard_unused(&self, copy: &CompactedSegments) -> io::Result<()> {
+    /// Deletes the compacted segments that were copied from another replica but did not become part of this log. Does
+    /// blocking I/O. Fails if a file cannot be deleted.
+    pub fn discard_unused(&self, copied_segments: &CompactedSegments) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.staged = None;
         let is_used = |segment: &&Segment| visible.view.compacted.contains(segment);
-        let unused: Vec<_> = (copy.segments.iter())
+        let unused: Vec<_> = (copied_segments.segments.iter())
             .filter(|segment| !is_used(segment))
             .flat_map(files)
             .collect();
@@ -185,6 +190,9 @@ fn no_space() -> io::Error {
 fn files(segment: &Segment) -> [(String, u64); 2] {
     [
         (segment.data_file(), segment.bytes),
-        (segment.row_file(), segment.rows() * ROW as u64),
+        (
+            segment.index_file_name(),
+            segment.entry_count() * ROW as u64,
+        ),
     ]
 }

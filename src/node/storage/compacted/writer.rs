@@ -44,15 +44,15 @@ struct OpenSegment {
 }
 
 impl<'a> CompactedWriter<'a> {
-    /// Creates a writer for the segments that result from compacting `log`. The first segment starts at offset `from`.
-    /// `segment_bytes` is the target size of each segment; pass the topic's `segment.bytes`.
-    pub fn new(log: &'a GroupLog, from: i64, segment_bytes: u64) -> Self {
+    /// Creates a writer for the segments that result from compacting `log`, beginning at `start_offset`.
+    /// `segment_bytes` is the target size of each segment.
+    pub fn new(log: &'a GroupLog, start_offset: i64, segment_bytes: u64) -> Self {
         Self {
             segment_bytes: segment_bytes.max(MIN_BYTES),
             log,
             resets: log.inner.lock().resets,
-            written_upto: from,
-            covered_upto: from,
+            written_upto: start_offset,
+            covered_upto: start_offset,
             block: BytesMut::new(),
             max_timestamp: -1,
             open: None,
@@ -60,20 +60,20 @@ impl<'a> CompactedWriter<'a> {
     }
 
     /// Writes `batches`, which survived compaction, to the new segments. `max_timestamp` is their largest timestamp.
-    /// `upto` is the offset that compaction has reached (exclusive), counting the records that it removed.
+    /// `end_offset` is the offset that compaction has reached (exclusive), counting the records that it removed.
     ///
     /// Fails if a segment cannot be written, or if the log was reset or removed since this writer was created.
-    pub fn add(&mut self, batches: &[u8], max_timestamp: i64, upto: i64) -> io::Result<()> {
-        if upto - self.written_upto > MAX_OFFSETS {
-            self.write_gap(upto)?;
+    pub fn add(&mut self, batches: &[u8], max_timestamp: i64, end_offset: i64) -> io::Result<()> {
+        if end_offset - self.written_upto > MAX_OFFSETS {
+            self.write_gap(end_offset)?;
         }
         self.block.extend_from_slice(batches);
         self.max_timestamp = self.max_timestamp.max(max_timestamp);
-        self.covered_upto = upto;
+        self.covered_upto = end_offset;
         if (self.block.len() as u64) < BLOCK.min(self.log.shared().segment_bytes) {
             return Ok(());
         }
-        self.write_block(upto)?;
+        self.write_block(end_offset)?;
         let is_full =
             |open: &OpenSegment| open.segment.bytes >= open.max_bytes.min(self.segment_bytes);
         if self.open.as_ref().is_some_and(is_full) {
@@ -82,13 +82,13 @@ impl<'a> CompactedWriter<'a> {
         Ok(())
     }
 
-    /// Finishes the compaction: writes the buffered batches and closes the last segment at offset `upto`. Also stores
-    /// `tombstones_upto`, the offset before which tombstones have been removed.
+    /// Finishes the compaction: writes the buffered batches and closes the last segment at offset `end_offset`. Also
+    /// stores `tombstones_upto`, the offset before which tombstones have been removed.
     ///
     /// Fails if a segment cannot be written, or if the log was reset or removed in the meantime.
-    pub fn finish(mut self, upto: i64, tombstones_upto: i64) -> io::Result<()> {
-        if upto > self.written_upto {
-            self.write_block(upto)?;
+    pub fn finish(mut self, end_offset: i64, tombstones_upto: i64) -> io::Result<()> {
+        if end_offset > self.written_upto {
+            self.write_block(end_offset)?;
         }
         self.seal()?;
         self.change(LogChange::TrimCompacted {
@@ -134,7 +134,11 @@ impl<'a> CompactedWriter<'a> {
             .segment
             .add_block(number, &block, offsets, self.max_timestamp);
         row.encode(self.log.inner.id, &mut open.rows);
-        self.log.shared().disk.capacity.wrote(block.len() as u64);
+        self.log
+            .shared()
+            .disk
+            .capacity
+            .record_write(block.len() as u64);
         (self.written_upto, self.max_timestamp) = (upto, -1);
         Ok(())
     }
@@ -153,7 +157,7 @@ impl<'a> CompactedWriter<'a> {
     fn sync(&self, open: &OpenSegment) -> io::Result<()> {
         let (disk, directory) = (&self.log.shared().disk, &self.log.inner.directory);
         open.data.sync()?;
-        let rows = disk.create(&format!("{directory}/{}", open.segment.row_file()))?;
+        let rows = disk.create(&format!("{directory}/{}", open.segment.index_file_name()))?;
         rows.write_at(&open.rows, 0)?;
         rows.sync()?;
         disk.sync_dir(directory)?;
@@ -164,23 +168,23 @@ impl<'a> CompactedWriter<'a> {
 
 impl Segment {
     /// Updates this compacted segment's metadata for an appended `block` of record batches, and returns the segment
-    /// index row that locates the block. `number` counts the segment's blocks from 0. `offsets` is the number of
-    /// offsets that the block spans.
+    /// index row that locates the block. `block_index` counts the segment's blocks from 0. `offset_count` is the number
+    /// of offsets that the block spans.
     pub fn add_block(
         &mut self,
-        number: u64,
+        block_index: u64,
         block: &[u8],
-        offsets: u32,
+        offset_count: u32,
         max_timestamp: i64,
     ) -> IndexRow {
         let row = IndexRow {
             at: LogPosition {
                 term: 0,
-                index: self.first + number,
+                index: self.first + block_index,
             },
             kind: EntryKind::Data,
             base_offset: self.end_offset,
-            records: offsets,
+            records: offset_count,
             max_timestamp,
             position: self.bytes,
             length: block.len() as u32,
@@ -205,7 +209,7 @@ impl Drop for CompactedWriter<'_> {
 
 /// Deletes the files of a segment that did not become part of the log.
 fn remove_files(log: &GroupLog, segment: &Segment) {
-    for name in [segment.data_file(), segment.row_file()] {
+    for name in [segment.data_file(), segment.index_file_name()] {
         let path = format!("{}/{name}", log.inner.directory);
         if let Err(error) = log.shared().disk.remove(&path) {
             tracing::warn!(%error, "cannot delete an unfinished segment");
@@ -217,7 +221,7 @@ fn remove_files(log: &GroupLog, segment: &Segment) {
 /// space above the reserve, so that the next one can follow when old segments are deleted.
 fn create(log: &GroupLog, base_offset: i64) -> io::Result<OpenSegment> {
     let shared = log.shared();
-    let max_bytes = (shared.disk.capacity.above_reserve() / 2).min(shared.segment_bytes);
+    let max_bytes = (shared.disk.capacity.bytes_above_reserve() / 2).min(shared.segment_bytes);
     if max_bytes < MIN_BYTES.min(shared.segment_bytes) {
         let what = "the disk is too full for compaction";
         return Err(io::Error::new(io::ErrorKind::StorageFull, what));
@@ -225,7 +229,7 @@ fn create(log: &GroupLog, base_offset: i64) -> io::Result<OpenSegment> {
     let first = base_offset as u64;
     let segment = Segment {
         first,
-        number: shared.next_number(),
+        number: shared.next_segment_number(),
         last: LogPosition {
             term: 0,
             index: first,

@@ -63,13 +63,13 @@ impl Capacity {
     }
 
     /// Reduces the remaining disk quota by `bytes`, after a write to a segment file.
-    pub fn wrote(&self, bytes: u64) {
+    pub fn record_write(&self, bytes: u64) {
         self.quota_left.fetch_sub(bytes as i64, Ordering::Relaxed);
         self.update();
     }
 
     /// Number of bytes that can be written without exceeding the quota or filling the file system.
-    pub fn left(&self) -> i64 {
+    pub fn remaining_bytes(&self) -> i64 {
         // If the file system does not report its free space, writes are allowed until one fails.
         let free = disk_space(&self.root).map_or(i64::MAX, |space| space.free as i64);
         free.min(self.quota_left.load(Ordering::Relaxed))
@@ -77,8 +77,8 @@ impl Capacity {
 
     /// Returns the number of bytes that can still be written without using the space reserved for Raft votes and
     /// metadata.
-    pub fn above_reserve(&self) -> u64 {
-        u64::try_from(self.left() - RESERVE).unwrap_or(0)
+    pub fn bytes_above_reserve(&self) -> u64 {
+        u64::try_from(self.remaining_bytes() - RESERVE).unwrap_or(0)
     }
 
     /// The size of the file system in bytes. Fails if the file system does not report its size.
@@ -95,7 +95,7 @@ impl Capacity {
     }
 
     fn update(&self) {
-        let now = match self.left() {
+        let now = match self.remaining_bytes() {
             ..RESERVE => SpaceLevel::Reserve,
             RESERVE..LOW => SpaceLevel::Low,
             _ => SpaceLevel::Enough,
@@ -149,7 +149,7 @@ mod tests {
         );
         capacity.measure().unwrap();
         assert_eq!(space(), SpaceLevel::Low);
-        capacity.wrote(RESERVE as u64);
+        capacity.record_write(RESERVE as u64);
         assert_eq!(space(), SpaceLevel::Reserve);
         quota(2 * LOW);
         capacity.measure().unwrap();

@@ -33,7 +33,7 @@ impl DirectFile {
     /// support direct I/O.
     ///
     /// Direct I/O writes whole blocks, so this loads the partial block before `end`. Fails if that read fails.
-    pub fn over(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
+    pub fn reopen(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
         let Some(direct) = open_direct(&file.disk.full(&file.path)) else {
             return Ok(None);
         };
@@ -57,10 +57,14 @@ impl DirectFile {
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
         // A power loss can destroy the whole first sector of the append, not only the new bytes.
         let changed = self.end - self.end % SECTOR..self.end + length as u64;
-        self.disk.faults.before(DiskOperation::Write, &self.path)?;
         self.disk
-            .update_ledger(|ledger| ledger.writing(&self.path, changed))?;
-        self.disk.faults.before(DiskOperation::Sync, &self.path)?;
+            .faults
+            .inject_before(DiskOperation::Write, &self.path)?;
+        self.disk
+            .update_ledger(|ledger| ledger.record_write(&self.path, changed))?;
+        self.disk
+            .faults
+            .inject_before(DiskOperation::Sync, &self.path)?;
         for slice in slices {
             self.fill_buffer(slice)?;
         }
@@ -69,7 +73,7 @@ impl DirectFile {
             return Ok(());
         }
         self.disk
-            .update_ledger(|ledger| ledger.synced(&self.path, self.file.metadata()?.len()))
+            .update_ledger(|ledger| ledger.record_sync(&self.path, self.file.metadata()?.len()))
     }
 
     /// Position of the next byte in the buffer: after the durable bytes of the current block and
@@ -145,7 +149,7 @@ mod tests {
         let file = disk.create("wal.log").unwrap();
         file.write_at(&vec![7; 4 << 20], 0).unwrap();
         let mut expected = vec![7; header];
-        let Some(mut direct) = DirectFile::over(&file, header as u64).unwrap() else {
+        let Some(mut direct) = DirectFile::reopen(&file, header as u64).unwrap() else {
             return;
         };
         for (number, size) in sizes.iter().enumerate() {
@@ -156,7 +160,7 @@ mod tests {
                 .unwrap();
             expected.extend(&piece);
             if number % 3 == 2 {
-                direct = DirectFile::over(&file, expected.len() as u64)
+                direct = DirectFile::reopen(&file, expected.len() as u64)
                     .unwrap()
                     .unwrap();
             }

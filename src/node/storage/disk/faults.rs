@@ -124,29 +124,30 @@ mod planted {
         /// skipped. If the file is missing, no faults are injected.
         pub fn of_directory(root: &Path) -> Self {
             let text = std::fs::read_to_string(root.join("faults")).unwrap_or_default();
-            Self::planned(FaultPlan::parse(&text))
+            Self::from_plan(FaultPlan::parse(&text))
         }
 
         /// Creates an injector of the disk faults in `plan`.
-        pub fn planned(plan: FaultPlan) -> Self {
+        pub fn from_plan(plan: FaultPlan) -> Self {
             Self {
                 plan,
                 seen: Mutex::default(),
             }
         }
 
-        /// Simulates the disk fault that a test has configured for the operation `what` on `path`: blocks for a delay,
-        /// or returns an I/O error. Returns `Ok` if the operation may proceed. Call this before each disk operation.
-        pub fn before(&self, what: DiskOperation, path: &str) -> io::Result<()> {
-            if what == DiskOperation::Read && !path.starts_with("groups/") {
+        /// Simulates the disk fault that a test has configured for this `kind` of operation on `path`: blocks for a
+        /// delay, or returns an I/O error. Returns `Ok` if the operation may proceed. Call this before each disk
+        /// operation.
+        pub fn inject_before(&self, kind: DiskOperation, path: &str) -> io::Result<()> {
+            if kind == DiskOperation::Read && !path.starts_with("groups/") {
                 return Ok(());
             }
             if let Some((delayed, by)) = self.plan.delay
-                && delayed == what
+                && delayed == kind
             {
                 std::thread::park_timeout(by);
             }
-            if what == DiskOperation::Read {
+            if kind == DiskOperation::Read {
                 return Ok(());
             }
             let mut seen = self.seen.lock().expect("no thread panics while it counts");
@@ -157,8 +158,8 @@ mod planted {
             let Some((operation, at, errno)) = self.plan.fail else {
                 return Ok(());
             };
-            seen.matching += u64::from(operation == what);
-            if operation == what && seen.matching == at {
+            seen.matching += u64::from(operation == kind);
+            if operation == kind && seen.matching == at {
                 return Err(io::Error::from_raw_os_error(errno));
             }
             Ok(())

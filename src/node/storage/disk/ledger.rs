@@ -86,7 +86,7 @@ impl Ledger {
 
     /// Starts tracking an existing file for power loss simulation, and treats its `length` bytes as synced. Does
     /// nothing if the file is already tracked. Fails if the ledger file cannot be written.
-    pub fn opened(&self, path: &str, length: u64) -> io::Result<()> {
+    pub fn track_existing(&self, path: &str, length: u64) -> io::Result<()> {
         let mut inner = self.inner();
         if inner.by_path.contains_key(path) {
             return Ok(());
@@ -96,20 +96,20 @@ impl Ledger {
 
     /// Records that the file `path` was created but its directory is not synced yet, so a simulated power loss may
     /// remove the file. Fails if the ledger file cannot be written.
-    pub fn created(&self, path: &str) -> io::Result<()> {
+    pub fn record_new_file(&self, path: &str) -> io::Result<()> {
         self.inner()
             .put(FileSyncState::new(path, NameState::Created, 0))
     }
 
     /// Records that the directory `path` was created but not synced yet, so a simulated power loss may remove it. Fails
     /// if the ledger file cannot be written.
-    pub fn directory_created(&self, path: &str) -> io::Result<()> {
-        self.created(path)
+    pub fn record_new_directory(&self, path: &str) -> io::Result<()> {
+        self.record_new_file(path)
     }
 
     /// Marks a byte range of the file `path` as unsynced, so that a simulated power loss can discard it. Call this
     /// before the write, in case the process is killed in between. Fails if the ledger file cannot be written.
-    pub fn writing(&self, path: &str, range: Range<u64>) -> io::Result<()> {
+    pub fn record_write(&self, path: &str, range: Range<u64>) -> io::Result<()> {
         self.inner().change(path, |slot| {
             let dirty = &slot.dirty;
             slot.dirty = if dirty.is_empty() {
@@ -122,7 +122,7 @@ impl Ledger {
 
     /// Records that the file `path` was synced at a size of `length` bytes, so that a simulated power loss keeps that
     /// data. Fails if the ledger's own file cannot be written.
-    pub fn synced(&self, path: &str, length: u64) -> io::Result<()> {
+    pub fn record_sync(&self, path: &str, length: u64) -> io::Result<()> {
         self.inner().change(path, |slot| {
             slot.dirty = 0..0;
             slot.synced_len = length;
@@ -131,7 +131,7 @@ impl Ledger {
 
     /// Records a rename that is not durable yet. Call this before the rename: it backs up the file at `to`, so that a
     /// simulated power loss can restore it. Fails on an I/O error.
-    pub fn renaming(&self, from: &str, to: &str) -> io::Result<()> {
+    pub fn record_rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.keep_undo(to)?;
         let mut inner = self.inner();
         let mut slot = inner.take(from)?.unwrap_or_else(|| {
@@ -150,7 +150,7 @@ impl Ledger {
 
     /// Records that the file `path` is about to be deleted. A fully synced file is backed up, so that a simulated power
     /// loss can undo the deletion. Fails on an I/O error.
-    pub fn removing(&self, path: &str) -> io::Result<()> {
+    pub fn record_deletion(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let Some(slot) = inner.take(path)? else {
             return Ok(());
@@ -178,7 +178,7 @@ impl Ledger {
 
     /// Records that the directory `path` was synced. A simulated power loss then keeps the earlier creations, renames
     /// and removals in it. Fails if the ledger file cannot be written.
-    pub fn directory_synced(&self, path: &str) -> io::Result<()> {
+    pub fn record_directory_sync(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let children: Vec<String> = (inner.slots.iter().flatten())
             .filter(|slot| slot.name != NameState::Synced && parent(&slot.path) == path)

@@ -69,18 +69,18 @@ impl Disk {
     }
 
     /// Opens a file for reading and writing. Fails if it is missing, or on an I/O error.
-    pub fn file(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
+    pub fn open_file(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
         let file = self.named("open", path, |full| {
             OpenOptions::new().read(true).write(true).open(full)
         })?;
-        self.update_ledger(|ledger| ledger.opened(path, file.metadata()?.len()))?;
+        self.update_ledger(|ledger| ledger.track_existing(path, file.metadata()?.len()))?;
         Ok(self.handle(path, file))
     }
 
     /// Creates an empty file, or empties an existing one. The name is durable after [`Disk::sync_dir`]. Fails if the
     /// parent is missing, or on an I/O error.
     pub fn create(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
-        self.faults.before(DiskOperation::Name, path)?;
+        self.faults.inject_before(DiskOperation::Name, path)?;
         let file = self.named("create", path, |full| {
             OpenOptions::new()
                 .read(true)
@@ -89,7 +89,7 @@ impl Disk {
                 .truncate(true)
                 .open(full)
         })?;
-        self.update_ledger(|ledger| ledger.created(path))?;
+        self.update_ledger(|ledger| ledger.record_new_file(path))?;
         Ok(self.handle(path, file))
     }
 
@@ -98,13 +98,13 @@ impl Disk {
         if self.full(path).is_dir() {
             return Ok(false);
         }
-        self.faults.before(DiskOperation::Name, path)?;
+        self.faults.inject_before(DiskOperation::Name, path)?;
         match self.named("make directory", path, fs::create_dir) {
             // Another thread created the directory first.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(false),
             made => made?,
         }
-        self.update_ledger(|ledger| ledger.directory_created(path))?;
+        self.update_ledger(|ledger| ledger.record_new_directory(path))?;
         Ok(true)
     }
 
@@ -159,21 +159,21 @@ impl Disk {
     /// Renames a file and replaces an existing `to`. Durable after [`Disk::sync_dir`]. Fails if `from` is missing, or
     /// on an I/O error.
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.faults.before(DiskOperation::Name, from)?;
-        self.update_ledger(|ledger| ledger.renaming(from, to))?;
+        self.faults.inject_before(DiskOperation::Name, from)?;
+        self.update_ledger(|ledger| ledger.record_rename(from, to))?;
         self.named("rename", from, |full| fs::rename(full, self.full(to)))
     }
 
     /// Deletes a file, if it exists. Fails on an I/O error.
     pub fn remove(&self, path: &str) -> io::Result<()> {
-        self.faults.before(DiskOperation::Name, path)?;
-        self.update_ledger(|ledger| ledger.removing(path))?;
+        self.faults.inject_before(DiskOperation::Name, path)?;
+        self.update_ledger(|ledger| ledger.record_deletion(path))?;
         tolerate_missing(self.named("remove", path, fs::remove_file))
     }
 
     /// Deletes a directory with its content, if it exists. Fails on an I/O error.
     pub fn remove_dir(&self, path: &str) -> io::Result<()> {
-        self.faults.before(DiskOperation::Name, path)?;
+        self.faults.inject_before(DiskOperation::Name, path)?;
         self.update_ledger(|ledger| ledger.forget_directory(path))?;
         tolerate_missing(self.named("remove", path, fs::remove_dir_all))
     }
@@ -188,12 +188,12 @@ impl Disk {
     /// Fsyncs the directory `path`, so that file creations, renames and deletions in it are durable. Fails if it is
     /// missing, or on an I/O error.
     pub fn sync_dir(&self, path: &str) -> io::Result<()> {
-        self.faults.before(DiskOperation::Sync, path)?;
+        self.faults.inject_before(DiskOperation::Sync, path)?;
         if self.faults.skips_directory_syncs() {
             return Ok(());
         }
         self.named("sync directory", path, |full| File::open(full)?.sync_all())?;
-        self.update_ledger(|ledger| ledger.directory_synced(path))
+        self.update_ledger(|ledger| ledger.record_directory_sync(path))
     }
 
     fn full(&self, path: &str) -> PathBuf {
@@ -240,7 +240,9 @@ impl DiskFile {
 
     /// Fills `buffer` from byte `position`. Fails if the file ends before the buffer is full, or on an I/O error.
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
-        self.disk.faults.before(DiskOperation::Read, &self.path)?;
+        self.disk
+            .faults
+            .inject_before(DiskOperation::Read, &self.path)?;
         self.failed("read", self.file.read_exact_at(buffer, position))
     }
 
@@ -256,9 +258,11 @@ impl DiskFile {
         mut position: u64,
     ) -> io::Result<()> {
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
-        self.disk.faults.before(DiskOperation::Write, &self.path)?;
+        self.disk
+            .faults
+            .inject_before(DiskOperation::Write, &self.path)?;
         self.disk.update_ledger(|ledger| {
-            ledger.writing(&self.path, position..position + length as u64)
+            ledger.record_write(&self.path, position..position + length as u64)
         })?;
         // A write of only empty slices would return 0, which counts as an error below. So skip the
         // empty slices at the start.
@@ -280,7 +284,9 @@ impl DiskFile {
 
     /// Truncates or extends the file to `length` bytes, without syncing. Fails on an I/O error.
     pub fn set_len(&self, length: u64) -> io::Result<()> {
-        self.disk.faults.before(DiskOperation::Write, &self.path)?;
+        self.disk
+            .faults
+            .inject_before(DiskOperation::Write, &self.path)?;
         self.failed("cut", self.file.set_len(length))
     }
 
@@ -289,13 +295,15 @@ impl DiskFile {
     /// An error is final, and the caller must stop. The kernel has marked the pages as clean, so a
     /// second sync would succeed without writing them.
     pub fn sync(&self) -> io::Result<()> {
-        self.disk.faults.before(DiskOperation::Sync, &self.path)?;
+        self.disk
+            .faults
+            .inject_before(DiskOperation::Sync, &self.path)?;
         if self.disk.faults.skips_sync(&self.path) {
             return Ok(());
         }
         self.failed("sync", self.file.sync_data())?;
         self.disk
-            .update_ledger(|ledger| ledger.synced(&self.path, self.file.metadata()?.len()))
+            .update_ledger(|ledger| ledger.record_sync(&self.path, self.file.metadata()?.len()))
     }
 
     fn failed<T>(&self, what: &str, result: io::Result<T>) -> io::Result<T> {

@@ -144,37 +144,37 @@ pub const UNSYNCED: u16 = 1;
 const HAS_VALUE: u16 = 2;
 
 impl WalRecordHeader {
-    /// Appends the encoded header to `into`. The checksum covers the WAL file number `file`, so the header is invalid
-    /// in any other file.
-    pub fn encode(&self, file: u64, into: &mut Vec<u8>) {
-        let start = into.len();
-        into.extend([0; 4]);
-        into.extend(self.payload_len.to_le_bytes());
-        into.extend(self.batch_seq.to_le_bytes());
-        into.extend(self.group_seq.to_le_bytes());
-        into.extend(self.group);
-        into.extend([self.kind, self.detail]);
-        into.extend(self.flags.to_le_bytes());
-        into.extend(self.payload_crc.to_le_bytes());
-        into.extend(self.records.to_le_bytes());
-        into.extend(self.index.to_le_bytes());
-        into.extend(self.term.to_le_bytes());
-        into.extend(self.offset.to_le_bytes());
-        into.extend(self.timestamp.to_le_bytes());
-        into.extend(self.extra.to_le_bytes());
-        let crc = header_crc(file, &into[start + 4..]);
-        into[start..start + 4].copy_from_slice(&crc.to_le_bytes());
+    /// Appends the encoded header to `buffer`. The checksum covers `file_number`, so the header is invalid in any other
+    /// WAL file.
+    pub fn encode(&self, file_number: u64, buffer: &mut Vec<u8>) {
+        let start = buffer.len();
+        buffer.extend([0; 4]);
+        buffer.extend(self.payload_len.to_le_bytes());
+        buffer.extend(self.batch_seq.to_le_bytes());
+        buffer.extend(self.group_seq.to_le_bytes());
+        buffer.extend(self.group);
+        buffer.extend([self.kind, self.detail]);
+        buffer.extend(self.flags.to_le_bytes());
+        buffer.extend(self.payload_crc.to_le_bytes());
+        buffer.extend(self.records.to_le_bytes());
+        buffer.extend(self.index.to_le_bytes());
+        buffer.extend(self.term.to_le_bytes());
+        buffer.extend(self.offset.to_le_bytes());
+        buffer.extend(self.timestamp.to_le_bytes());
+        buffer.extend(self.extra.to_le_bytes());
+        let crc = header_crc(file_number, &buffer[start + 4..]);
+        buffer[start..start + 4].copy_from_slice(&crc.to_le_bytes());
     }
 
-    /// Decodes the record header at the start of `bytes`, or returns `None` if it is invalid. `file` is the number of
-    /// the WAL file. The checksum covers that number, so a header written for another file is invalid.
-    pub fn decode(file: u64, bytes: &[u8]) -> Option<Self> {
+    /// Decodes the record header at the start of `bytes`, or returns `None` if it is invalid. The checksum covers
+    /// `file_number`, so a header written for another WAL file is invalid.
+    pub fn decode(file_number: u64, bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..HEADER)?;
         let kind = bytes[44];
         if !(BATCH..=LAST).contains(&kind) {
             return None;
         }
-        if u32::from_le_bytes(field(bytes, 0)) != header_crc(file, &bytes[4..]) {
+        if u32::from_le_bytes(field(bytes, 0)) != header_crc(file_number, &bytes[4..]) {
             return None;
         }
         Some(Self {
@@ -368,7 +368,7 @@ impl Segment {
     fn compacted_header(&self, header: WalRecordHeader) -> WalRecordHeader {
         WalRecordHeader {
             kind: COMPACT,
-            records: self.rows() as u32,
+            records: self.entry_count() as u32,
             index: self.first,
             term: self.number,
             offset: self.end_offset,
@@ -455,11 +455,11 @@ impl EntryKind {
         }
     }
 
-    /// Returns how many bytes a Raft entry of this kind takes in a segment's data file. That is the size `payload`, or
-    /// 0 for Raft's own entries (no-ops and membership changes).
-    pub fn data_len(self, payload: u64) -> u64 {
+    /// Returns how many bytes a Raft entry of this kind takes in a segment's data file. That is `payload_len`, or 0 for
+    /// Raft's own entries (no-ops and membership changes).
+    pub fn data_len(self, payload_len: u64) -> u64 {
         match self {
-            Self::Data | Self::Control | Self::Seal => payload,
+            Self::Data | Self::Control | Self::Seal => payload_len,
             Self::Blank | Self::Membership => 0,
         }
     }

@@ -17,7 +17,7 @@ use crate::node::storage::index_row::{IndexRow, ROW};
 use crate::node::storage::snapshots::SnapshotFiles;
 use crate::node::storage::view::{LogView, Segment};
 use crate::node::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, VoterCheck};
-use crate::protocol::records::{BatchBuilder, emptied, patch};
+use crate::protocol::records::{BatchBuilder, patch, without_records};
 
 impl Recovery {
     /// Repairs each log that has a damaged compacted segment. Fails on an I/O error.
@@ -98,7 +98,7 @@ impl Recovery {
     fn discard_copies(&mut self, id: GroupId, segments: &[Segment], what: String) {
         for segment in segments {
             self.segment_writer
-                .discard(id, &[segment.data_file(), segment.row_file()]);
+                .schedule_deletion(id, &[segment.data_file(), segment.index_file_name()]);
         }
         self.damage.push(DamagedLog {
             group: id,
@@ -150,17 +150,19 @@ impl Recovery {
                 copy.add(&block, row.records, row.max_timestamp);
             }
             gaps.extend(copy.skip_to(damaged.end_offset, &view.terms));
-            let names = [damaged.data_file(), damaged.row_file()];
+            let names = [damaged.data_file(), damaged.index_file_name()];
             for name in &names {
                 self.disk
                     .link(&format!("{directory}/{name}"), &format!("{bad}/{name}"))?;
             }
-            self.segment_writer.discard(id, &names);
+            self.segment_writer.schedule_deletion(id, &names);
             *damaged = copy.segment;
             self.disk
                 .replace(&format!("{directory}/{}", damaged.data_file()), &copy.data)?;
-            self.disk
-                .replace(&format!("{directory}/{}", damaged.row_file()), &copy.rows)?;
+            self.disk.replace(
+                &format!("{directory}/{}", damaged.index_file_name()),
+                &copy.rows,
+            )?;
             self.damage.push(DamagedLog {
                 group: id,
                 what,
@@ -178,10 +180,13 @@ impl Recovery {
     fn valid_blocks(&self, id: GroupId, segment: &Segment) -> io::Result<Vec<(IndexRow, Bytes)>> {
         let (directory, mut blocks) = (directory(id), Vec::new());
         for index in segment.first..=segment.last.index {
-            let rows = self.file_cache.rows(id, &directory, segment, index, 1);
-            match rows
-                .and_then(|rows| Ok((rows[0], self.file_cache.data(&directory, segment, &rows)?)))
-            {
+            let rows = self.file_cache.read_rows(id, &directory, segment, index, 1);
+            match rows.and_then(|rows| {
+                Ok((
+                    rows[0],
+                    self.file_cache.read_payloads(&directory, segment, &rows)?,
+                ))
+            }) {
                 Ok(block) => blocks.push(block),
                 Err(error) if verify::is_damage(&error) => {}
                 Err(error) => return Err(error),
@@ -224,8 +229,8 @@ impl SegmentCopy {
             let last = self.segment.end_offset + i64::from(offsets) - 1;
             let mut batch = BatchBuilder::new();
             batch.push(-1, None, None, &[]);
-            let mut batch = emptied(&batch.build()).to_vec();
-            patch(&mut batch, last, terms.at(last).unwrap_or(0));
+            let mut batch = without_records(&batch.build()).to_vec();
+            patch(&mut batch, last, terms.epoch_at(last).unwrap_or(0));
             self.add(&batch, offsets, -1);
         }
         (!skipped.is_empty()).then_some(skipped)

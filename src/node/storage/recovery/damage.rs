@@ -52,28 +52,28 @@ impl Recovery {
             self.disk.create_dir(&bad)?;
         }
         for segment in rest {
-            let names = [segment.data_file(), segment.row_file()];
+            let names = [segment.data_file(), segment.index_file_name()];
             for name in &names {
                 let (path, bad) = (format!("{directory}/{name}"), format!("{bad}/{name}"));
                 self.disk.link(&path, &bad)?;
             }
             if Some(segment.number) != kept {
-                self.segment_writer.discard(id, &names);
+                self.segment_writer.schedule_deletion(id, &names);
             }
         }
         Ok(())
     }
 
-    /// Marks the log of the Raft group `id` as possibly missing entries; `what` describes the damage. Recovery then
-    /// skips the remaining WAL records of that log.
-    pub fn fail(&mut self, id: GroupId, what: String) {
+    /// Marks the log of the Raft group `id` as damaged, which means that it may lack entries. Recovery then skips the
+    /// remaining WAL records of that log.
+    pub fn mark_damaged(&mut self, id: GroupId, description: String) {
         let written = self.segment_writer.groups.remove(&id);
         self.failed.entry(id).or_insert_with(|| {
             let FlushedLog {
                 view, group_seq, ..
             } = written.unwrap_or_default();
             FailedLog {
-                what,
+                what: description,
                 view,
                 group_seq,
             }
@@ -82,7 +82,7 @@ impl Recovery {
 
     /// Salvages the state of damaged Raft logs from the WAL `records`. Applies only votes and the creation or removal
     /// of a log, because these do not depend on the lost entries. Ignores the records of undamaged logs.
-    pub fn note(&mut self, records: &[WalRecord]) {
+    pub fn salvage_state(&mut self, records: &[WalRecord]) {
         for record in records {
             let Some(failed) = self.failed.get_mut(&record.group) else {
                 continue;
@@ -104,19 +104,19 @@ impl Recovery {
     ///
     /// If no entry is valid, moves the log's directory aside and starts with an empty log. Fails if the directory
     /// cannot be moved.
-    pub fn keep_valid_part(&mut self, id: GroupId, failed: FailedLog) -> io::Result<()> {
+    pub fn keep_valid_part(&mut self, id: GroupId, damaged_log: FailedLog) -> io::Result<()> {
         let FailedLog {
             what,
             mut view,
             group_seq,
-        } = failed;
+        } = damaged_log;
         view.lost = Some(Lost::Unknown);
         view.must_open = true;
         let is_empty = view.last.is_none();
         let kept_up_to = view.next_offset;
         self.segment_writer
             .groups
-            .insert(id, FlushedLog::found(view, group_seq));
+            .insert(id, FlushedLog::from_recovery(view, group_seq));
         if is_empty && self.disk.exists(&directory(id)) {
             return self.reset_damaged(id, &what);
         }
@@ -128,12 +128,12 @@ impl Recovery {
         Ok(())
     }
 
-    /// Replaces a damaged log with an empty one that keeps the Raft vote. The old directory is renamed to
-    /// `<group>.bad-<n>`, and `what` is reported as the description of the damage. Fails if the rename fails.
-    pub fn reset_damaged(&mut self, id: GroupId, what: &str) -> io::Result<()> {
+    /// Replaces a damaged log with an empty one that keeps the Raft vote, and reports the damage with `description`.
+    /// The old directory is renamed to `<group>.bad-<n>`. Fails if the rename fails.
+    pub fn reset_damaged(&mut self, id: GroupId, description: &str) -> io::Result<()> {
         let directory = directory(id);
         let bad = self.disk.unused_bad_name(&directory);
-        self.file_cache.forget_directory(&directory);
+        self.file_cache.close_files_in(&directory);
         if self.disk.exists(&directory) {
             self.disk.rename(&directory, &bad)?;
         }
@@ -147,10 +147,10 @@ impl Recovery {
         };
         self.segment_writer
             .groups
-            .insert(id, FlushedLog::found(view, old.group_seq));
+            .insert(id, FlushedLog::from_recovery(view, old.group_seq));
         self.damage.push(DamagedLog {
             group: id,
-            what: format!("{what}; moved to {bad}"),
+            what: format!("{description}; moved to {bad}"),
             kept: KeptRecords::Before(0),
         });
         Ok(())

@@ -196,20 +196,20 @@ impl Recovery {
             unsynced,
             sync,
         };
-        self.classify_tail(&end)
+        self.recover_tail(&end)
     }
 
     /// Loads the logs from the checkpoint and checks their segments.
     fn load(&mut self, checkpoint: Checkpoint) -> io::Result<()> {
         for (id, (view, group_seq)) in checkpoint.groups {
             self.describe(id, &view);
-            let written = FlushedLog::found(view, group_seq);
+            let written = FlushedLog::from_recovery(view, group_seq);
             self.segment_writer.groups.insert(id, written);
         }
         for (id, what) in self.damaged(|view| &view.segments)? {
             if !self.purge_damaged(id)? && !self.restore(id)? {
                 self.truncate_damaged(id)?;
-                self.fail(id, what);
+                self.mark_damaged(id, what);
             }
         }
         Ok(())
@@ -244,7 +244,7 @@ impl Recovery {
             let Some(segment) = view.segments.last().filter(|_| !view.must_open) else {
                 continue;
             };
-            let rows = segment.rows() * super::index_row::ROW as u64;
+            let rows = segment.entry_count() * super::index_row::ROW as u64;
             for (data, row) in view.files(&directory(*id), segment) {
                 for (path, length) in [(data, segment.bytes), (row, rows)] {
                     if !self.disk.exists(&path) {
@@ -291,7 +291,7 @@ impl Recovery {
             self.highest_number = self.highest_number.max(number);
         }
         if self.failed.contains_key(&id) {
-            self.note(records);
+            self.salvage_state(records);
             return Ok(false);
         }
         let written = self.segment_writer.groups.get(&id);
@@ -300,8 +300,8 @@ impl Recovery {
         if !records.iter().map(|record| record.group_seq).eq(expected) {
             let (missing, found) = (known + 1, first.group_seq);
             let what = format!("record {missing} is missing before record {found}");
-            self.fail(id, what);
-            self.note(records);
+            self.mark_damaged(id, what);
+            self.salvage_state(records);
             return Ok(false);
         }
         self.replayed = true;
@@ -313,8 +313,8 @@ impl Recovery {
                 // files. This removes them from the view.
                 self.truncate_damaged(id)?;
                 let what = format!("the write-ahead log does not match the segments: {error}");
-                self.fail(id, what);
-                self.note(records);
+                self.mark_damaged(id, what);
+                self.salvage_state(records);
                 Ok(false)
             }
             Err(error) => Err(error),
@@ -333,14 +333,14 @@ impl Recovery {
         let found = self.reader.headers_after(beginning, u64::MAX)?;
         let mut seq = self.newest_synced;
         for id in self.evidence.keys().copied().collect::<Vec<_>>() {
-            self.fail(id, what.to_owned());
+            self.mark_damaged(id, what.to_owned());
         }
         for found in found {
             seq = seq.max(found.header.batch_seq);
             let record = WalRecord::from_header(&found.header, found.payload.unwrap_or_default());
             if let Some(record) = record {
-                self.fail(record.group, what.to_owned());
-                self.note(&[record]);
+                self.mark_damaged(record.group, what.to_owned());
+                self.salvage_state(&[record]);
             }
         }
         Ok(self.fresh_mark(seq))
@@ -398,7 +398,7 @@ impl Recovery {
             .filter(|id| self.may_have_lost_logs && !known(id))
             .collect();
         for id in unknown {
-            self.fail(id, "the record that created this log is lost".to_owned());
+            self.mark_damaged(id, "the record that created this log is lost".to_owned());
         }
     }
 
@@ -419,7 +419,7 @@ impl Recovery {
                 .is_some_and(|purged| !snapshots.covers_purged(purged));
             let kept_up_to = view.next_offset;
             let damage = if needed {
-                let renamed = snapshots.renamed()?;
+                let renamed = snapshots.earlier_damage()?;
                 damaged.first().cloned().or(renamed)
             } else {
                 None
@@ -430,7 +430,7 @@ impl Recovery {
                 self.reset_damaged(id, &what)?;
                 continue;
             }
-            self.segment_writer.discard(id, &beyond);
+            self.segment_writer.schedule_deletion(id, &beyond);
             self.damage
                 .extend(damaged.into_iter().map(|what| DamagedLog {
                     group: id,

@@ -43,7 +43,7 @@ impl Recovery {
     /// is salvaged.
     ///
     /// Returns the position at which writing resumes. Fails on an I/O error.
-    pub fn classify_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
+    pub fn recover_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.headers_after(end.wal_position, newest)?;
         let flags = found.iter().find(|found| found.header.kind == BATCH);
@@ -95,7 +95,7 @@ impl Recovery {
         let group = record.group;
         if found.payload.is_none() {
             let at = format!("wal file {} at {}", found.file, found.position);
-            self.fail(group, format!("{at}: the payload of a record is damaged"));
+            self.mark_damaged(group, format!("{at}: the payload of a record is damaged"));
         }
         let batch = BatchId {
             seq: found.header.batch_seq,
@@ -121,7 +121,7 @@ impl Recovery {
             .filter(|id| !is_complete(id))
             .collect();
         for id in incomplete {
-            self.fail(
+            self.mark_damaged(
                 id,
                 "the write-ahead log is damaged and may have had more entries of this group"
                     .to_owned(),

@@ -52,7 +52,10 @@ impl WalReader {
     /// Creates a reader over the write-ahead log's files. Fails if their directory cannot be listed.
     pub fn new(disk: Arc<Disk>) -> io::Result<Self> {
         let names = disk.list(wal::DIRECTORY)?;
-        let mut numbers: Vec<u64> = names.iter().filter_map(|name| wal::number(name)).collect();
+        let mut numbers: Vec<u64> = names
+            .iter()
+            .filter_map(|name| wal::parse_file_number(name))
+            .collect();
         numbers.sort_unstable();
         Ok(Self {
             disk,
@@ -113,13 +116,13 @@ impl WalReader {
     /// Searches the write-ahead log beyond `wal_position` for record headers, so that recovery can tell whether more
     /// was written after that point. Returns them in file order. Fails if a file cannot be read.
     ///
-    /// `newest` is the highest plausible write sequence number. Headers with a higher one are skipped.
+    /// `max_sequence` is the highest plausible write sequence number. Headers with a higher one are skipped.
     pub fn headers_after(
         &mut self,
         wal_position: WalPosition,
-        newest: u64,
+        max_sequence: u64,
     ) -> io::Result<Vec<TrailingRecord>> {
-        let seqs = wal_position.seq + 1..=newest;
+        let seqs = wal_position.seq + 1..=max_sequence;
         let mut found = Vec::new();
         for number in self.numbers.clone() {
             if number < wal_position.file {
@@ -187,7 +190,7 @@ impl WalReader {
             .as_ref()
             .is_none_or(|(open, _, _)| *open != number)
         {
-            let file = self.disk.file(&wal::path(number))?;
+            let file = self.disk.open_file(&wal::path(number))?;
             let length = file.len()?;
             self.open = Some((number, file, length));
         }

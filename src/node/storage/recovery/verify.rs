@@ -109,7 +109,7 @@ pub fn truncate_damaged(
     let rest = view.segments.iter();
     let rest = rest.filter(|one| one.first >= damaged.first);
     let rest = rest.copied().collect();
-    view.keep_before(&damaged, last.as_ref());
+    view.truncate_at_damage(&damaged, last.as_ref());
     Ok(rest)
 }
 
@@ -180,7 +180,7 @@ impl<'a> SegmentCheck<'a> {
         let segment = self.segment;
         let rows = self
             .file_cache
-            .rows(self.id, &self.directory, segment, from, count)?;
+            .read_rows(self.id, &self.directory, segment, from, count)?;
         let mut position = before.map_or(0, IndexRow::end_position);
         let mut offset = before.map_or(segment.base_offset, IndexRow::end_offset);
         for row in &rows {
@@ -199,7 +199,7 @@ impl<'a> SegmentCheck<'a> {
     }
 
     fn wrong(&self, what: &str) -> io::Error {
-        let file = self.segment.row_file();
+        let file = self.segment.index_file_name();
         damaged(format!("{}/{file}: {what}", self.directory))
     }
 }
@@ -235,7 +235,7 @@ fn check_data(
         let together = |row: &&IndexRow| row.end_position() - first.position <= BYTES_AT_ONCE;
         let count = rest.iter().take_while(together).count().max(1);
         let (now, later) = rest.split_at(count);
-        file_cache.data(directory, segment, now)?;
+        file_cache.read_payloads(directory, segment, now)?;
         rest = later;
     }
     Ok(())
@@ -283,7 +283,7 @@ pub fn segment_number(name: &str) -> Option<u64> {
 /// Finds the last valid row of a file. Searches from the end, where a power loss may have left
 /// garbage.
 fn last_row(disk: &std::sync::Arc<Disk>, id: GroupId, path: &str) -> io::Result<Option<IndexRow>> {
-    let file = disk.file(path)?;
+    let file = disk.open_file(path)?;
     let mut end = file.len()? / ROW as u64;
     while end > 0 {
         let start = end.saturating_sub(ROWS_AT_ONCE.min(64));

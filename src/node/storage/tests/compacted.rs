@@ -176,7 +176,7 @@ fn damage_compacted(dir: &Path, file: fn(&Segment) -> String) {
 
 #[test]
 fn recovery_of_an_unreplicated_log_drops_only_the_damaged_block_of_a_segment() {
-    for file in [Segment::data_file, Segment::row_file] {
+    for file in [Segment::data_file, Segment::index_file_name] {
         let dir = tempfile::tempdir().unwrap();
         damage_compacted(dir.path(), file);
         let options = StorageOptions {
@@ -310,7 +310,7 @@ fn lose_power(seed: u64) -> Result<(), String> {
             die_at: (life < 3).then(|| rng.random_range(20..300)),
             ..FaultPlan::default()
         };
-        let opened = Storage::open_with(dir.path(), OPTIONS, Faults::planned(plan));
+        let opened = Storage::open_with(dir.path(), OPTIONS, Faults::from_plan(plan));
         let Ok((storage, damage)) = opened else {
             simulate_power_loss(dir.path(), rng.random()).unwrap();
             continue;
@@ -318,7 +318,7 @@ fn lose_power(seed: u64) -> Result<(), String> {
         if !damage.is_empty() {
             return Err(format!("life {life}: {damage:?}"));
         }
-        let Ok(log) = storage.group(group_id(0), LogKind::Records) else {
+        let Ok(log) = storage.open_log(group_id(0), LogKind::Records) else {
             simulate_power_loss(dir.path(), rng.random()).unwrap();
             continue;
         };

@@ -174,7 +174,7 @@ fn appending_the_lost_entries_again_repairs_a_damaged_log() {
     let kept = all(&log).len();
     assert!(kept < 50, "{kept} entries before the damage");
     let (done, result) = done();
-    log.lost_up_to(Some(at(1, 99)), done).unwrap();
+    log.record_possible_loss(Some(at(1, 99)), done).unwrap();
     result.recv().unwrap().unwrap();
     append(&log, entries[kept..50].to_vec());
     drop((log, storage));
@@ -209,7 +209,7 @@ fn a_log_is_no_longer_flagged_for_data_loss_if_it_has_every_entry_suspected_lost
     assert_eq!(Model::of(&log).entries, old.models[0].entries);
     assert_eq!(log.state().lost, Some(Lost::Unknown));
     let (done, result) = done();
-    log.lost_up_to(Some(at(1, 11)), done).unwrap();
+    log.record_possible_loss(Some(at(1, 11)), done).unwrap();
     result.recv().unwrap().unwrap();
     assert_eq!(log.state().lost, None);
 }
@@ -256,7 +256,7 @@ fn name_in_wal(path: &Path) -> String {
 
 /// Whether replay still needs this file after the checkpoint.
 fn is_replayed(old: &Old, path: &Path) -> bool {
-    let number = wal::number(path.file_name().unwrap().to_str().unwrap()).unwrap();
+    let number = wal::parse_file_number(path.file_name().unwrap().to_str().unwrap()).unwrap();
     let checkpoint = fs::read(old.path("checkpoint"));
     let wal_position = checkpoint
         .ok()

@@ -113,7 +113,7 @@ fn evict(log: &GroupLog) {
     let file_cache = &log.storage.shared().file_cache;
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
     while file_cache
-        .rows(log.inner.id, &log.inner.directory, &segment, last, 1)
+        .read_rows(log.inner.id, &log.inner.directory, &segment, last, 1)
         .is_err()
     {
         assert!(std::time::Instant::now() < deadline, "the flusher is stuck");
@@ -272,7 +272,9 @@ fn append_rejects_index_gaps_older_terms_and_invalid_batches() {
 fn the_metadata_log_stores_payloads_that_are_not_record_batches() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
-    let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();
+    let log = storage
+        .open_log(GroupId::METADATA, LogKind::Opaque)
+        .unwrap();
     let entries: Vec<LogEntry> = (0..200)
         .map(|index| LogEntry {
             at: at(1, index),
@@ -284,9 +286,11 @@ fn the_metadata_log_stores_payloads_that_are_not_record_batches() {
     assert_eq!(log.log_end(), 0);
     drop((log, storage));
     let storage = open(dir.path());
-    let refused = storage.group(GroupId::METADATA, LogKind::Records);
+    let refused = storage.open_log(GroupId::METADATA, LogKind::Records);
     assert!(matches!(refused, Err(StorageError::Refused(_))));
-    let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();
+    let log = storage
+        .open_log(GroupId::METADATA, LogKind::Opaque)
+        .unwrap();
     assert_eq!(all(&log), entries);
 }
 
@@ -294,7 +298,9 @@ fn the_metadata_log_stores_payloads_that_are_not_record_batches() {
 fn recovery_recreates_missing_backup_copies_of_metadata_log_files() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
-    let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();
+    let log = storage
+        .open_log(GroupId::METADATA, LogKind::Opaque)
+        .unwrap();
     let opaque = |index: u64| LogEntry {
         at: at(1, index),
         payload: Payload::Data(Bytes::from(vec![index as u8; 100])),
@@ -317,7 +323,9 @@ fn recovery_recreates_missing_backup_copies_of_metadata_log_files() {
         fs::remove_file(copy).unwrap();
     }
     let storage = open(dir.path());
-    let log = storage.group(GroupId::METADATA, LogKind::Opaque).unwrap();
+    let log = storage
+        .open_log(GroupId::METADATA, LogKind::Opaque)
+        .unwrap();
     assert_eq!(all(&log), before);
     assert!(copies.iter().all(|copy| copy.exists()));
     append(&log, vec![opaque(100)]);
@@ -361,7 +369,7 @@ fn a_disk_error_fails_pending_and_later_writes() {
         fail: Some((DiskOperation::Sync, 2, nix::libc::EIO)),
         ..FaultPlan::default()
     };
-    let storage = open_faulty(dir.path(), Faults::planned(plan)).unwrap();
+    let storage = open_faulty(dir.path(), Faults::from_plan(plan)).unwrap();
     let log = records(&storage, 0);
     let results: Vec<_> = (0..40)
         .filter_map(|index| {

@@ -56,7 +56,7 @@ pub fn open(dir: &Path) -> Storage {
 }
 
 pub fn records(storage: &Storage, n: u32) -> GroupLog {
-    storage.group(group_id(n), LogKind::Records).unwrap()
+    storage.open_log(group_id(n), LogKind::Records).unwrap()
 }
 
 /// An entry with one batch.

@@ -35,7 +35,7 @@ fn lose_power_again_and_again(seed: u64, forget: Option<SyncKind>) -> Result<(),
             die_at: (life < LIVES).then(|| rng.random_range(1..400)),
             ..FaultPlan::default()
         };
-        let opened = Storage::open_with(dir.path(), OPTIONS, Faults::planned(plan));
+        let opened = Storage::open_with(dir.path(), OPTIONS, Faults::from_plan(plan));
         if let Ok((storage, damage)) = opened {
             if !damage.is_empty() {
                 return Err(format!("life {life}: {damage:?}"));
@@ -58,7 +58,7 @@ fn live(
 ) -> Result<(), String> {
     for pair in &mut *pairs {
         // The disk can fail while the log is being opened.
-        if storage.shared().queue.check().is_err() {
+        if storage.shared().queue.check_open().is_err() {
             return Ok(());
         }
         pair.reopen(storage)?;

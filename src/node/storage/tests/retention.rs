@@ -268,6 +268,6 @@ fn retention_uses_the_broker_clock_for_a_segment_without_record_timestamps() {
     log.save_snapshot(at(1, 25), b"state").unwrap();
     let point = |now| log.retention_point(limits(now, 10_000, -1), 29);
     let now = crate::node::now_ms();
-    log.date_segments(now);
+    log.assign_missing_timestamps(now);
     assert_eq!((point(now), point(now + 60_000)), (None, Some(at(1, 25))));
 }

@@ -49,11 +49,11 @@ pub async fn handle(
             .coordinator_for(&transaction.transactional_id);
         add(shard, &image, version, transaction)
     });
-    respond(version, join_all(results).await)
+    build_response(version, join_all(results).await)
 }
 
 /// Builds the AddPartitionsToTxn response. Before version 4, it holds the result of only one transaction.
-pub fn respond(
+pub fn build_response(
     version: i16,
     mut results: Vec<AddPartitionsToTxnResult>,
 ) -> AddPartitionsToTxnResponse {
@@ -71,7 +71,7 @@ impl TransactionCoordinators {
     ///
     /// Fails if this node is not the coordinator, or the producer is unknown or fenced. Also fails while the
     /// transaction is committing, aborting or waiting for an earlier change to be stored.
-    pub async fn add(
+    pub async fn add_partitions(
         &self,
         version: i16,
         id: &str,
@@ -94,10 +94,9 @@ fn client_error(version: i16, error: ResponseError) -> ResponseError {
 /// Adds partitions to a transaction (AddPartitionsToTxn). If `transaction.verify_only` is set, only checks that they
 /// were already added (KIP-890). Returns an error code for each partition.
 ///
-/// `shard` is the transaction's coordinator. `version` is the request's API version, which decides the error codes that
-/// the client understands.
+/// `version` is the request's API version, which decides the error codes that the client understands.
 pub async fn add<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    coordinator: CoordinatorLookup<L>,
     image: &MetadataImage,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
@@ -109,9 +108,9 @@ pub async fn add<L: StateLog>(
     let partitions: Vec<(String, i32)> = partitions.collect();
     let results = match check_partitions(image, &partitions) {
         Err(results) => results,
-        Ok(()) if transaction.verify_only => verify(shard, &transaction, &partitions).await,
+        Ok(()) if transaction.verify_only => verify(coordinator, &transaction, &partitions).await,
         Ok(()) => {
-            let result = try_add(shard, &transaction, &partitions).await;
+            let result = try_add(coordinator, &transaction, &partitions).await;
             vec![result; partitions.len()]
         }
     };
@@ -183,7 +182,7 @@ async fn add_to_transaction<L: StateLog>(
     let response = write(shard, |table, request, effects| {
         let now_ms = effects.now.wall_ms;
         table.change(id, request, effects, |transaction| {
-            transaction.add(producer, &partitions, now_ms)
+            transaction.add_partitions(producer, &partitions, now_ms)
         });
     });
     response.await.map(drop)

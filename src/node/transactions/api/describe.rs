@@ -20,15 +20,15 @@ use crate::node::transactions::records::{self, TransactionValue};
 use crate::node::transactions::table::TransactionTable;
 
 /// Handles DescribeTransactions (KIP-664): returns the state of each requested transaction, or an error code for it.
-/// `shard` finds the coordinator of a transactional id.
+/// `find_coordinator` finds the coordinator of a transactional id.
 pub async fn describe<L: StateLog>(
-    shard: impl Fn(&str) -> CoordinatorLookup<L>,
+    find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let states = request.transactional_ids.into_iter().map(|id| {
-        let shard = shard(&id);
+        let find_coordinator = find_coordinator(&id);
         async move {
-            let described = try_describe(shard, &id).await;
+            let described = try_describe(find_coordinator, &id).await;
             let described = described
                 .unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
             described.with_transactional_id(id)
@@ -63,11 +63,10 @@ async fn try_describe<L: StateLog>(
         .with_topics(topics.collect()))
 }
 
-/// Responds to ListTransactions (KIP-664) with the transactions that this node coordinates and that match the request's
-/// filters. `shards` are this node's transaction coordinators. The response has an error code if one of them is still
-/// loading, or if the id pattern is invalid.
+/// Responds to ListTransactions (KIP-664) with the transactions of this node's `coordinators` that match the request's
+/// filters. The response has an error code if a coordinator is still loading, or if the id pattern is invalid.
 pub async fn list<L: StateLog>(
-    shards: Vec<Arc<CoordinatorShard<TransactionTable, L>>>,
+    coordinators: Vec<Arc<CoordinatorShard<TransactionTable, L>>>,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
     let mut response = ListTransactionsResponse::default();
@@ -78,7 +77,7 @@ pub async fn list<L: StateLog>(
         return response.with_error_code(ResponseError::InvalidRegularExpression.code());
     };
     let is_wanted = |id: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
-    for shard in shards {
+    for shard in coordinators {
         let listed = shard.execute(|table, _| {
             let all = table
                 .all()

@@ -33,7 +33,7 @@ impl EndContext {
     /// Collects what an EndTxn request needs from the cluster: the metadata, and a new producer id if the producer has
     /// used up its epochs and `version` is 5 or later (KIP-890). Either may require a call to the metadata leader;
     /// fails with `CoordinatorNotAvailable` if that call gets no response.
-    pub async fn of(
+    pub async fn collect(
         cluster: &Cluster,
         version: i16,
         request: &EndTxnRequest,
@@ -55,17 +55,23 @@ impl EndContext {
 
 /// Handles EndTxn (KIP-98): commits or aborts a transaction. Failures become the response's error code.
 ///
-/// `shard` is the result of looking up the transaction's coordinator. `context` is the result of [`EndContext::of`],
-/// which provides the cluster metadata. If either is an error, the request fails.
+/// `coordinator` is the result of looking up the transaction's coordinator. `context` is the result of
+/// [`EndContext::collect`], which provides the cluster metadata. If either is an error, the request fails.
 pub async fn handle<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    coordinator: CoordinatorLookup<L>,
     version: i16,
     request: &EndTxnRequest,
     context: Result<EndContext, ResponseError>,
 ) -> EndTxnResponse {
     let ended = match context {
         Ok(EndContext { new_id, image }) => {
-            end(shard, ending(version, request, new_id), request, &image).await
+            end(
+                coordinator,
+                ending(version, request, new_id),
+                request,
+                &image,
+            )
+            .await
         }
         Err(error) => Err(error),
     };

@@ -47,13 +47,13 @@ impl TransactionCoordinators {
 }
 
 /// Handles InitProducerId for a transactional id: returns the producer id and epoch to use, and fences earlier
-/// producers. `shard` is the result of looking up the transaction coordinator.
+/// producers. `lookup` is the result of looking up the transaction coordinator.
 ///
 /// Fails if the request's transactional id or transaction timeout is invalid, this node is not the coordinator, or the
 /// requesting producer is itself fenced. Also fails while the coordinator is still updating or ending a transaction of
 /// this transactional id.
 pub async fn init<L: StateLog>(
-    shard: CoordinatorLookup<L>,
+    lookup: CoordinatorLookup<L>,
     version: i16,
     request: &InitProducerIdRequest,
     InitContext {
@@ -76,8 +76,8 @@ pub async fn init<L: StateLog>(
         known: (known.id >= 0).then_some(known),
         new_id,
     };
-    let response = write(shard, |table, request, effects| {
-        table.init(id, &init, request, effects);
+    let response = write(lookup, |table, request, effects| {
+        table.init_producer_id(id, &init, request, effects);
     });
     response.await.map_err(|error| match version {
         FENCED.. => error,

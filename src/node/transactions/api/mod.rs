@@ -26,13 +26,13 @@ impl TransactionCoordinators {
                 add_partitions::handle(self, version, it).await.into()
             }
             RequestKind::EndTxn(it) => {
-                let context = end::EndContext::of(&self.hosted.cluster, version, &it).await;
+                let context = end::EndContext::collect(&self.hosted.cluster, version, &it).await;
                 end::handle(shard(&it.transactional_id), version, &it, context)
                     .await
                     .into()
             }
             RequestKind::DescribeTransactions(it) => describe::describe(shard, it).await.into(),
-            RequestKind::ListTransactions(it) if orphans::is_query(&it) => {
+            RequestKind::ListTransactions(it) if orphans::is_orphan_query(&it) => {
                 self.answer_query(&it).await.into()
             }
             RequestKind::ListTransactions(it) => describe::list(self.hosted.all(), it).await.into(),
@@ -67,7 +67,7 @@ fn without_fenced(error: ResponseError) -> ResponseError {
 }
 
 /// Groups adjacent (topic, partition index) pairs by topic, for an AddPartitionsToTxn request.
-pub fn topics_of(partitions: &[(TopicName, i32)]) -> Vec<AddPartitionsToTxnTopic> {
+pub fn group_by_topic(partitions: &[(TopicName, i32)]) -> Vec<AddPartitionsToTxnTopic> {
     let topics = partitions
         .chunk_by(|one, next| one.0 == next.0)
         .map(|topic| {

@@ -121,7 +121,7 @@ fn partitions(producer: Producer, indexes: &[i32]) -> AddPartitionsToTxnTransact
 /// Adds partitions. Returns the error code of each, as a client of this version reads it.
 async fn add(shard: &Shard, version: i16, asked: AddPartitionsToTxnTransaction) -> Vec<i16> {
     let result = add_partitions::add(lookup(shard), &image(), version, asked).await;
-    let response = add_partitions::respond(version, vec![result]);
+    let response = add_partitions::build_response(version, vec![result]);
     let body = ResponseKind::AddPartitionsToTxn(response);
     let ResponseKind::AddPartitionsToTxn(read) =
         through_the_wire(ApiKey::AddPartitionsToTxn, version, &body)
@@ -179,7 +179,7 @@ async fn end_txn_commits_a_transaction_at_every_api_version() {
             assert_eq!((read.producer_id.0, read.producer_epoch), (producer.id, 1));
         }
         let unsent = shard
-            .run_maintenance(|table, _| table.take_unsent())
+            .run_maintenance(|table, _| table.take_pending_markers())
             .unwrap();
         assert_eq!(unsent[0].marker.coordinator_epoch, 1);
         assert_eq!(unsent[0].partitions.len(), 2);
@@ -196,9 +196,9 @@ async fn pending_transaction_markers_are_resent_when_the_coordinator_regains_lea
     let producer = session(&shard).await;
     add(&shard, 3, partitions(producer, &[0])).await;
     end::handle(lookup(&shard), 5, &ending(producer), Ok(end_context())).await;
-    let unsent = || shard.run_maintenance(|table, _| table.take_unsent());
+    let unsent = || shard.run_maintenance(|table, _| table.take_pending_markers());
     assert_eq!(unsent().unwrap().len(), 1);
-    log.follow();
+    log.become_follower();
     assert_eq!(unsent(), None);
     log.lead(1);
     let sent_again = async {
@@ -241,7 +241,7 @@ fn the_first_error_of_an_add_partitions_to_txn_response_skips_operation_not_atte
         .map(|code| AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code));
     let topic = AddPartitionsToTxnTopicResult::default().with_results_by_partition(codes.to_vec());
     let result = AddPartitionsToTxnResult::default().with_topic_results(vec![topic]);
-    let response = add_partitions::respond(5, vec![result]);
+    let response = add_partitions::build_response(5, vec![result]);
     // Producers retry this error, but not OPERATION_NOT_ATTEMPTED.
     let missing = Err(ResponseError::UnknownTopicOrPartition);
     assert_eq!(add_partitions::first_error(&response), missing);

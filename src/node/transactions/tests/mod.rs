@@ -122,7 +122,7 @@ impl Bench {
 
     fn init(&mut self, known: Option<Producer>) -> TransactionResponse {
         let init = self.initialization(known);
-        self.run(|table, request, effects| table.init("t", &init, request, effects))
+        self.run(|table, request, effects| table.init_producer_id("t", &init, request, effects))
     }
 
     /// Starts a session, after aborting the transaction of the last one.
@@ -141,7 +141,7 @@ impl Bench {
         self.run(|table, request, effects| {
             let now_ms = effects.now.wall_ms;
             table.change("t", request, effects, |transaction| {
-                transaction.add(producer, &partitions, now_ms)
+                transaction.add_partitions(producer, &partitions, now_ms)
             });
         })
     }
@@ -177,7 +177,7 @@ impl Bench {
 
     /// Completes the transactions whose markers have to be written. Returns the markers.
     fn finish(&mut self) -> Vec<PendingMarkers> {
-        let unsent = self.table.take_unsent();
+        let unsent = self.table.take_pending_markers();
         for pending in &unsent {
             self.complete(pending);
         }

@@ -53,7 +53,7 @@ impl Model {
     }
 
     fn finish(&mut self, bench: &mut Bench) {
-        for pending in bench.table.take_unsent() {
+        for pending in bench.table.take_pending_markers() {
             let marker = pending.marker;
             let producer = Producer {
                 id: marker.producer_id,

@@ -265,7 +265,7 @@ fn a_transaction_state_change_takes_effect_only_after_it_is_stored() {
     let mut bench = Bench::new();
     let init = bench.initialization(None);
     let start = |table: &mut TransactionTable, request, effects: &mut Effects| {
-        table.init("t", &init, request, effects);
+        table.init_producer_id("t", &init, request, effects);
     };
     assert_eq!(bench.ask(start), None);
     let second = bench.ask(start);
@@ -281,11 +281,11 @@ fn a_transaction_state_change_takes_effect_only_after_it_is_stored() {
     };
     assert_eq!(bench.ask(end), None);
     assert!(
-        bench.table.take_unsent().is_empty(),
+        bench.table.take_pending_markers().is_empty(),
         "a marker before its state is stored"
     );
     bench.end_writes(Err(ResponseError::CoordinatorNotAvailable));
-    assert!(bench.table.take_unsent().is_empty());
+    assert!(bench.table.take_pending_markers().is_empty());
     assert_eq!(bench.state(), Some(TransactionState::Ongoing));
 }
 
@@ -301,7 +301,7 @@ fn the_coordinator_retries_a_failed_write_of_a_transaction_commit() {
         assert_eq!(unknown, Err(ResponseError::CoordinatorNotAvailable));
         let busy = Err(ResponseError::ConcurrentTransactions);
         assert_eq!(bench.end(producer, Abort), busy);
-        assert!(bench.table.take_unsent().is_empty());
+        assert!(bench.table.take_pending_markers().is_empty());
         // The transaction's timeout passes together with the pause.
         bench.advance(Duration::from_millis(TIMEOUT_MS as u64));
         assert_eq!(bench.effects.writes.len(), 1);
@@ -387,7 +387,7 @@ fn a_new_coordinator_writes_the_markers_of_an_interrupted_transaction_commit() {
     let producer = bench.session();
     bench.add(producer, 3).unwrap();
     bench.end(producer, Commit).unwrap();
-    bench.table.take_unsent();
+    bench.table.take_pending_markers();
     bench.reload();
     let markers = bench.finish();
     assert_eq!(markers[0].marker.coordinator_epoch, 7);

@@ -11,7 +11,7 @@ use super::*;
 fn forged(at: usize, bytes: &[u8]) -> Bytes {
     let mut batch = BytesMut::from(golden::bytes(golden::NONE));
     batch[at..at + bytes.len()].copy_from_slice(bytes);
-    seal(&mut batch);
+    write_checksum(&mut batch);
     batch.freeze()
 }
 
@@ -28,7 +28,7 @@ fn around(codec: Compression, count: i32, records: &[u8]) -> Bytes {
     batch.put_slice(records);
     let length = (batch.len() - 12) as i32;
     batch[8..12].copy_from_slice(&length.to_be_bytes());
-    seal(&mut batch);
+    write_checksum(&mut batch);
     batch.freeze()
 }
 
@@ -83,7 +83,7 @@ fn a_batch_with_an_invalid_header_field_is_rejected_with_the_error_code_for_that
     let mut without_producer = BytesMut::from(transactional);
     without_producer[22] = 1 << 4;
     without_producer[43..51].copy_from_slice(&(-1i64).to_be_bytes());
-    seal(&mut without_producer);
+    write_checksum(&mut without_producer);
     assert_eq!(
         refusal(&without_producer.freeze()),
         ResponseError::InvalidRecord
@@ -95,11 +95,11 @@ fn a_record_count_too_large_for_the_batch_is_rejected_before_allocation() {
     let mut batch = BytesMut::from(golden::bytes(golden::NONE));
     batch[23..27].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
     batch[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
-    seal(&mut batch);
+    write_checksum(&mut batch);
     let batch = batch.freeze();
     assert_eq!(refusal(&batch), ResponseError::InvalidRecord);
     assert!(records(&batch).is_err());
-    assert!(inspect(&batch).is_err());
+    assert!(validate_records(&batch).is_err());
 }
 
 #[test]
@@ -157,15 +157,15 @@ fn decoding_a_batch_fails_if_it_decompresses_to_more_than_the_maximum_size() {
 #[test]
 fn batches_that_the_java_client_cannot_read_are_rejected() {
     let record = [12, 0, 0, 0, 1, 1, 0];
-    assert!(inspect(&around(Compression::None, 1, &record)).is_ok());
+    assert!(validate_records(&around(Compression::None, 1, &record)).is_ok());
     let padded = [&[0x8c, 0x80, 0x80, 0x80, 0x80, 0], &record[1..]].concat();
-    assert!(inspect(&around(Compression::None, 1, &padded)).is_err());
+    assert!(validate_records(&around(Compression::None, 1, &padded)).is_err());
     for (mode, is_valid) in [(BlockMode::Independent, true), (BlockMode::Linked, false)] {
         let mut frame =
             FrameEncoder::with_frame_info(FrameInfo::new().block_mode(mode), Vec::new());
         std::io::Write::write_all(&mut frame, &record).unwrap();
         assert_eq!(
-            inspect(&around(Compression::Lz4, 1, &frame.finish().unwrap())).is_ok(),
+            validate_records(&around(Compression::Lz4, 1, &frame.finish().unwrap())).is_ok(),
             is_valid
         );
     }
@@ -176,7 +176,7 @@ fn a_batch_with_too_many_record_headers_is_rejected() {
     let mut batch = BatchBuilder::new();
     batch.push(0, None, None, &vec![(Bytes::new(), None); (1 << 20) + 1]);
     assert_eq!(
-        inspect(&batch.build()),
+        validate_records(&batch.build()),
         Err(RecordError::Invalid("too many headers"))
     );
 }
@@ -187,7 +187,7 @@ fn decoding_rejects_a_snappy_block_that_declares_an_uncompressed_size_of_4_gib()
     let bomb = around(Compression::Snappy, 1, &claim);
     assert_eq!(records(&bomb), Err(RecordError::ExpandsTooMuch));
     let modest = [0x80, 0x80, 0x80, 0x10, 0, 0];
-    assert!(inspect(&around(Compression::Snappy, 1, &modest)).is_err());
+    assert!(validate_records(&around(Compression::Snappy, 1, &modest)).is_err());
 }
 
 #[test]
@@ -212,11 +212,11 @@ fn the_batch_decoder_rejects_records_with_invalid_lengths_offsets_or_headers() {
     ] {
         let batch = around(Compression::None, 1, &body);
         assert!(records(&batch).is_err(), "{why}");
-        assert!(inspect(&batch).is_err(), "{why}");
+        assert!(validate_records(&batch).is_err(), "{why}");
     }
     let lawful = around(Compression::None, 1, &[12, 0, 0, 0, 1, 1, 0]);
     assert_eq!(records(&lawful).unwrap().len(), 1);
-    assert!(inspect(&lawful).is_ok());
+    assert!(validate_records(&lawful).is_ok());
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn produce_validation_rejects_a_decodable_batch_with_non_consecutive_offsets() {
     );
     assert_eq!(records(&gap).unwrap().len(), 2);
     assert_eq!(
-        inspect(&gap).unwrap_err().code(),
+        validate_records(&gap).unwrap_err().code(),
         ResponseError::InvalidRecord
     );
 }
@@ -242,7 +242,7 @@ proptest! {
         let _ = (validate_for_append(&bytes, ROOMY), records(&bytes), split(bytes.clone()));
         for codec in CODECS {
             let batch = around(codec, 3, &bytes);
-            let _ = (records(&batch), inspect(&batch));
+            let _ = (records(&batch), validate_records(&batch));
         }
     }
 
@@ -257,9 +257,9 @@ proptest! {
         for (at, byte) in changes {
             batch[at.min(len - 1)] = byte;
         }
-        seal(&mut batch);
+        write_checksum(&mut batch);
         let batch = batch.freeze();
-        let scanned = inspect(&batch).is_ok();
+        let scanned = validate_records(&batch).is_ok();
         let read = records(&batch);
         prop_assert!(!scanned || read.is_ok(), "what a scan accepts can be read: {:?}", read);
     }

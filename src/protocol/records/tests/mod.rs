@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use proptest::prelude::*;
 
-use super::patch::seal;
+use super::patch::write_checksum;
 use super::*;
 
 const CODECS: [Compression; 5] = [
@@ -80,7 +80,7 @@ fn golden_batches_of_every_codec_are_valid_and_decode_to_the_same_records() {
         assert_eq!(header.max_timestamp, 1_700_000_000_005);
         assert_eq!(header.size(), batch.len());
         assert_eq!(records(&batch), Ok(golden_records()), "{codec:?}");
-        let found = inspect(&batch).unwrap();
+        let found = validate_records(&batch).unwrap();
         assert_eq!(
             (found.max_timestamp, found.max_timestamp_at),
             (header.max_timestamp, 1)
@@ -118,7 +118,7 @@ fn raw_and_framed_snappy_decode_to_the_same_records() {
     batch.extend_from_slice(&golden::bytes(golden::RAW_SNAPPY_BLOCK));
     let length = (batch.len() - 12) as i32;
     batch[8..12].copy_from_slice(&length.to_be_bytes());
-    seal(&mut batch);
+    write_checksum(&mut batch);
     let batch = batch.freeze();
     assert!(validate_for_append(&batch, ROOMY).is_ok());
     assert_eq!(records(&batch), Ok(golden_records()));
@@ -158,8 +158,8 @@ fn a_missing_max_timestamp_is_computed_from_the_records() {
     let original = golden::bytes(golden::LZ4);
     let mut batch = BytesMut::from(original.clone());
     batch[35..43].copy_from_slice(&(-1i64).to_be_bytes());
-    seal(&mut batch);
-    let max = inspect(&batch).unwrap().max_timestamp;
+    write_checksum(&mut batch);
+    let max = validate_records(&batch).unwrap().max_timestamp;
     assert_eq!(max, 1_700_000_000_005);
     set_max_timestamp(&mut batch, max);
     assert_eq!(batch, original);
@@ -184,7 +184,7 @@ fn a_batch_emptied_by_compaction_is_valid_and_keeps_its_last_offset() {
     let mut batch = BytesMut::from(&golden::bytes(golden::NONE)[..HEADER_LEN]);
     batch[8..12].copy_from_slice(&49i32.to_be_bytes());
     batch[57..61].copy_from_slice(&0i32.to_be_bytes());
-    seal(&mut batch);
+    write_checksum(&mut batch);
     let header = verify(&batch).unwrap();
     assert_eq!(
         (header.count, header.last_offset()),
@@ -256,7 +256,7 @@ proptest! {
             prop_assert_eq!(&records(&batch).unwrap(), &wanted);
             let newest = wanted.iter().map(|record| record.timestamp).max().unwrap();
             prop_assert_eq!(header.max_timestamp, newest);
-            prop_assert_eq!(inspect(&batch).unwrap().max_timestamp, newest);
+            prop_assert_eq!(validate_records(&batch).unwrap().max_timestamp, newest);
         }
     }
 }

@@ -7,7 +7,7 @@ use super::problem::{Repair, RuleProblem};
 
 /// Reports the record ids that occur more often in an application's output than in its input. Returns `None` if there
 /// are none, the `--expect` rule does not require exactly-once processing, or the input is incomplete.
-pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+pub fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.exactly_once || matching.inputs.lacks_records {
         return None;
     }
@@ -33,7 +33,7 @@ pub fn repeated<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
 /// applies: outputs have no input although exactly-once processing is expected, or outputs stem from aborted inputs.
 ///
 /// Returns `None` if neither applies, or if not all inputs have been read, so that the check cannot decide.
-pub fn without_input<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+pub fn find_orphan_outputs<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let inputs = &matching.inputs;
     if inputs.lacks_records || inputs.unreadable > 0 || !matching.topics.input_ends.is_empty() {
         return None;

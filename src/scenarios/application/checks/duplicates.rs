@@ -7,12 +7,12 @@ use super::problem::{BatchPart, ClientProblem, StoredTwice};
 use super::producer::{Producer, StoredRecords};
 use crate::supervisor::traffic::SentBatch;
 
-/// Reports the records that were stored twice because `producer` sent them again; `None` if there are none. `stored`
-/// finds the copies that reached the log without an ack. Ignores batches with `acks=0`, which have no acked offsets to
-/// compare, and transactional batches, whose retries the broker deduplicates.
+/// Reports the records that were stored twice because `producer` sent them again; `None` if there are none.
+/// `stored_records` finds the copies that reached the log without an ack. Ignores batches with `acks=0`, which have no
+/// acked offsets to compare, and transactional batches, whose retries the broker deduplicates.
 pub fn check<'a>(
     producer: &Producer<'a>,
-    stored: &mut StoredRecords<'a>,
+    stored_records: &mut StoredRecords<'a>,
 ) -> Option<ClientProblem<'a>> {
     let mut acked = HashMap::new();
     let batches = producer
@@ -20,8 +20,9 @@ pub fn check<'a>(
         .iter()
         .filter(|batch| batch.acks != 0 && !batch.transactional);
     let twice = batches.filter_map(|batch| {
-        let Some(again) = batch.acked() else {
-            return stored_without_ack(batch, stored).filter(|_| !producer.was_killed_after(batch));
+        let Some(again) = batch.acked_offset() else {
+            return stored_without_ack(batch, stored_records)
+                .filter(|_| !producer.was_killed_after(batch));
         };
         // The client had given up the connection when the first ack was on its way.
         let (connection, first) = acked.insert(
@@ -42,10 +43,10 @@ fn stored_without_ack<'a>(
 ) -> Option<StoredTwice<'a>> {
     let first = stored
         .unacked
-        .get_mut(&(&batch.partition, batch.unacked()))?
+        .get_mut(&(&batch.partition, batch.unacked_hashes()))?
         .pop()?;
     let copies = batch
-        .unacked()
+        .unacked_hashes()
         .iter()
         .map(|digest| stored.last[&(&batch.partition, *digest)]);
     let later = non_empty(copies.filter(|offset| *offset > first))?;

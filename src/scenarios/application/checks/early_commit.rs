@@ -19,11 +19,11 @@ pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     });
     let early = known.filter_map(|(inputs, outputs)| {
         let commit = times
-            .commit(inputs[0])
+            .first_commit_past(inputs[0])
             .filter(|commit| !commit.transactional)?;
         let acked = outputs
             .iter()
-            .filter_map(|output| times.ack(*output))
+            .filter_map(|output| times.acked_batch(*output))
             .min_by_key(|batch| batch.ended)?;
         Some((
             inputs[0],

@@ -35,7 +35,7 @@ pub fn check(recording: &Recording) -> Vec<RunProblem> {
         !traffic
             .faults
             .iter()
-            .any(|period| fault.causes(period) && has_met_traffic(period, recording))
+            .any(|period| fault.matches(period) && has_met_traffic(period, recording))
     });
     problems
         .into_iter()
@@ -62,7 +62,7 @@ fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
         Fault::Client(_) => true,
         Fault::Application(_) => has_closed_connection(period.began, traffic),
         // A full disk affects only the writes that it rejects.
-        Fault::Disk(_, DiskFault::Full) => batches.any(|batch| batch.acked().is_none()),
+        Fault::Disk(_, DiskFault::Full) => batches.any(|batch| batch.acked_offset().is_none()),
         Fault::Process(..) | Fault::Link(_) | Fault::Disk(..) => {
             let mut fetches = traffic.fetches.iter();
             batches.next().is_some()

@@ -73,15 +73,15 @@ impl<'a> Fetches<'a> {
         })
     }
 
-    /// Reports the offsets that a client skipped: it committed past them, but its consumer group never fetched them.
-    /// `client` is the client's index in the recorded traffic. Returns `None` if it skipped none.
-    pub fn skipped(&self, client: usize) -> Option<ClientProblem<'a>> {
+    /// Reports the offsets that a client in the recorded traffic skipped: it committed past them, but its consumer
+    /// group never fetched them. Returns `None` if it skipped none.
+    pub fn skipped_offsets(&self, client_index: usize) -> Option<ClientProblem<'a>> {
         let mut reported = BTreeSet::new();
         let commits = self
             .traffic
             .commits
             .iter()
-            .filter(|commit| commit.client == client);
+            .filter(|commit| commit.client == client_index);
         let gaps = commits.filter_map(|commit| {
             let key = (&*commit.group, &commit.partition);
             let offsets = self.by_group.get(&key)?.first_gap(commit.offset)?;

@@ -135,7 +135,7 @@ impl<'a> Matching<'a> {
 
     /// The number of committed input records that are compared with the application's output. Records are matched by
     /// id, so those without an id are not counted.
-    pub fn input_records(&self) -> u64 {
+    pub fn input_record_count(&self) -> u64 {
         self.inputs
             .committed
             .values()

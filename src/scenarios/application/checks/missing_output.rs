@@ -117,7 +117,10 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
         return Some(Repair::StartOffset);
     };
     // The instance that has committed the input has never fetched it.
-    let committed = matching.times.commit(input).map(|commit| commit.at);
+    let committed = matching
+        .times
+        .first_commit_past(input)
+        .map(|commit| commit.at);
     let mut faults = matching.times.faults_after(fetch);
     if faults.any(|period| {
         period.fault == Fault::Application(ServiceFault::Kill) && Some(period.began) < committed
@@ -133,7 +136,7 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
     };
     if matching
         .times
-        .commit(input)
+        .first_commit_past(input)
         .is_some_and(|commit| commit.transactional && has_error(commit.at))
     {
         return Some(Repair::SeekAfterAbort);
@@ -180,7 +183,7 @@ fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration
     let (traffic, last_output) = (matching.times.traffic, last_output(matching));
     firsts.into_iter().find_map(|(partition, input)| {
         let since = stuck::readable_since(traffic, matching.topics, partition, input.offset)?;
-        stuck::stall(traffic, partition, since.max(last_output))
+        stuck::longest_stall(traffic, partition, since.max(last_output))
     })
 }
 
@@ -191,7 +194,7 @@ fn last_output(matching: &Matching<'_>) -> Duration {
         .committed
         .values()
         .chain(matching.outputs.open.values());
-    let acked = firsts.filter_map(|all| Some(matching.times.ack(all[0])?.ended));
+    let acked = firsts.filter_map(|all| Some(matching.times.acked_batch(all[0])?.ended));
     let listed = matching
         .rule
         .outputs

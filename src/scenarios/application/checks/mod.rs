@@ -58,7 +58,7 @@ pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClien
         let mut problems = vec![
             duplicates::check(&producer, &mut stored),
             fetches.consumed_again(producer.client),
-            fetches.skipped(producer.client),
+            fetches.skipped_offsets(producer.client),
             stuck::check(recording, producer.client),
         ];
         problems.extend(unacked::check(&producer, &stored, recording));
@@ -74,8 +74,8 @@ pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClien
 /// repeated or reordered outputs.
 pub fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     let mut problems = missing_output::check(matching);
-    problems.extend(counts::repeated(matching));
-    problems.extend(counts::without_input(matching));
+    problems.extend(counts::find_duplicates(matching));
+    problems.extend(counts::find_orphan_outputs(matching));
     problems.extend(order::check(matching));
     problems.extend(early_commit::check(matching));
     problems.extend(evidence::check_rule(matching).map(RuleProblem::Undecided));
@@ -94,10 +94,10 @@ fn summary(
     let acked = producer
         .batches
         .iter()
-        .filter(|batch| batch.acked().is_some());
+        .filter(|batch| batch.acked_offset().is_some());
     let acked = acked.map(|batch| u64::from(batch.records)).sum();
     let never_acked = producer.last_attempts(|digest| stored.acked.get(digest) != Some(&true));
-    let (outage, outage_fault) = producer.outage().unzip();
+    let (outage, outage_fault) = producer.longest_ack_wait().unzip();
     ClientSummary {
         client_id: client.id.clone(),
         software: client.software.clone(),

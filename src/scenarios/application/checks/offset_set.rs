@@ -8,12 +8,15 @@ pub struct OffsetSet(Vec<Range<i64>>);
 
 impl OffsetSet {
     /// Adds a range of offsets to the set, and returns how many of them it already contained.
-    pub fn insert(&mut self, new: &Range<i64>) -> u64 {
-        let first = self.0.partition_point(|range| range.end < new.start);
-        let after = self.0.partition_point(|range| range.start <= new.end);
-        let (mut merged, mut known) = (new.clone(), 0);
+    pub fn insert(&mut self, offsets: &Range<i64>) -> u64 {
+        let first = self.0.partition_point(|range| range.end < offsets.start);
+        let after = self.0.partition_point(|range| range.start <= offsets.end);
+        let (mut merged, mut known) = (offsets.clone(), 0);
         for old in self.0.drain(first..after) {
-            known += old.end.min(new.end).abs_diff(old.start.max(new.start));
+            known += old
+                .end
+                .min(offsets.end)
+                .abs_diff(old.start.max(offsets.start));
             merged = merged.start.min(old.start)..merged.end.max(old.end);
         }
         self.0.insert(first, merged);

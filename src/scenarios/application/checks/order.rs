@@ -41,7 +41,7 @@ pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         .traffic
         .batches
         .iter()
-        .filter(|batch| batch.acked().is_none());
+        .filter(|batch| batch.acked_offset().is_none());
     let has_plain_retry =
         failed.any(|batch| !batch.idempotent && Some(&batch.partition) == overtaken.partition);
     let repair = if overtaken.partition == later.partition {

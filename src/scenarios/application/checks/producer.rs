@@ -39,12 +39,12 @@ impl<'a> StoredRecords<'a> {
         let wanted: HashSet<_> = traffic
             .batches
             .iter()
-            .flat_map(SentBatch::unacked)
+            .flat_map(SentBatch::unacked_hashes)
             .collect();
         let acks: HashSet<_> = traffic
             .batches
             .iter()
-            .filter_map(|batch| Some((&batch.partition, batch.acked()?)))
+            .filter_map(|batch| Some((&batch.partition, batch.acked_offset()?)))
             .collect();
         let mut stored = Self::default();
         for (partition, log) in &topics.logs {
@@ -94,11 +94,10 @@ impl<'a> Producer<'a> {
     }
 
     /// Groups this producer's unacked records by the batch in which they were last sent. Returns each such batch with
-    /// the number of those records. `counts` is a filter: it receives a record's (topic name, hash), and returns
-    /// whether to include the record.
+    /// the number of those records. Counts only records whose (topic name, hash) passes `filter`.
     ///
     /// Ignores transactional batches, because the application learns of their failure when its commit fails.
-    pub fn last_attempts(&self, counts: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
+    pub fn last_attempts(&self, filter: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
         let (mut seen, mut attempts) = (HashSet::new(), Vec::new());
         for batch in self
             .batches
@@ -107,12 +106,12 @@ impl<'a> Producer<'a> {
             .filter(|batch| !batch.transactional)
         {
             let records = batch
-                .unacked()
+                .unacked_hashes()
                 .iter()
                 .map(|digest| (&*batch.partition.topic, *digest));
             let last = records
                 .clone()
-                .filter(|digest| (batch.acks == 0 || !seen.contains(digest)) && counts(digest));
+                .filter(|digest| (batch.acks == 0 || !seen.contains(digest)) && filter(digest));
             attempts.push(BatchPart {
                 batch,
                 records: last.count() as u64,
@@ -128,7 +127,7 @@ impl<'a> Producer<'a> {
 
     /// Whether the checks have the full log of `partition`. False if the log was not read, or if retention, compaction
     /// or a deletion had already removed records from it.
-    pub fn is_complete(&self, partition: &Partition) -> bool {
+    pub fn has_full_log(&self, partition: &Partition) -> bool {
         self.topics
             .logs
             .get(partition)
@@ -148,7 +147,7 @@ impl<'a> Producer<'a> {
             .partition_point(|other| other.ended < batch.ended)..];
         later
             .iter()
-            .filter(|other| other.partition == batch.partition && other.acked().is_some())
+            .filter(|other| other.partition == batch.partition && other.acked_offset().is_some())
     }
 
     /// Whether the application under test may have been killed before its producer could retry `batch`.
@@ -178,17 +177,21 @@ impl<'a> Producer<'a> {
     /// Returns this producer's longest wait for an ack during a fault, and that fault's index in `Traffic::faults`. A
     /// wait includes the batch's retries, but not time in which the producer was idle. Returns `None` if no wait
     /// overlapped a fault.
-    pub fn outage(&self) -> Option<(Duration, usize)> {
+    pub fn longest_ack_wait(&self) -> Option<(Duration, usize)> {
         let errors = self.traffic.incidents.iter().filter(|incident| {
             incident.client == self.client && incident.kind != IncidentKind::Rebalance
         });
         let errors: Vec<Duration> = errors.map(|incident| incident.at).collect();
         let (mut last_acks, mut longest) = (HashMap::new(), None);
-        for batch in self.batches.iter().filter(|batch| batch.acked().is_some()) {
+        for batch in self
+            .batches
+            .iter()
+            .filter(|batch| batch.acked_offset().is_some())
+        {
             let last_ack = last_acks
                 .insert(&batch.partition, batch.ended)
                 .unwrap_or_default();
-            let created = self.traffic.time_of(batch.timestamp_ms);
+            let created = self.traffic.time_since_start(batch.timestamp_ms);
             let mut since = created.min(batch.sent);
             let before = errors[..errors.partition_point(|at| *at < since)]
                 .iter()

@@ -24,7 +24,7 @@ impl<'a> RecordTimes<'a> {
             .batches
             .iter()
             .rev()
-            .filter_map(|batch| Some(((&batch.partition, batch.acked()?), batch)));
+            .filter_map(|batch| Some(((&batch.partition, batch.acked_offset()?), batch)));
         let mut times = Self {
             traffic,
             commits: HashMap::new(),
@@ -42,7 +42,7 @@ impl<'a> RecordTimes<'a> {
 
     /// Returns the first offset commit that moved a consumer group past `record`. If several groups read the partition,
     /// returns the commit of the slowest group. Returns `None` unless every group has committed past the record.
-    pub fn commit(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
+    pub fn first_commit_past(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
         let (partition, offset) = (record.partition?, record.offset);
         let groups = self.commits.get(partition)?.values();
         let passing = groups.map(|rising| {
@@ -64,7 +64,7 @@ impl<'a> RecordTimes<'a> {
     }
 
     /// Returns the acked produce batch whose offsets include `record`. `None` if no such batch was recorded.
-    pub fn ack(&self, record: Occurrence<'a>) -> Option<&'a SentBatch> {
+    pub fn acked_batch(&self, record: Occurrence<'a>) -> Option<&'a SentBatch> {
         let (partition, offset) = (record.partition?, record.offset);
         let ((of, base), batch) = self.acks.range(..=(partition, offset)).next_back()?;
         (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)

@@ -36,7 +36,7 @@ pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> 
         let offset = *groups
             .filter_map(|group| topics.committed.get(group)?.get(partition))
             .max()?;
-        let time = stall(
+        let time = longest_stall(
             traffic,
             partition,
             readable_since(traffic, topics, partition, offset)?,
@@ -71,13 +71,17 @@ pub fn readable_since(
     let batch = log
         .committed()
         .find(|batch| batch.end() > offset)
-        .filter(|batch| batch.offset < log.stable_end())?;
+        .filter(|batch| batch.offset < log.last_stable_offset())?;
     // A producer may set any timestamp, so it counts only for a record that no client has fetched.
     let mut fetches = traffic.fetches.iter();
     let fetch = fetches.find(|fetch| {
         fetch.partition == *partition && fetch.offsets.contains(&offset.max(batch.offset))
     });
-    Some(fetch.map_or(traffic.time_of(batch.timestamp_ms), |fetch| fetch.at))
+    Some(
+        fetch.map_or(traffic.time_since_start(batch.timestamp_ms), |fetch| {
+            fetch.at
+        }),
+    )
 }
 
 /// Detects a stuck consumer: returns the longest fault-free period in which the last client to fetch `partition`
@@ -86,7 +90,11 @@ pub fn readable_since(
 ///
 /// Returns `None` if the period could be normal: under 30 seconds, or under three times the median time between
 /// commits. Also returns `None` if the partition was never fetched or the recording is incomplete.
-pub fn stall(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<Duration> {
+pub fn longest_stall(
+    traffic: &Traffic,
+    partition: &Partition,
+    since: Duration,
+) -> Option<Duration> {
     let reader = traffic
         .fetches
         .iter()

@@ -14,16 +14,16 @@ use crate::scenarios::application::Recording;
 /// later deleted. An element is `None` if there are no such records.
 pub fn check<'a>(
     producer: &Producer<'a>,
-    stored: &StoredRecords<'_>,
+    stored_records: &StoredRecords<'_>,
     recording: &Recording,
 ) -> [Option<ClientProblem<'a>>; 2] {
-    let mut absent = producer.last_attempts(|digest| !stored.acked.contains_key(digest));
+    let mut absent = producer.last_attempts(|digest| !stored_records.acked.contains_key(digest));
     absent.retain(|part| {
         !producer.was_killed_after(part.batch) && !recording.is_output(&part.batch.partition)
     });
     let (missing, mut undecided): (Vec<_>, _) = absent
         .into_iter()
-        .partition(|part| producer.is_complete(&part.batch.partition));
+        .partition(|part| producer.has_full_log(&part.batch.partition));
     undecided.retain(|part| !producer.was_acked_later(part.batch));
     let traffic = producer.traffic;
     let may_retry =

@@ -25,8 +25,8 @@ pub fn check<'a>(producer: &Producer<'a>) -> [Option<ClientProblem<'a>>; 3] {
 
 fn is_lost(producer: &Producer<'_>, batch: &SentBatch) -> bool {
     let Some(offset) = batch
-        .acked()
-        .filter(|_| producer.is_complete(&batch.partition))
+        .acked_offset()
+        .filter(|_| producer.has_full_log(&batch.partition))
     else {
         return false;
     };

@@ -11,7 +11,7 @@ use super::service::GRACE_PERIOD;
 use super::{CrashTest, Load, Result};
 use crate::client::admin::CoordinatorOf;
 use crate::scenarios::application::round::{Round, RoundStatus};
-use crate::scenarios::error::until;
+use crate::scenarios::error::poll_until;
 use crate::supervisor::{
     ClientEffect, ClientFault, Fault, FaultApi, FaultId, HealScope, ProcessFault, RequestFilter,
     ServiceFault,
@@ -391,14 +391,14 @@ impl CrashTest<'_> {
             .iter()
             .filter(|(partition, _)| self.recording.is_input(partition))
             .collect();
-        until(
+        poll_until(
             "the inputs and their offsets are deleted",
             self.reader.limit,
             async || {
-                let view = self.reader.view().await?;
+                let view = self.reader.fetch_metadata().await?;
                 for (partition, log) in &inputs {
                     self.reader
-                        .leader(&view, partition)
+                        .connect_to_leader(&view, partition)
                         .await?
                         .delete_records(&partition.topic, partition.index as u32, log.end)
                         .await?;

@@ -19,7 +19,7 @@ use crate::client::{ErrorCode, partitioner};
 use crate::protocol::records::{BatchBuilder, TransactionResult};
 use crate::scenarios::ScenarioError;
 use crate::scenarios::application::topics::{TopicReader, run_command};
-use crate::scenarios::error::{Unmet, unmet, until};
+use crate::scenarios::error::{Unmet, poll_until, unmet};
 use crate::supervisor::traffic::Partition;
 
 /// Enough records at once for several batches, and for several records of each key.
@@ -80,7 +80,7 @@ impl<'a> Feed<'a> {
             let repeats_keys =
                 rules.clone().any(|rule| rule.in_order) && fields.len() == rules.count();
             let keys = if repeats_keys {
-                key_for_each(producer.partitions())
+                key_for_each(producer.partition_count())
             } else {
                 Vec::new()
             };
@@ -175,7 +175,7 @@ impl<'a> Feed<'a> {
     pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
         self.last += 1;
         for topic in &self.topics {
-            until("a transaction is aborted", reader.limit, async || {
+            poll_until("a transaction is aborted", reader.limit, async || {
                 topic.write_aborted(self.last, reader).await
             })
             .await?;
@@ -190,13 +190,13 @@ impl FedTopic<'_> {
     }
 
     fn partition(&self, number: u64) -> u32 {
-        partitioner::of_key(self.key(number).as_bytes(), self.producer.partitions())
+        partitioner::partition_for_key(self.key(number).as_bytes(), self.producer.partition_count())
     }
 
     /// How many records after the number `last` reach every partition.
     fn count_for_all_partitions(&self, last: u64) -> u64 {
         let (mut reached, mut count) = (BTreeSet::new(), 0);
-        while reached.len() < self.producer.partitions() as usize {
+        while reached.len() < self.producer.partition_count() as usize {
             count += 1;
             reached.insert(self.partition(last + count));
         }
@@ -261,7 +261,7 @@ impl FedTopic<'_> {
         };
         // If this fails, the leader rejects the batch.
         coordinator
-            .call(producer.add_partitions(self.name, self.producer.partitions()))
+            .call(producer.add_partitions(self.name, self.producer.partition_count()))
             .await?;
         let mut batch = BatchBuilder::new()
             .producer(identity.id, identity.epoch, 0)
@@ -274,8 +274,8 @@ impl FedTopic<'_> {
         );
         let index = self.partition(number);
         let leader = reader
-            .leader(
-                &reader.view().await?,
+            .connect_to_leader(
+                &reader.fetch_metadata().await?,
                 &Partition {
                     topic: self.name.into(),
                     index: index as i32,
@@ -283,7 +283,7 @@ impl FedTopic<'_> {
             )
             .await?;
         let response = leader
-            .call(producer.produce(produce_request(
+            .call(producer.produce_request(produce_request(
                 self.name,
                 [(index, batch.build())],
                 Acks::All,
@@ -297,7 +297,7 @@ impl FedTopic<'_> {
             .try_for_each(|result| check(result.error_code))?;
         check(
             coordinator
-                .call(producer.end(TransactionResult::Abort))
+                .call(producer.end_request(TransactionResult::Abort))
                 .await?
                 .error_code,
         )
@@ -333,7 +333,7 @@ fn key_for_each(partitions: u32) -> Vec<String> {
     (0..partitions)
         .filter_map(|partition| {
             keys.clone()
-                .find(|key| partitioner::of_key(key.as_bytes(), partitions) == partition)
+                .find(|key| partitioner::partition_for_key(key.as_bytes(), partitions) == partition)
         })
         .collect()
 }

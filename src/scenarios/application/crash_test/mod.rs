@@ -186,7 +186,7 @@ impl<'a> CrashTest<'a> {
     ///
     /// Fails if the application cannot be run, or the cluster cannot be controlled, written to or read. A round that
     /// does not pass still returns `Ok`.
-    pub async fn play(&mut self, round: Round) -> Result<RoundResult> {
+    pub async fn execute_round(&mut self, round: Round) -> Result<RoundResult> {
         let began = Instant::now();
         let status = match self.run_round(round).await? {
             _ if self.service.has_survived => RoundStatus::Undecided(
@@ -417,7 +417,7 @@ async fn create_topics(
     reader: &TopicReader,
     topics: &BTreeMap<String, u32>,
 ) -> std::result::Result<(), ScenarioError> {
-    let controller = bootstrap::controller(&reader.brokers, reader.limit).await?;
+    let controller = bootstrap::connect_to_controller(&reader.brokers, reader.limit).await?;
     for (name, partitions) in topics {
         let topic = NewTopic {
             name: name.clone(),

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::{CrashTest, CrashTestError, Load, Result};
 use crate::client::admin::CoordinatorOf;
-use crate::scenarios::error::until;
+use crate::scenarios::error::poll_until;
 use crate::supervisor::traffic::Activity;
 use crate::supervisor::{Fault, ProcessGroup, ServiceFault, StdoutTarget, UserCommand};
 
@@ -166,7 +166,7 @@ impl CrashTest<'_> {
     /// because a service may commit them after its restart.
     pub(super) async fn remove_members(&self) -> Result<()> {
         for (member, group) in self.unclaimed_members().await? {
-            until("a member is removed", self.reader.limit, async || {
+            poll_until("a member is removed", self.reader.limit, async || {
                 let coordinator = self
                     .reader
                     .coordinator(CoordinatorOf::Group, &group)
@@ -191,7 +191,7 @@ impl CrashTest<'_> {
     pub(super) async fn unclaimed_members(&self) -> Result<BTreeMap<String, String>> {
         let mut all = BTreeMap::new();
         for group in self.handle.traffic().await?.groups() {
-            let members = until("a group is described", self.reader.limit, async || {
+            let members = poll_until("a group is described", self.reader.limit, async || {
                 let coordinator = self.reader.coordinator(CoordinatorOf::Group, group).await?;
                 Ok(coordinator.member_ids(group).await?)
             })

@@ -13,7 +13,7 @@ impl CrashTest<'_> {
     /// Why a round does not apply; `None` if it does.
     pub(super) fn obstacle(&self, round: Round) -> Option<String> {
         if let Some(step) = round
-            .step()
+            .required_api()
             .filter(|step| !self.activity.steps.contains(step))
         {
             return Some(format!("the service has no {step} step"));
@@ -77,7 +77,7 @@ impl CrashTest<'_> {
 
     /// The leaders of the partitions of the main output that the service has written to, or else those of its inputs.
     pub(super) async fn used_leaders(&self) -> Result<Vec<NodeId>> {
-        let (recording, view) = (&self.recording, self.reader.view().await?);
+        let (recording, view) = (&self.recording, self.reader.fetch_metadata().await?);
         let output = self.main_output();
         let written = recording
             .traffic

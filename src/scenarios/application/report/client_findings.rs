@@ -1,7 +1,7 @@
 //! The words for the problems of a client, and of the run as a whole.
 
 use super::STUCK_ADVICE;
-use super::format::{moment, several, when};
+use super::format::{describe_time, format_count, format_seconds};
 use crate::client::ErrorCode;
 use crate::scenarios::application::checks::problem::{
     BatchPart, ClientProblem, Gap, RunProblem, Stall, StoredTwice,
@@ -68,7 +68,7 @@ impl ClientFindings<'_> {
     }
 
     fn batches(&self, kind: FindingKind, what: &str, parts: &[BatchPart<'_>]) -> Finding {
-        let records = several(parts.iter().map(|part| part.records).sum(), "record");
+        let records = format_count(parts.iter().map(|part| part.records).sum(), "record");
         self.finding(kind, format!("{records} {what}"))
             .examples(parts.iter().map(|part| self.attempt(*part)))
     }
@@ -80,12 +80,15 @@ impl ClientFindings<'_> {
                 error.map_or("no response".into(), |code| ErrorCode(code).name())
             }
         };
-        let (records, when) = (several(records, "record"), when(self.traffic, batch.ended));
+        let (records, when) = (
+            format_count(records, "record"),
+            describe_time(self.traffic, batch.ended),
+        );
         format!("{} ({records}): {result} {when}", batch.partition)
     }
 
     fn duplicates(&self, all: &[StoredTwice<'_>]) -> Finding {
-        let records = several(all.iter().map(|twice| twice.part.records).sum(), "record");
+        let records = format_count(all.iter().map(|twice| twice.part.records).sum(), "record");
         let what = if all.iter().all(|twice| twice.part.batch.idempotent) {
             "written twice: idempotence does not cover a second send; let the client retry instead"
         } else {
@@ -104,10 +107,10 @@ impl ClientFindings<'_> {
 
     fn consumed_again(&self, records: u64, fetches: &[&FetchedRange]) -> Finding {
         let examples = fetches.iter().map(|fetch| {
-            let (offset, when) = (fetch.offsets.start, when(self.traffic, fetch.at));
+            let (offset, when) = (fetch.offsets.start, describe_time(self.traffic, fetch.at));
             format!("{} from offset {offset} {when}", fetch.partition)
         });
-        let message = format!("{} consumed again", several(records, "record"));
+        let message = format!("{} consumed again", format_count(records, "record"));
         self.finding(FindingKind::ConsumedAgain, message)
             .examples(examples)
             .detail("processing must tolerate this; prefetches count, too")
@@ -118,7 +121,7 @@ impl ClientFindings<'_> {
             let (first, last, when) = (
                 offsets.start,
                 offsets.end - 1,
-                when(self.traffic, commit.at),
+                describe_time(self.traffic, commit.at),
             );
             format!(
                 "{} offsets {first} to {last}, committed {when}",
@@ -134,7 +137,8 @@ impl ClientFindings<'_> {
 
     fn stuck(&self, stalls: &[Stall<'_>]) -> Finding {
         let examples = stalls.iter().map(|stall| {
-            let (partition, offset, time) = (stall.partition, stall.offset, moment(stall.time));
+            let (partition, offset, time) =
+                (stall.partition, stall.offset, format_seconds(stall.time));
             format!("{partition} stayed at offset {offset} for {time} without a fault")
         });
         let message = "the consumer is alive and has lag, but commits no progress";
@@ -146,11 +150,11 @@ impl ClientFindings<'_> {
 
 /// Converts a problem of the test run as a whole, such as the absence of any client traffic, into an entry for the
 /// report.
-pub fn describe_run(problem: RunProblem) -> Finding {
+pub fn describe_run_problem(problem: RunProblem) -> Finding {
     let finding = |kind, message: &str| Finding::new(kind, "this run", message);
     match problem {
         RunProblem::UnreadConnections(count) => {
-            let connections = several(count, "connection");
+            let connections = format_count(count, "connection");
             finding(
                 FindingKind::Undecided,
                 &format!("{connections} could not be read: TLS, or an unknown request version"),
@@ -159,7 +163,7 @@ pub fn describe_run(problem: RunProblem) -> Finding {
         }
         RunProblem::RecordingFull(at) => finding(
             FindingKind::Undecided,
-            &format!("the recording was full at {}", moment(at)),
+            &format!("the recording was full at {}", format_seconds(at)),
         )
         .detail("use a new cluster or a shorter run"),
         RunProblem::NoTraffic => finding(

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use self::client_findings::{ClientFindings, describe_run};
-use self::format::{grouped, moment, several};
+use self::client_findings::{ClientFindings, describe_run_problem};
+use self::format::{format_count, format_seconds, format_thousands};
 use super::Recording;
 use super::checks::matching::Matching;
 use super::checks::{CheckedClient, ClientSummary, check_clients, check_rule, check_run};
@@ -68,7 +68,7 @@ impl RuleSummary {
         Self {
             rule: matching.rule.to_string(),
             keys: matching.inputs.committed.len() as u64,
-            records: matching.input_records(),
+            records: matching.input_record_count(),
             done: matching.pairs().count() as u64,
             holds: findings.iter().all(|finding| {
                 matches!(
@@ -80,7 +80,10 @@ impl RuleSummary {
     }
 
     fn facts(&self) -> Vec<(&'static str, String)> {
-        let (keys, records) = (several(self.keys, "key"), several(self.records, "record"));
+        let (keys, records) = (
+            format_count(self.keys, "key"),
+            format_count(self.records, "record"),
+        );
         Vec::from_iter(
             self.holds
                 .then(|| ("✓ holds", format!("for {keys} in {records}"))),
@@ -118,18 +121,21 @@ impl ClientSummary {
             let acked = if self.acked == self.produced {
                 "all".into()
             } else {
-                grouped(self.acked)
+                format_thousands(self.acked)
             };
             facts.push((
                 "produced",
-                format!("{}, {acked} acknowledged", several(self.produced, "record")),
+                format!(
+                    "{}, {acked} acknowledged",
+                    format_count(self.produced, "record")
+                ),
             ));
         }
         if let Some((ms, fault)) = self.outage_ms.zip(self.outage_fault) {
             let fault = &traffic.faults[fault];
             let cluster = fault
                 .election
-                .map(|election| format!(" (the cluster needed {})", moment(election)));
+                .map(|election| format!(" (the cluster needed {})", format_seconds(election)));
             let together = traffic
                 .faults
                 .iter()
@@ -145,7 +151,7 @@ impl ClientSummary {
             ));
         }
         if self.consumed > 0 {
-            facts.push(("consumed", several(self.consumed, "record")));
+            facts.push(("consumed", format_count(self.consumed, "record")));
         }
         facts
     }
@@ -159,7 +165,7 @@ impl ApplicationReport {
         } = &recording;
         let mut findings: Vec<_> = check_run(&recording)
             .into_iter()
-            .map(describe_run)
+            .map(describe_run_problem)
             .collect();
         let (mut clients, mut rules) = (Vec::new(), Vec::new());
         for CheckedClient { summary, problems } in check_clients(&recording) {
@@ -308,7 +314,7 @@ impl ApplicationReport {
         let first = faults
             .iter()
             .take(EXAMPLES)
-            .map(|fault| format!("{} at {}", fault.fault, moment(fault.began)));
+            .map(|fault| format!("{} at {}", fault.fault, format_seconds(fault.began)));
         let more = (faults.len() > EXAMPLES).then(|| format!("{} more", faults.len() - EXAMPLES));
         let faults = first
             .chain(more)
@@ -352,7 +358,7 @@ fn all_rounds(test: &CrashTestResult) -> Section<'static> {
     let facts = by_reason
         .into_iter()
         .map(|((name, reason), rounds)| match reason {
-            "" => (name, several(rounds.len() as u64, "round")),
+            "" => (name, format_count(rounds.len() as u64, "round")),
             _ => (name, format!("{}: {reason}", rounds.join(", "))),
         });
     Section::of_facts("rounds", facts.collect())

@@ -1,7 +1,7 @@
 //! The words for the problems of a rule.
 
 use super::STUCK_ADVICE;
-use super::format::{grouped, moment, several, when};
+use super::format::{describe_time, format_count, format_seconds, format_thousands};
 use crate::scenarios::application::checks::matching::{Matching, Occurrence};
 use crate::scenarios::application::checks::problem::{Doubt, Repair, RuleProblem};
 use crate::scenarios::application::checks::record_times::RecordTimes;
@@ -21,14 +21,20 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
     match problem {
         RuleProblem::Lost { inputs, repair } => {
             let what = format!("lost: never written to {output}");
-            let commits = inputs.iter().filter_map(|input| times.commit(*input));
+            let commits = inputs
+                .iter()
+                .filter_map(|input| times.first_commit_past(*input));
             Finding {
                 marks: commits.map(|commit| commit.at).collect(),
-                ..stories(FindingKind::MissingOutput, &inputs, &what).advice(repair.map(advice))
+                ..stories(FindingKind::MissingOutput, &inputs, &what)
+                    .with_advice(repair.map(advice))
             }
         }
         RuleProblem::Stuck { inputs, time } => {
-            let what = format!("stuck: no commit and no output for {}", moment(time));
+            let what = format!(
+                "stuck: no commit and no output for {}",
+                format_seconds(time)
+            );
             stories(FindingKind::StuckGroup, &inputs, &what).detail(STUCK_ADVICE)
         }
         RuleProblem::Pending(inputs) => {
@@ -44,7 +50,7 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
             let what = format!("more than once in {output}");
             about_inputs(matching, FindingKind::RepeatedOutput, outputs.len(), &what)
                 .examples(outputs.iter().map(|pair| repetition(times, pair)))
-                .advice(repair.map(advice))
+                .with_advice(repair.map(advice))
         }
         RuleProblem::WithoutInput(outputs) => without_input(matching, &outputs),
         RuleProblem::OfAbortedInput(outputs) => without_input(matching, &outputs)
@@ -60,7 +66,7 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
                 "out of order",
             )
             .examples(examples)
-            .advice(repair.map(advice))
+            .with_advice(repair.map(advice))
         }
         RuleProblem::EarlyCommit { inputs, first, by } => {
             let what = "committed before the output was acknowledged";
@@ -78,8 +84,8 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
 
 fn about_inputs(matching: &Matching<'_>, kind: FindingKind, count: usize, what: &str) -> Finding {
     let (count, all) = (
-        grouped(count as u64),
-        several(matching.input_records(), "record"),
+        format_thousands(count as u64),
+        format_count(matching.input_record_count(), "record"),
     );
     Finding::new(
         kind,
@@ -97,7 +103,7 @@ fn without_input(Matching { rule, .. }: &Matching<'_>, outputs: &[Occurrence<'_>
     };
     let message = format!(
         "{} of {} without a committed input",
-        several(outputs.len() as u64, "record"),
+        format_count(outputs.len() as u64, "record"),
         rule.output_text()
     );
     Finding::new(kind, &rule.to_string(), message).examples(outputs.iter().map(ToString::to_string))
@@ -105,8 +111,8 @@ fn without_input(Matching { rule, .. }: &Matching<'_>, outputs: &[Occurrence<'_>
 
 fn repetition(times: &RecordTimes<'_>, [first, last]: &[Occurrence<'_>; 2]) -> String {
     let sent = times
-        .ack(*last)
-        .map(|batch| format!(", sent {}", when(times.traffic, batch.sent)));
+        .acked_batch(*last)
+        .map(|batch| format!(", sent {}", describe_time(times.traffic, batch.sent)));
     format!("{first}, again at {last}{}", sent.unwrap_or_default())
 }
 
@@ -115,7 +121,7 @@ fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
     if input.partition.is_none() {
         return input.to_string();
     }
-    let (fetch, commit) = (times.fetches(input).next(), times.commit(input));
+    let (fetch, commit) = (times.fetches(input).next(), times.first_commit_past(input));
     let mut events = Vec::new();
     events.extend(fetch.map(|fetch| {
         (
@@ -153,7 +159,7 @@ fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
     parts.extend(
         events
             .iter()
-            .map(|(at, what)| format!("{what} at {}", moment(*at))),
+            .map(|(at, what)| format!("{what} at {}", format_seconds(*at))),
     );
     format!("{input}: {}", parts.join(", "))
 }
@@ -191,11 +197,11 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
         Doubt::NoInput => format!("{input} has no records, or there is no such topic"),
         Doubt::UnreadableInput => format!(
             "{input} has {} without that key or field; TOPIC.FIELD names a JSON field",
-            several(matching.inputs.unreadable, "record")
+            format_count(matching.inputs.unreadable, "record")
         ),
         Doubt::UnreadableOutput => format!(
             "{output} has {} without that key or JSON field; exec:COMMAND reads other formats",
-            several(matching.outputs.unreadable, "record")
+            format_count(matching.outputs.unreadable, "record")
         ),
         Doubt::RemovedRecords => {
             "retention, compaction or a deletion has removed records before the check".into()

@@ -96,7 +96,7 @@ impl Run {
             .zip(letters.chars())
             .map(|(offset, letter)| record(offset, &letter.to_string()))
             .collect();
-        let mut batch = log.describe(topic, &records);
+        let mut batch = log.summarize_batch(topic, &records);
         batch.digests = letters.bytes().map(u64::from).collect();
         log.batches.push(batch);
         log.end += letters.len() as i64;
@@ -350,8 +350,8 @@ fn merging_two_metadata_responses_keeps_the_partition_leader_with_the_higher_epo
             }],
         }
     };
-    assert_eq!(topics::newest(view(1, 4), view(2, 5)), view(2, 5));
-    assert_eq!(topics::newest(view(2, 5), view(1, 4)), view(2, 5));
+    assert_eq!(topics::merge_views(view(1, 4), view(2, 5)), view(2, 5));
+    assert_eq!(topics::merge_views(view(2, 5), view(1, 4)), view(2, 5));
 }
 
 #[test]

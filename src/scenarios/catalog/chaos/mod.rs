@@ -30,7 +30,7 @@ use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::scenarios::workload::{
     GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal,
 };
-use crate::supervisor::{DiskFault, Fault, LinkFault, has_all_classes};
+use crate::supervisor::{DiskFault, Fault, LinkFault, has_all_kinds};
 use moves::TimedMove;
 use round::{ChaosRound, TimedFault};
 
@@ -54,7 +54,7 @@ pub const SCENARIO: Scenario = Scenario {
         (ClientKind::GroupReads, 2),
         (ClientKind::GroupCommits, 2),
     ],
-    evidence: |_, _| MinimumEvidence::faults(2),
+    evidence: |_, _| MinimumEvidence::with_faults(2),
     ..Scenario::new(
         "chaos",
         "random faults and lost disks during moves and other operations",
@@ -77,22 +77,23 @@ const MOVING: &str = "replicas move: the node of a read_committed consumer may h
     and a transaction waits for each of its partitions and coordinators in turn";
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let orders = run.movable_topic("orders", PARTITIONS).await?;
-    let invoices = run.movable_topic("invoices", 2).await?;
-    let payments = run.topic("payments", 1, &[]).await?;
+    let orders = run.create_movable_topic("orders", PARTITIONS).await?;
+    let invoices = run.create_movable_topic("invoices", 2).await?;
+    let payments = run.create_topic("payments", 1, &[]).await?;
     let idle = IdleConsumers::start(&run.context, run.create("idle", 1, &[]).await?);
     let mut group_kinds = [GroupKind::Static, GroupKind::Cooperative];
     group_kinds.rotate_left(run.plan.seed as usize % 2);
     run.context.group_kind = group_kinds[0];
     start_load(run, &orders, &payments, &invoices).await?;
-    run.list_offsets(&orders);
+    run.start_offset_polling(&orders);
     run.context.group_kind = group_kinds[1];
-    let mut short_lived = run.topic("short-lived", 1, &[]).await?;
-    run.load(&short_lived, LoadProfile::ReducedLoad).await?;
+    let mut short_lived = run.create_topic("short-lived", 1, &[]).await?;
+    run.start_load(&short_lived, LoadProfile::ReducedLoad)
+        .await?;
     let mut operators = Removal::ALL
         .map(|removal| Operator::new(&run.context, &run.prefix, removal, run.plan.seed));
     verify(run, &mut operators).await?;
-    run.before().await?;
+    run.begin_initial_phase().await?;
     let [.., deleting] = &mut operators;
     create_again_behind_cut(run, deleting, &invoices).await?;
 
@@ -108,24 +109,25 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         if number < ROUNDS_WITH_NEW_MEMBER {
             run.rebalance();
         }
-        let round = ChaosRound::draw(&mut rng, &nodes);
-        let moves = moves::draw(&mut rng, &nodes, &original, round.copies_from);
-        let moving = run.except_gaps(MOVING).only(&transactional);
+        let round = ChaosRound::random(&mut rng, &nodes);
+        let moves = moves::plan_random_moves(&mut rng, &nodes, &original, round.copies_from);
+        let moving = run.allow_stalls(MOVING).restrict_to(&transactional);
         has_moved |= run_round(run, &round, &moves, &mut operators).await?;
         run.move_replicas(nodes[0], &original.concat()).await?;
-        run.all_complete().await?;
+        run.await_full_replication().await?;
         drop(moving);
         verify(run, &mut operators).await?;
         if let Some(node) = round.deletes_without {
-            short_lived = run.create_again(&short_lived, node).await?;
-            run.load(&short_lived, LoadProfile::ReducedLoad).await?;
+            short_lived = run.recreate_topic(&short_lived, node).await?;
+            run.start_load(&short_lived, LoadProfile::ReducedLoad)
+                .await?;
         }
-        run.acks("load between two rounds").await?;
-        run.offsets_are_listed(&orders).await?;
+        run.wait_for_acks("load between two rounds").await?;
+        run.wait_for_offsets(&orders).await?;
     }
 
     if !has_moved {
-        run.not_observed(
+        run.record_unchecked(
             "replicas move during faults",
             String::from("no broker listed a move"),
         );
@@ -133,12 +135,12 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     try_join_all(
         operators
             .iter_mut()
-            .map(|operator| operator.verify_removal(run.limit())),
+            .map(|operator| operator.verify_removal(run.progress_timeout())),
     )
     .await?;
-    idle.wake(run.limit()).await?;
+    idle.wake(run.progress_timeout()).await?;
     run.finish().await?;
-    run.read_stable(&invoices).await
+    run.read_committed_records(&invoices).await
 }
 
 /// Starts the usual load on `orders`, and transactions that read `payments` and write `invoices`.
@@ -150,12 +152,13 @@ async fn start_load(
 ) -> Result<(), ScenarioError> {
     // Transactions need acks=all, whatever the other producers use.
     let acks = std::mem::replace(&mut run.context.acks, Acks::All);
-    run.load(payments, LoadProfile::ReducedIdempotent).await?;
-    run.process(payments, invoices);
+    run.start_load(payments, LoadProfile::ReducedIdempotent)
+        .await?;
+    run.start_processors(payments, invoices);
     run.context.acks = acks;
     // Only now, so that a transaction holds enough records to catch up after a round.
     run.enlarge_records(SIZE);
-    run.load(orders, LoadProfile::ReducedLoad).await
+    run.start_load(orders, LoadProfile::ReducedLoad).await
 }
 
 /// The clients that process `input` in transactions, and those that read the results.
@@ -163,11 +166,11 @@ fn transactional_clients(
     input: &LoadTopic,
     output: &LoadTopic,
 ) -> Vec<(ClientKind, TopicPartition)> {
-    let processors = input.all().flat_map(|partition| {
+    let processors = input.all_partitions().flat_map(|partition| {
         [ClientKind::GroupReads, ClientKind::GroupCommits].map(|kind| (kind, partition))
     });
     let readers = output
-        .all()
+        .all_partitions()
         .map(|partition| (ClientKind::ReadCommitted, partition));
     processors.chain(readers).collect()
 }
@@ -193,7 +196,7 @@ async fn verify(run: &ScenarioRun, operators: &mut [Operator]) -> Result<(), Sce
     run.step("reading the topics whose records are removed");
     let verified = operators
         .iter_mut()
-        .map(|operator| operator.verify(run.limit()));
+        .map(|operator| operator.verify(run.progress_timeout()));
     try_join_all(verified).await.map(drop)
 }
 
@@ -209,19 +212,19 @@ async fn create_again_behind_cut(
     let mut nodes = operator.coordinators(leader).await?;
     nodes.retain(|node| *node != leader);
     if nodes.is_empty() {
-        nodes = run.others(&[leader]);
+        nodes = run.nodes_except(&[leader]);
     }
     let node = nodes[(run.plan.seed / 2) as usize % nodes.len()];
     run.step(&format!(
         "creating a topic again while {leader}..{node} is cut"
     ));
-    run.phase(Phase::During, true);
-    let _exception = run.except_gaps(OLD_METADATA);
+    run.enter_phase(Phase::During, true);
+    let _exception = run.allow_stalls(OLD_METADATA);
     let readers: Vec<_> = invoices
-        .all()
+        .all_partitions()
         .map(|partition| (ClientKind::ReadCommitted, partition))
         .collect();
-    run.blocked = Some(run.except_gaps(CUT_FOLLOWER).only(&readers));
+    run.blocked = Some(run.allow_stalls(CUT_FOLLOWER).restrict_to(&readers));
     let cut = run
         .nemesis()?
         .inject(Fault::Link(LinkFault::Cut {
@@ -229,11 +232,13 @@ async fn create_again_behind_cut(
             to: node,
         }))
         .await?;
-    operator.create_again_through(leader, run.limit()).await?;
-    run.acks("load while the link is cut").await?;
-    run.end(cut).await?;
+    operator
+        .recreate_topic_via(leader, run.progress_timeout())
+        .await?;
+    run.wait_for_acks("load while the link is cut").await?;
+    run.end_fault(cut).await?;
     run.blocked = None;
-    run.all_complete().await
+    run.await_full_replication().await
 }
 
 /// Returns whether replicas have moved.
@@ -243,20 +248,20 @@ async fn run_round(
     moves: &[Vec<TimedMove>],
     operators: &mut [Operator],
 ) -> Result<bool, ScenarioError> {
-    run.phase(Phase::During, false);
-    let overlapping = run.except_gaps(OVERLAPPING_FAULTS);
+    run.enter_phase(Phase::During, false);
+    let overlapping = run.allow_stalls(OVERLAPPING_FAULTS);
     // First, because the disk of a partition's only replica must not be lost.
     if let Some((node, act)) = round.disk {
         break_disk(run, node, act).await?;
     }
-    let client = run.mover();
+    let client = run.reassignment_client();
     let (injected, has_moved) = tokio::select! {
-        ended = join(inject_and_revert(run, round), moves::request(&client, moves)) => ended,
+        ended = join(inject_and_revert(run, round), moves::send_requests(&client, moves)) => ended,
         _never = join_all(operators.iter_mut().map(Operator::run)) => unreachable!("operators run until they are dropped"),
     };
     injected?;
     drop(overlapping);
-    run.phase(Phase::During, true);
+    run.enter_phase(Phase::During, true);
     Ok(has_moved)
 }
 
@@ -271,7 +276,7 @@ async fn inject_and_revert(run: &mut ScenarioRun, round: &ChaosRound) -> Result<
         let Some(next) = ending.into_iter().chain(beginning).min() else {
             return Ok(());
         };
-        run.until_after(began, next).await?;
+        run.wait_until_elapsed(began, next).await?;
         if beginning == Some(next)
             && let Some(timed) = waiting.next()
         {
@@ -279,7 +284,7 @@ async fn inject_and_revert(run: &mut ScenarioRun, round: &ChaosRound) -> Result<
             at_work.push((timed.ends, fault));
         } else if let Some(place) = at_work.iter().position(|(ends, _)| *ends == next) {
             let (_, fault) = at_work.swap_remove(place);
-            run.nemesis()?.end_early(fault).await?;
+            run.nemesis()?.end_without_waiting(fault).await?;
         }
     }
 }
@@ -300,12 +305,12 @@ async fn break_disk(
     let nemesis = run.nemesis()?;
     let kill = nemesis.kill(&[node]).await?;
     let dir = nemesis.handle()?.dir().node_data(node);
-    let whole = has_all_classes(&dir).unwrap_or(false);
+    let whole = has_all_kinds(&dir).unwrap_or(false);
     let fault = Fault::Disk(node, if whole { act } else { DiskFault::Loss });
     let what = fault.to_string();
     let fault = nemesis.inject(fault).await?;
-    nemesis.end_early(kill).await?;
-    nemesis.end_early(fault).await?;
+    nemesis.end_without_waiting(kill).await?;
+    nemesis.end_without_waiting(fault).await?;
     run.step(&what);
     Ok(())
 }

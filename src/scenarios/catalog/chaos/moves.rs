@@ -35,28 +35,28 @@ enum MoveRequest {
     Cancel,
 }
 
-/// Plans random reassignments for a few partitions, and returns one list of requests per partition. `original` holds
+/// Plans random reassignments for a few partitions, and returns one list of requests per partition. `assignments` holds
 /// the current replica assignments, grouped by topic.
 ///
-/// If `copies_from` names a node, one partition is reassigned to that node alone and then back. This forces its
+/// If `source_node` names a node, one partition is reassigned to that node alone and then back. This forces its
 /// original replicas to copy their data from that node.
-pub fn draw(
+pub fn plan_random_moves(
     rng: &mut StdRng,
     nodes: &[NodeId],
-    original: &[Vec<Placement>],
-    copies_from: Option<NodeId>,
+    assignments: &[Vec<Placement>],
+    source_node: Option<NodeId>,
 ) -> Vec<Vec<TimedMove>> {
-    let topics = original[..1]
+    let topics = assignments[..1]
         .iter()
-        .chain(original[1..].choose_multiple(rng, PARTITIONS - 1));
+        .chain(assignments[1..].choose_multiple(rng, PARTITIONS - 1));
     let partitions: Vec<_> = topics.filter_map(|topic| topic.choose(rng)).collect();
-    let requests = |original| {
+    let requests = |assignments| {
         (0..REQUESTS)
-            .map(|number| draw_one(rng, nodes, original, number))
+            .map(|number| draw_one(rng, nodes, assignments, number))
             .collect()
     };
     let mut plan: Vec<_> = partitions.iter().copied().map(requests).collect();
-    if let Some(source) = copies_from {
+    if let Some(source) = source_node {
         plan[0] = away_and_back(partitions[0], source);
     }
     plan
@@ -69,7 +69,10 @@ fn away_and_back(original: &Placement, node: NodeId) -> Vec<TimedMove> {
         target,
         request: MoveRequest::Start,
     };
-    vec![start(original.on(&[node])), start(original.clone())]
+    vec![
+        start(original.with_replicas(&[node])),
+        start(original.clone()),
+    ]
 }
 
 fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: usize) -> TimedMove {
@@ -78,7 +81,7 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: us
     let (request, target) = match rng.random_range(0..3) {
         0 if number % 2 == 1 => (MoveRequest::Cancel, original.clone()),
         1 if number % 2 == 1 => (MoveRequest::Start, original.clone()),
-        _ => (MoveRequest::Start, original.on(&elsewhere)),
+        _ => (MoveRequest::Start, original.with_replicas(&elsewhere)),
     };
     TimedMove {
         pause: Duration::from_millis(rng.random_range(PAUSE)),
@@ -91,7 +94,7 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: us
 /// Sends the requests in `plan` that start or cancel reassignments; `plan` has one list per partition. Returns whether
 /// a broker listed any reassignment as ongoing. Ignores failed requests, because a broker may be down or a reassignment
 /// may end before it is canceled.
-pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
+pub async fn send_requests(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
     let partitions = plan.iter().map(async |requests| {
         let mut has_moved = false;
         for timed in requests {
@@ -101,7 +104,9 @@ pub async fn request(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
             };
             let next = tokio::time::sleep(timed.pause);
             if sent.is_ok() {
-                has_moved |= mover.watch(timed.broker, &timed.target, timed.pause).await;
+                has_moved |= mover
+                    .wait_for_reassignment(timed.broker, &timed.target, timed.pause)
+                    .await;
             }
             next.await;
         }

@@ -45,7 +45,7 @@ pub struct ChaosRound {
 
 impl ChaosRound {
     /// Chooses random faults for the next round. A node is killed or paused at most once per round.
-    pub fn draw(rng: &mut StdRng, nodes: &[NodeId]) -> Self {
+    pub fn random(rng: &mut StdRng, nodes: &[NodeId]) -> Self {
         let mut free = nodes.to_vec();
         free.shuffle(rng);
         let disk = rng.random_bool(0.5).then(|| free.pop()).flatten();
@@ -154,7 +154,7 @@ mod tests {
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes = [1, 2, 3].map(NodeId);
         (0..100)
-            .map(|_| ChaosRound::draw(&mut rng, &nodes))
+            .map(|_| ChaosRound::random(&mut rng, &nodes))
             .collect()
     }
 

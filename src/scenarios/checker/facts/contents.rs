@@ -62,7 +62,7 @@ impl ContentTable {
 
     /// Describes a record's content for a report. A value that the scenario sent is shown as its id, such as `v3.17`.
     /// For any other value, the text says what is wrong, for example that it is corrupt.
-    pub fn show(&self, content: ContentId) -> String {
+    pub fn describe(&self, content: ContentId) -> String {
         match self.kind(content) {
             ContentKind::Sent(index) => self.values.id(index).to_string(),
             ContentKind::UnsentContent(UnsentContent::Phantom(value)) => {
@@ -92,19 +92,19 @@ impl ContentTable {
 
     /// Calls `visit` with each record's offset and an id for its content; records with equal values get the same id.
     /// The calls are not necessarily in offset order.
-    pub fn each(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
+    pub fn for_each_record(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
         for run in &records.values {
-            self.values.pieces(run.range(), |place, count, index| {
-                for step in place..place + count {
-                    let content = match index {
-                        Some(index) => ContentId(index + (step - place)),
-                        None => {
-                            self.number(UnsentContent::Phantom(ValueId(run.1.0 + u64::from(step))))
-                        }
-                    };
-                    visit(run.0 + i64::from(step), content);
-                }
-            });
+            self.values
+                .for_each_piece(run.range(), |place, count, index| {
+                    for step in place..place + count {
+                        let content = match index {
+                            Some(index) => ContentId(index + (step - place)),
+                            None => self
+                                .number(UnsentContent::Phantom(ValueId(run.1.0 + u64::from(step)))),
+                        };
+                        visit(run.0 + i64::from(step), content);
+                    }
+                });
         }
         for unexpected in &records.unexpected {
             let other = UnsentContent::Unexpected(unexpected.kind, unexpected.hash);
@@ -129,7 +129,7 @@ impl ContentTable {
 
     fn not_sent(&self, run: ValueRange) -> Vec<ValueId> {
         let mut found = Vec::new();
-        self.values.pieces(run, |place, count, index| {
+        self.values.for_each_piece(run, |place, count, index| {
             if index.is_none() {
                 let first = run.0.0 + u64::from(place);
                 found.extend((first..first + u64::from(count)).map(ValueId));
@@ -163,11 +163,10 @@ pub struct ValueIndexMap {
 }
 
 impl ValueIndexMap {
-    /// Maps the unique ids of test records to consecutive indexes, starting at 0. `runs` lists the ids as ranges, which
-    /// may overlap.
-    pub fn new(runs: impl Iterator<Item = ValueRange>) -> Self {
+    /// Maps the test record ids in `id_ranges` to consecutive indexes, starting at 0. The ranges may overlap.
+    pub fn new(id_ranges: impl Iterator<Item = ValueRange>) -> Self {
         let mut len = 0;
-        let spans = ValueSet::of(runs).0.into_iter().map(|range| {
+        let spans = ValueSet::from_ranges(id_ranges).0.into_iter().map(|range| {
             let (first, end, index) = (range.start, range.end, len);
             len += (end - first) as u32;
             Span { first, end, index }
@@ -199,13 +198,17 @@ impl ValueIndexMap {
         ValueId(span.first + u64::from(index - span.index))
     }
 
-    /// Splits `run`, a range of record ids, into pieces that are either fully in this map or fully absent from it.
-    /// Calls `visit(start, length, index)` for each piece, in order.
+    /// Splits a range of record ids into pieces that are either fully in this map or fully absent from it. Calls
+    /// `visit(start, length, index)` for each piece, in order.
     ///
-    /// `start` is the piece's position within `run`. `index` is the number that this map assigns to the piece's first
-    /// id, or `None` for an absent piece.
-    pub fn pieces(&self, run: ValueRange, mut visit: impl FnMut(u32, u32, Option<u32>)) {
-        let (start, end) = (run.0.0, run.0.0 + u64::from(run.1));
+    /// `start` is the piece's position within `id_range`. `index` is the number that this map assigns to the piece's
+    /// first id, or `None` for an absent piece.
+    pub fn for_each_piece(
+        &self,
+        id_range: ValueRange,
+        mut visit: impl FnMut(u32, u32, Option<u32>),
+    ) {
+        let (start, end) = (id_range.0.0, id_range.0.0 + u64::from(id_range.1));
         let mut at = start;
         let mut next = self.spans.partition_point(|span| span.end <= at);
         while at < end {
@@ -241,7 +244,7 @@ mod tests {
             (ValueId(10), ValueId(19), ValueId(30))
         );
         let mut pieces = Vec::new();
-        values.pieces(ValueRange(ValueId(8), 24), |place, count, index| {
+        values.for_each_piece(ValueRange(ValueId(8), 24), |place, count, index| {
             pieces.push((place, count, index));
         });
         let expected = [

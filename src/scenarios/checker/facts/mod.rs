@@ -94,60 +94,60 @@ impl<'a> HistoryIndex<'a> {
             finals: finals(history),
             acked: Vec::new(),
             transactions: TransactionIndex::default(),
-            watermarks: watermarks::all(history),
+            watermarks: watermarks::collect(history),
             starts,
         };
-        facts.acked = sent::acked(&facts);
+        facts.acked = sent::acked_values(&facts);
         facts.transactions = TransactionIndex::new(&facts);
         facts
     }
 
     /// The zero-based index of a partition among the partitions of all topics.
-    pub fn number(&self, partition: TopicPartition) -> usize {
+    pub fn partition_index(&self, partition: TopicPartition) -> usize {
         number(&self.starts, partition)
     }
 
     /// Returns the original produce attempt that `attempt` retries, or the same attempt if it is not a retry.
-    pub fn first_of(&self, attempt: &ProduceAttempt) -> &'a ProduceAttempt {
+    pub fn original_attempt(&self, attempt: &ProduceAttempt) -> &'a ProduceAttempt {
         let index = self.contents.values.index(attempt.values.0);
-        &self.history.attempts[self.sent[index].first()]
+        &self.history.attempts[self.sent[index].first_attempt_index()]
     }
 
     /// Looks up what the history says about one produced record value, such as its partition and whether it was acked.
-    /// `None` if no producer tried to send `value`.
-    pub fn sent_value(&self, value: ValueId) -> Option<&SentValue> {
+    /// `None` if no producer tried to send `value_id`.
+    pub fn sent_value(&self, value_id: ValueId) -> Option<&SentValue> {
         let mut found = None;
         let values = &self.contents.values;
-        values.pieces(ValueRange(value, 1), |_, _, index| found = index);
+        values.for_each_piece(ValueRange(value_id, 1), |_, _, index| found = index);
         self.sent.get(found? as usize)
     }
 
     /// The offset that the broker's ack gave to a produced record. `index` is the record's position in `self.sent`.
     /// `None` if the record was not acked, or the ack has no offset.
-    pub fn ack_of(&self, index: u32) -> Option<i64> {
-        let attempt = &self.history.attempts[self.sent[index as usize].acked()?];
+    pub fn acked_offset(&self, index: u32) -> Option<i64> {
+        let attempt = &self.history.attempts[self.sent[index as usize].ack_event_index()?];
         let first = self.contents.values.index(attempt.values.0);
-        Some(attempt.acked()? + i64::from(index) - first as i64)
+        Some(attempt.acked_offset()? + i64::from(index) - first as i64)
     }
 
     /// Returns the base offset of an acked batch. If the ack has no offset, uses the offset at which the batch was
     /// later read. Returns `None` if the batch was not acked, or its offset is unknown or ambiguous.
-    pub fn base_of(&self, attempt: &ProduceAttempt) -> Option<i64> {
+    pub fn base_offset_of(&self, attempt: &ProduceAttempt) -> Option<i64> {
         let sent = &self.sent[self.contents.values.index(attempt.values.0)];
         let found = sent
             .found
             .filter(|_| attempt.is_acked() && sent.copies == 1);
-        attempt.acked().or(found)
+        attempt.acked_offset().or(found)
     }
 
     /// Returns the partition's log at the end of the run, taken from the first replica that was read completely. `None`
     /// if no replica was read completely.
     pub fn final_log(&self, partition: TopicPartition) -> Option<&'a ReplicaRead> {
-        self.finals_of(partition).find(|copy| copy.is_complete())
+        self.final_reads(partition).find(|copy| copy.is_complete())
     }
 
     /// Returns what was read from each replica of `partition` at the end of the run.
-    pub fn finals_of(&self, partition: TopicPartition) -> impl Iterator<Item = &'a ReplicaRead> {
+    pub fn final_reads(&self, partition: TopicPartition) -> impl Iterator<Item = &'a ReplicaRead> {
         let all = (partition, NodeId(0))..=(partition, NodeId(u64::MAX));
         self.finals.range(all).map(|(_, replica)| *replica)
     }
@@ -171,7 +171,7 @@ impl ObservedContents {
     fn new(history: &History, contents: &ContentTable, starts: &[usize]) -> Self {
         let number = |partition| number(starts, partition);
         let mut seen = Self {
-            sent: sent::sent(history, &contents.values, number),
+            sent: sent::summarize_attempts(history, &contents.values, number),
             offsets: tables(history, number),
             conflicts: Vec::new(),
             known: HashSet::new(),
@@ -180,7 +180,7 @@ impl ObservedContents {
         };
         for attempt in &history.attempts {
             let first = contents.values.index(attempt.values.0) as u32;
-            let acked = attempt.acked().map(|base| (base..).zip(first..));
+            let acked = attempt.acked_offset().map(|base| (base..).zip(first..));
             for (offset, index) in acked.into_iter().flatten().take(attempt.values.1 as usize) {
                 let number = number(attempt.partition);
                 seen.add(number, attempt.partition, offset, ContentId(index));
@@ -188,16 +188,18 @@ impl ObservedContents {
         }
         for (_, partition, records) in all_records(history) {
             let number = number(partition);
-            contents.each(records, |offset, content| {
+            contents.for_each_record(records, |offset, content| {
                 seen.add(number, partition, offset, content);
             });
         }
-        seen.offsets.iter_mut().for_each(ContentsByOffset::settle);
+        seen.offsets
+            .iter_mut()
+            .for_each(ContentsByOffset::build_sorted_offsets);
         seen
     }
 
     fn add(&mut self, number: usize, partition: TopicPartition, offset: i64, content: ContentId) {
-        if let Some(first) = self.offsets[number].put(offset, content)
+        if let Some(first) = self.offsets[number].insert_or_compare(offset, content)
             && self.known.insert((partition, offset))
         {
             self.conflicts.push(OffsetConflict {
@@ -260,7 +262,7 @@ fn tables(history: &History, number: impl Fn(TopicPartition) -> usize) -> Vec<Co
         *all += records;
     };
     for attempt in &history.attempts {
-        if let Some(base) = attempt.acked() {
+        if let Some(base) = attempt.acked_offset() {
             note(attempt.partition, base, attempt.values.1 as usize);
         }
     }

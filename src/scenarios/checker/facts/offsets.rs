@@ -18,18 +18,18 @@ pub struct ContentsByOffset {
     cells: Vec<u32>,
     most: usize,
     far: HashMap<i64, u32>,
-    /// All offsets with a record, sorted. Filled by [`Self::settle`].
+    /// All offsets with a record, sorted. Filled by [`Self::build_sorted_offsets`].
     present: Vec<i64>,
 }
 
 impl ContentsByOffset {
-    /// Creates an empty map from a partition's offsets to record contents. The expected `first` offset and number of
-    /// `records` only tune its memory layout.
-    pub fn new(first: i64, records: usize) -> Self {
+    /// Creates an empty map from a partition's offsets to record contents. `first_offset` and `record_count` are
+    /// estimates that only tune its memory layout.
+    pub fn new(first_offset: i64, record_count: usize) -> Self {
         Self {
-            first,
+            first: first_offset,
             cells: Vec::new(),
-            most: records.saturating_mul(4).max(ALWAYS),
+            most: record_count.saturating_mul(4).max(ALWAYS),
             far: HashMap::new(),
             present: Vec::new(),
         }
@@ -37,7 +37,7 @@ impl ContentsByOffset {
 
     /// Stores `content` as the record at `offset`, unless that offset already has one. Returns the earlier record if it
     /// differs from `content`, and `None` otherwise.
-    pub fn put(&mut self, offset: i64, content: ContentId) -> Option<ContentId> {
+    pub fn insert_or_compare(&mut self, offset: i64, content: ContentId) -> Option<ContentId> {
         let cell = self.cell(offset);
         if *cell == EMPTY {
             *cell = content.0;
@@ -47,7 +47,7 @@ impl ContentsByOffset {
     }
 
     /// Builds the sorted list of the offsets that hold a record. Call it once, after adding the last record.
-    pub fn settle(&mut self) {
+    pub fn build_sorted_offsets(&mut self) {
         let near = self.cells.iter().enumerate();
         let near = near.filter(|(_, cell)| **cell != EMPTY);
         self.present = near.map(|(place, _)| self.first + place as i64).collect();
@@ -56,11 +56,11 @@ impl ContentsByOffset {
     }
 
     /// All offsets with a record, sorted.
-    pub fn present(&self) -> &[i64] {
+    pub fn offsets(&self) -> &[i64] {
         &self.present
     }
 
-    /// Returns the content id of the record at each offset in [`Self::present`], in that order. A content id is the
+    /// Returns the content id of the record at each offset in [`Self::offsets`], in that order. A content id is the
     /// checker's number for a distinct record value.
     pub fn contents(&self) -> impl Iterator<Item = ContentId> {
         self.present.iter().map(|offset| {
@@ -90,12 +90,15 @@ mod tests {
         let mut offsets = ContentsByOffset::new(5, 10);
         let far = 1 << 40;
         for offset in [5, 7, far] {
-            assert_eq!(offsets.put(offset, ContentId(1)), None);
-            assert_eq!(offsets.put(offset, ContentId(1)), None);
-            assert_eq!(offsets.put(offset, ContentId(2)), Some(ContentId(1)));
+            assert_eq!(offsets.insert_or_compare(offset, ContentId(1)), None);
+            assert_eq!(offsets.insert_or_compare(offset, ContentId(1)), None);
+            assert_eq!(
+                offsets.insert_or_compare(offset, ContentId(2)),
+                Some(ContentId(1))
+            );
         }
-        offsets.settle();
-        assert_eq!(offsets.present(), [5, 7, far]);
+        offsets.build_sorted_offsets();
+        assert_eq!(offsets.offsets(), [5, 7, far]);
         assert!(offsets.contents().eq([ContentId(1); 3]));
     }
 }

@@ -31,13 +31,13 @@ pub struct SentValue {
 
 impl SentValue {
     /// Returns the index, in the recorded history, of the first produce attempt that sent this value.
-    pub fn first(&self) -> usize {
+    pub fn first_attempt_index(&self) -> usize {
         self.first as usize
     }
 
     /// The index of the history event for the produce attempt that got this record value acked. `None` if no attempt
     /// was acked.
-    pub fn acked(&self) -> Option<usize> {
+    pub fn ack_event_index(&self) -> Option<usize> {
         (self.acked != NONE).then_some(self.acked as usize)
     }
 
@@ -54,11 +54,11 @@ impl SentValue {
 }
 
 /// Summarizes the produce attempts of each test record in `history`. `values` gives each record's index in the returned
-/// list. `number` must map a partition to its index among the partitions of all topics.
-pub fn sent(
+/// list. `partition_index` must map a partition to its index among the partitions of all topics.
+pub fn summarize_attempts(
     history: &History,
     values: &ValueIndexMap,
-    number: impl Fn(TopicPartition) -> usize,
+    partition_index: impl Fn(TopicPartition) -> usize,
 ) -> Vec<SentValue> {
     let unsent = SentValue {
         first: NONE,
@@ -88,7 +88,7 @@ pub fn sent(
                 own.is_some() && before.is_none_or(|other| identity(other, value) == own);
             if before.is_none_or(|other| attempt.number < other.number) {
                 sent.first = place as u32;
-                sent.partition = number(attempt.partition) as u32;
+                sent.partition = partition_index(attempt.partition) as u32;
             }
         }
     }
@@ -130,16 +130,16 @@ pub struct AckedValue {
 
 /// Returns every acked record value with its offset and whether the replicas still had it at the end of the run. The
 /// order is that of `facts.sent`.
-pub fn acked(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
+pub fn acked_values(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
     let finals = facts.finals.values();
-    let copies = copies(facts, finals.map(|read| (read.partition, &read.records)));
+    let copies = count_copies(facts, finals.map(|read| (read.partition, &read.records)));
     let partitions = facts.partitions.iter();
     let replicas: Vec<Vec<&ReplicaRead>> = partitions
-        .map(|partition| facts.finals_of(*partition).collect())
+        .map(|partition| facts.final_reads(*partition).collect())
         .collect();
     let acked = (0..).zip(&facts.sent).filter_map(|(index, sent)| {
-        sent.acked()?;
-        let offset = facts.ack_of(index).or(sent.found);
+        sent.ack_event_index()?;
+        let offset = facts.acked_offset(index).or(sent.found);
         let partition = sent.partition as usize;
         let expected = replicas[partition].iter();
         let expected = expected.filter(|replica| must_have(facts, replica, offset));
@@ -169,29 +169,31 @@ fn must_have(facts: &HistoryIndex<'_>, replica: &ReplicaRead, offset: Option<i64
         return replica.is_complete();
     };
     let is_read = replica.is_complete() || replica.end > offset;
-    let may_expire = facts.history.header.minimum.may_expire(replica.end);
+    let may_expire = facts.history.header.minimum.retention_bound(replica.end);
     is_read && offset >= replica.log_start.min(may_expire)
 }
 
 /// Counts, for each produced record value, how many of the replica `logs` contain it. The counts are in the order of
 /// `facts.sent`. A value in the wrong partition is not counted.
-pub fn copies<'a>(
+pub fn count_copies<'a>(
     facts: &HistoryIndex<'_>,
     logs: impl Iterator<Item = (TopicPartition, &'a Records)>,
 ) -> Vec<u16> {
     let mut copies = vec![0u16; facts.sent.len()];
     let mut last = vec![0u32; facts.sent.len()];
     for (stamp, (partition, records)) in (1..).zip(logs) {
-        let number = facts.number(partition);
-        facts.contents.each(records, |_, ContentId(index)| {
-            let at = index as usize;
-            let sent = facts.sent.get(at);
-            let ours = sent.is_some_and(|sent| sent.partition as usize == number);
-            if ours && last[at] != stamp {
-                last[at] = stamp;
-                copies[at] = copies[at].saturating_add(1);
-            }
-        });
+        let number = facts.partition_index(partition);
+        facts
+            .contents
+            .for_each_record(records, |_, ContentId(index)| {
+                let at = index as usize;
+                let sent = facts.sent.get(at);
+                let ours = sent.is_some_and(|sent| sent.partition as usize == number);
+                if ours && last[at] != stamp {
+                    last[at] = stamp;
+                    copies[at] = copies[at].saturating_add(1);
+                }
+            });
     }
     copies
 }

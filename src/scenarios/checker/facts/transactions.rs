@@ -51,9 +51,9 @@ impl TransactionIndex {
         let finals = final_stable_reads(facts.history);
         let mut replicas = vec![0; facts.partitions.len()];
         for read in &finals {
-            replicas[facts.number(read.partition)] += 1;
+            replicas[facts.partition_index(read.partition)] += 1;
         }
-        let copies = sent::copies(
+        let copies = sent::count_copies(
             facts,
             finals.iter().map(|read| (read.partition, &read.records)),
         );
@@ -76,7 +76,11 @@ impl TransactionIndex {
 
     /// Returns the transaction in `history` that wrote the record identified by `content`. `None` if the record was not
     /// written in a transaction.
-    pub fn of<'a>(&self, history: &'a History, content: ContentId) -> Option<&'a Transaction> {
+    pub fn transaction_of<'a>(
+        &self,
+        history: &'a History,
+        content: ContentId,
+    ) -> Option<&'a Transaction> {
         let owner = *self.owners.get(content.0 as usize)?;
         history.transactions.get(owner as usize)
     }
@@ -120,7 +124,7 @@ fn indexes(facts: &HistoryIndex<'_>, transaction: &Transaction) -> impl Iterator
     let mut found = Vec::new();
     for range in &transaction.values {
         let values = &facts.contents.values;
-        values.pieces(*range, |_, count, index| {
+        values.for_each_piece(*range, |_, count, index| {
             found.extend(index.map(|index| index..index + count));
         });
     }

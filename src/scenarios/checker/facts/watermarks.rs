@@ -57,7 +57,7 @@ impl ReplicaProcess {
 }
 
 /// Collects the high watermarks and last stable offsets that brokers returned to clients in `history`.
-pub fn all(history: &History) -> Vec<Watermarks> {
+pub fn collect(history: &History) -> Vec<Watermarks> {
     let reads = history.reads.iter().filter_map(|read| match &read.answer {
         ReadAnswer::Records {
             high_watermark,

@@ -12,7 +12,7 @@ use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{
     History, Micros, ReadAnswer, RecordedFault, ReplicaRead, TopicPartition,
 };
-use crate::scenarios::metrics::stops;
+use crate::scenarios::metrics::stops_node;
 
 /// Reports each acked value that a replica lacks, and each replica that could not be read
 /// completely.
@@ -50,21 +50,21 @@ fn acks_without_majority(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'
     let acks = history.attempts.iter().filter(|attempt| attempt.is_acked());
     // The history does not say where the replicas of a topic that moves were at that time.
     for ack in acks.filter(|ack| !history.topics[ack.partition.0 as usize].moves) {
-        let sent = facts.first_of(ack).sent;
+        let sent = facts.original_attempt(ack).sent;
         let lasts = |fault: &&RecordedFault| {
             fault.proven.as_ref().is_some_and(|proven| proven.at < sent)
                 && fault.ended.is_some_and(|ended| ack.answered < ended)
         };
         let is_down = |node: &&NodeId| {
             let mut faults = history.faults.iter().filter(lasts);
-            faults.any(|fault| stops(fault, **node))
+            faults.any(|fault| stops_node(fault, **node))
         };
         let replicas = history.replicas_of(ack.partition);
         let (all, down) = (replicas.len(), replicas.iter().filter(is_down).count());
         if down > 0 && down * 2 >= all {
             let (node, value, at) = (ack.broker, ack.values.0, ack.answered);
             let place = ViolationLocation::partition(ack.partition).with_value(value);
-            findings.broken(place, |name| {
+            findings.record_violation(place, |name| {
                 format!("{node} acked {value} at {at}, while {down} of {all} replicas of {name} were down")
             });
         }
@@ -72,7 +72,7 @@ fn acks_without_majority(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'
 }
 
 fn unread(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
-    findings.broken(ViolationLocation::partition(copy.partition), |name| {
+    findings.record_violation(ViolationLocation::partition(copy.partition), |name| {
         format!(
             "{}'s replica of {name} was read up to offset {}, but not to {}: {}",
             copy.node,
@@ -92,14 +92,14 @@ fn read_and_lost(facts: &HistoryIndex<'_>, copy: &ReplicaRead, findings: &mut Vi
     let compared = ends.map(|end| end.at).max().unwrap_or(Micros::MAX);
     let start = copy
         .log_start
-        .min(history.header.minimum.may_expire(copy.end));
+        .min(history.header.minimum.retention_bound(copy.end));
     let held = offsets(&copy.records);
     let reads = history.reads.iter();
     let reads = reads.filter(|read| read.partition == copy.partition && read.answered <= compared);
     for read in reads {
         let mut got = read.records().into_iter().flat_map(ranges).flatten();
         if let Some(offset) = got.find(|at| *at >= start && held.binary_search(at).is_err()) {
-            return findings.broken(ViolationLocation::offset(copy.partition, offset), |name| {
+            return findings.record_violation(ViolationLocation::offset(copy.partition, offset), |name| {
                 format!(
                     "{} read offset {offset} of {name} at {}, but {}'s replica lacks it at the end",
                     read.client, read.answered, copy.node,
@@ -112,7 +112,7 @@ fn read_and_lost(facts: &HistoryIndex<'_>, copy: &ReplicaRead, findings: &mut Vi
 /// Reports log start offsets that retention does not explain. A client takes the records below the
 /// log start for deleted, and skips them.
 fn log_starts(history: &History, findings: &mut ViolationLog<'_>) {
-    let may_expire = |end| history.header.minimum.may_expire(end);
+    let may_expire = |end| history.header.minimum.retention_bound(end);
     let reads = history.reads.iter().filter_map(|read| match read.answer {
         ReadAnswer::Records {
             high_watermark,
@@ -127,7 +127,7 @@ fn log_starts(history: &History, findings: &mut ViolationLog<'_>) {
     let replicas = replicas.filter(|copy| copy.log_start > may_expire(copy.goal));
     let replicas = replicas.map(|copy| (copy.node, copy.partition, copy.log_start));
     for (node, partition, start) in reads.chain(replicas).collect::<BTreeSet<_>>() {
-        findings.broken(ViolationLocation::offset(partition, start), |name| {
+        findings.record_violation(ViolationLocation::offset(partition, start), |name| {
             format!(
                 "{node} reports that {name} starts at offset {start}, but no retention explains it"
             )
@@ -141,25 +141,25 @@ fn lost(facts: &HistoryIndex<'_>, acked: &AckedValue, findings: &mut ViolationLo
     let value = facts.contents.values.id(index);
     let lacks = |copy: &&ReplicaRead| {
         let mut there = false;
-        facts.contents.each(&copy.records, |_, content| {
+        facts.contents.for_each_record(&copy.records, |_, content| {
             there |= facts.contents.kind(content) == ContentKind::Sent(index);
         });
         !there
     };
-    findings.broken(
+    findings.record_violation(
         ViolationLocation {
             offset,
             ..ViolationLocation::partition(partition).with_value(value)
         },
         |name| {
-            let lacking = facts.finals_of(partition).filter(lacks);
+            let lacking = facts.final_reads(partition).filter(lacks);
             let nodes: Vec<String> = lacking.map(|copy| copy.node.to_string()).collect();
-            let is_missing = if nodes.len() == facts.finals_of(partition).count() {
+            let is_missing = if nodes.len() == facts.final_reads(partition).count() {
                 String::from("is on no replica at the end")
             } else {
                 format!("is not on {} at the end", nodes.join(" and "))
             };
-            let acked = match facts.ack_of(index) {
+            let acked = match facts.acked_offset(index) {
                 Some(offset) => format!("at offset {offset} of {name}"),
                 None => format!("without an offset in {name}"),
             };
@@ -173,8 +173,9 @@ fn missing(facts: &HistoryIndex<'_>, partition: TopicPartition, findings: &mut V
     for node in facts.history.replicas_of(partition) {
         if !facts.finals.contains_key(&(partition, *node)) {
             let name = facts.history.name_of(partition);
-            findings
-                .missing_evidence(|| format!("{node}'s replica of {name} was not read at the end"));
+            findings.record_missing_evidence(|| {
+                format!("{node}'s replica of {name} was not read at the end")
+            });
         }
     }
 }

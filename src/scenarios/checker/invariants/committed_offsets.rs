@@ -86,7 +86,7 @@ fn regressions(
     largest_before((starts.collect(), known.clone()), |at, before| {
         let committed = view.committed[at];
         if committed.offset.is_none_or(|offset| offset < before.offset) {
-            findings.broken(place.at(committed.answered), |_| {
+            findings.record_violation(place.at(committed.answered), |_| {
                 let now = committed.offset.map(|offset| offset.to_string());
                 format!(
                     "{name}: {} returned at {} that {} is committed, but {} was at {}",
@@ -103,7 +103,7 @@ fn regressions(
     largest_before((starts.collect(), known), |at, before| {
         let commit = view.commits[at];
         if commit.offset < before.offset {
-            findings.broken(place.at(commit.answered), |_| {
+            findings.record_violation(place.at(commit.answered), |_| {
                 format!(
                     "{name}: {} accepted {}'s commit of offset {} in generation {} at {}, after {} \
                      had been committed at {}",
@@ -137,7 +137,7 @@ fn unprocessed(
         if processed.is_some_and(|processed| commit.offset <= processed) {
             continue;
         }
-        findings.broken(place.at(commit.answered), |_| {
+        findings.record_violation(place.at(commit.answered), |_| {
             let up_to = processed.map_or_else(|| String::from("nothing"), |p| format!("up to {p}"));
             format!(
                 "{name}: {} commits offset {} at {}, but has processed {up_to}",
@@ -170,7 +170,7 @@ fn invented(
         let Some(offset) = committed.offset.filter(|offset| !is_explained(offset)) else {
             continue;
         };
-        findings.broken_unless_truncated(place.at(committed.answered), |_| {
+        findings.report_unless_truncated(place.at(committed.answered), |_| {
             let mut commits = view.commits.iter();
             let was_sent =
                 commits.any(|one| one.offset == offset && one.sent <= committed.answered);
@@ -194,7 +194,7 @@ fn final_offsets(history: &History, findings: &mut ViolationLog<'_>) {
         let mut responses = history.committed.iter();
         if !responses.any(|one| one.partition == partition && history.is_after_healing(one.sent)) {
             let name = history.name_of(partition);
-            findings.missing_evidence(|| {
+            findings.record_missing_evidence(|| {
                 format!("the committed offset of {name} was not read at the end")
             });
         }

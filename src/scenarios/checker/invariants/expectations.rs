@@ -5,7 +5,7 @@ use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
 use crate::scenarios::checker::facts::HistoryIndex;
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{
-    Expectation, ExpectationResult, History, NodeChange, NodeEvent, extension,
+    Expectation, ExpectationResult, History, NodeChange, NodeEvent, time_limit_extension,
 };
 
 /// Adds a violation to `findings` for each failed assertion of the scenario. An assertion that was not evaluated, or
@@ -18,15 +18,16 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         match &expectation.found {
             ExpectationResult::Satisfied => {}
             ExpectationResult::Broken { why } if delays_explain_deadline(history, expectation) => {
-                findings.missing_evidence(|| {
+                findings.record_missing_evidence(|| {
                     format!("the machine was too slow to judge whether {what}: {why}")
                 });
             }
             ExpectationResult::Broken { why } => {
-                findings.broken(ViolationLocation::default(), |_| format!("{what}: {why}"));
+                findings
+                    .record_violation(ViolationLocation::default(), |_| format!("{what}: {why}"));
             }
             ExpectationResult::NotObserved { why } => {
-                findings.missing_evidence(|| format!("{what}: {why}"));
+                findings.record_missing_evidence(|| format!("{what}: {why}"));
             }
         }
     }
@@ -35,14 +36,16 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         history.header.minimum.expectations,
     );
     if recorded < needed as usize {
-        findings.missing_evidence(|| format!("{recorded} of {needed} expectations were checked"));
+        findings.record_missing_evidence(|| {
+            format!("{recorded} of {needed} expectations were checked")
+        });
     }
 }
 
 /// Whether very long delays of the machine may be the reason for a missed deadline.
 fn delays_explain_deadline(history: &History, expectation: &Expectation) -> bool {
     let wait = expectation.began.map(|began| began..expectation.at);
-    wait.is_some_and(|wait| extension(&history.delays, &wait) > LONGEST_EXTENDED_LIMIT)
+    wait.is_some_and(|wait| time_limit_extension(&history.delays, &wait) > LONGEST_EXTENDED_LIMIT)
 }
 
 /// Reports each unexpected exit of a node process.
@@ -55,7 +58,7 @@ pub fn check_exits(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             expected: false,
         } = change
         {
-            findings.broken(ViolationLocation::default(), |_| {
+            findings.record_violation(ViolationLocation::default(), |_| {
                 let own = events[..place].iter().filter(|event| event.node == *node);
                 let process = own.rev().find_map(|event| match event.change {
                     NodeChange::Spawned { pid } => Some(format!(" (process {pid})")),

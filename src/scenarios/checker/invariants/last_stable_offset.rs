@@ -16,13 +16,17 @@ use crate::scenarios::history::{Micros, TransactionOutcome};
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let transactions = transactions(facts);
     // Apache Kafka reads the offsets of a response one after the other, and they may go back.
-    let is_exact = (facts.history.header.exception(Invariant::HighWatermark)).is_none();
+    let is_exact = (facts
+        .history
+        .header
+        .exemption_reason(Invariant::HighWatermark))
+    .is_none();
     for response in &facts.watermarks {
         let Some(last_stable) = response.last_stable() else {
             continue;
         };
         findings.examined += 1;
-        let known = &transactions[facts.number(response.partition)];
+        let known = &transactions[facts.partition_index(response.partition)];
         let too_low = known.is_complete
             && last_stable < response.high_watermark
             && !known.starts.contains(&last_stable);
@@ -59,7 +63,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 fn report(response: &Watermarks, but: &str, findings: &mut ViolationLog<'_>) {
     let (node, at, offset) = (response.node, response.answered, response.last_stable());
     let offset = offset.unwrap_or_default();
-    findings.broken(
+    findings.record_violation(
         ViolationLocation::offset(response.partition, offset),
         |name| format!("{node} returned last stable offset {offset} of {name} at {at}, but {but}"),
     );

@@ -44,16 +44,16 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         let both =
             |name: &str| format!("{value} is in {name} at offset {first} and at offset {other}");
         if sent.idempotent {
-            findings.broken(place, both);
+            findings.record_violation(place, both);
         } else {
-            findings.broken_unless_truncated(place, |name| {
+            findings.report_unless_truncated(place, |name| {
                 let (both, copies, attempts) = (both(name), sent.copies, sent.may_be_stored);
                 format!("{both}: {copies} copies, but its attempts explain only {attempts}")
             });
         }
     }
     if allowed > 0 {
-        findings.remark(format!(
+        findings.add_note(format!(
             "{allowed} values without idempotence have two offsets, which a retry may cause"
         ));
     }
@@ -143,7 +143,7 @@ impl ProducerBatches<'_> {
             }
             let place =
                 ViolationLocation::partition(attempt.partition).with_value(attempt.values.0);
-            findings.broken(place, |name| {
+            findings.record_violation(place, |name| {
                 format!(
                     "{} rejected sequence {sequence} of {} in {name} with error {}, but all \
                      before it was acked",

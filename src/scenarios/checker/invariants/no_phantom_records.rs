@@ -56,29 +56,31 @@ impl ReadRecords<'_> {
         reported: &mut HashSet<(TopicPartition, i64, ContentId)>,
         findings: &mut ViolationLog<'_>,
     ) {
-        let number = facts.number(self.partition);
-        facts.contents.each(self.records, |offset, content| {
-            findings.examined += 1;
-            if self.is_expected(facts, number, content)
-                || !reported.insert((self.partition, offset, content))
-            {
-                return;
-            }
-            let mut place = ViolationLocation::offset(self.partition, offset);
-            if let ContentKind::Sent(index) = facts.contents.kind(content) {
-                place = place.with_value(facts.contents.values.id(index));
-            }
-            let what = |name: &str| {
-                let why = Self::why(facts, number, content);
-                format!("offset {offset} of {name} holds {why}")
-            };
-            match facts.contents.kind(content) {
-                ContentKind::UnsentContent(UnsentContent::Unexpected(..)) => {
-                    findings.broken(place, what);
+        let number = facts.partition_index(self.partition);
+        facts
+            .contents
+            .for_each_record(self.records, |offset, content| {
+                findings.examined += 1;
+                if self.is_expected(facts, number, content)
+                    || !reported.insert((self.partition, offset, content))
+                {
+                    return;
                 }
-                _ => findings.broken_unless_truncated(place, what),
-            }
-        });
+                let mut place = ViolationLocation::offset(self.partition, offset);
+                if let ContentKind::Sent(index) = facts.contents.kind(content) {
+                    place = place.with_value(facts.contents.values.id(index));
+                }
+                let what = |name: &str| {
+                    let why = Self::why(facts, number, content);
+                    format!("offset {offset} of {name} holds {why}")
+                };
+                match facts.contents.kind(content) {
+                    ContentKind::UnsentContent(UnsentContent::Unexpected(..)) => {
+                        findings.record_violation(place, what);
+                    }
+                    _ => findings.report_unless_truncated(place, what),
+                }
+            });
     }
 
     fn is_expected(&self, facts: &HistoryIndex<'_>, number: usize, content: ContentId) -> bool {
@@ -89,7 +91,7 @@ impl ReadRecords<'_> {
     }
 
     fn why(facts: &HistoryIndex<'_>, number: usize, content: ContentId) -> String {
-        let shown = facts.contents.show(content);
+        let shown = facts.contents.describe(content);
         let Some(sent) = facts.sent.get(content.0 as usize) else {
             return shown;
         };

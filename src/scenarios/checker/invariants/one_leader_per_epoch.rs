@@ -44,7 +44,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         .collect();
     let mut leaders = Leaders::new();
     for attempt in &facts.history.attempts {
-        let (Some(base), Some(log)) = (attempt.acked(), logs.get(&attempt.partition)) else {
+        let (Some(base), Some(log)) = (attempt.acked_offset(), logs.get(&attempt.partition)) else {
             continue;
         };
         let epoch = log.records.epoch_at(base);
@@ -93,7 +93,7 @@ fn add_leader(
         LeaderEvidence::Acked(offset) => ViolationLocation::offset(partition, offset),
         LeaderEvidence::NamedBy(_) => ViolationLocation::partition(partition),
     };
-    findings.broken(place, |name| {
+    findings.record_violation(place, |name| {
         let (one, other) = (first_how.show(first), how.show(leader));
         format!("{one} and {other} of {name} in the same epoch {epoch}")
     });
@@ -121,7 +121,7 @@ fn compare_epochs(
             (returned != stored).then_some((offset, returned, other, stored))
         });
     if let Some((offset, returned, other, stored)) = differs {
-        findings.broken(ViolationLocation::offset(log.partition, offset), |name| {
+        findings.record_violation(ViolationLocation::offset(log.partition, offset), |name| {
             format!(
                 "{node} returned offset {offset} of {name} with epoch {returned}, but {other} with \
                  epoch {stored}"
@@ -133,14 +133,14 @@ fn compare_epochs(
 /// Whether this attempt is known to have appended the batch. If an idempotent producer retried the
 /// batch, an earlier attempt may have appended it.
 fn is_first(facts: &HistoryIndex<'_>, attempt: &ProduceAttempt) -> bool {
-    attempt.identity.is_none() || std::ptr::eq(facts.first_of(attempt), attempt)
+    attempt.identity.is_none() || std::ptr::eq(facts.original_attempt(attempt), attempt)
 }
 
 fn backwards(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
     for pair in copy.records.epochs.windows(2) {
         let (before, after) = (pair[0], pair[1]);
         if after.1 < before.1 {
-            findings.broken(ViolationLocation::offset(copy.partition, after.0), |name| {
+            findings.record_violation(ViolationLocation::offset(copy.partition, after.0), |name| {
                 format!(
                     "in {}'s replica of {name}, epoch {} follows epoch {} at offset {}",
                     copy.node, after.1, before.1, after.0,

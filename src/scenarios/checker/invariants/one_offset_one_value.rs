@@ -7,19 +7,19 @@ use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 
 /// Reports a violation for each partition offset at which two different record values were observed.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let present = facts.offsets.iter().map(ContentsByOffset::present);
+    let present = facts.offsets.iter().map(ContentsByOffset::offsets);
     findings.examined = present.map(|offsets| offsets.len() as u64).sum();
     for conflict in &facts.conflicts {
         let mut place = ViolationLocation::offset(conflict.partition, conflict.offset);
         if let ContentKind::Sent(index) = facts.contents.kind(conflict.first) {
             place = place.with_value(facts.contents.values.id(index));
         }
-        findings.broken(place, |name| {
+        findings.record_violation(place, |name| {
             format!(
                 "{name} has {} at offset {}, and also {}",
-                facts.contents.show(conflict.first),
+                facts.contents.describe(conflict.first),
                 conflict.offset,
-                facts.contents.show(conflict.other),
+                facts.contents.describe(conflict.other),
             )
         });
     }

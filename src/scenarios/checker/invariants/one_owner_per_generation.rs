@@ -78,7 +78,7 @@ fn ownerships(history: &History) -> Vec<Ownership<'_>> {
 
 fn two_owners(first: Ownership<'_>, other: Ownership<'_>, findings: &mut ViolationLog<'_>) {
     let place = ViolationLocation::partition(other.partition).at(other.sent);
-    findings.broken(place, |name| {
+    findings.record_violation(place, |name| {
         format!(
             "{} and {} both own {name} in generation {} of group {}",
             first.client, other.client, other.generation, other.group,
@@ -88,7 +88,7 @@ fn two_owners(first: Ownership<'_>, other: Ownership<'_>, findings: &mut Violati
 
 fn stale_commit(commit: &Commit, owner: &Ownership<'_>, findings: &mut ViolationLog<'_>) {
     let place = ViolationLocation::partition(commit.partition).at(commit.answered);
-    findings.broken(place, |name| {
+    findings.record_violation(place, |name| {
         format!(
             "{} accepted {}'s commit for {name} in generation {}, but {} owned it in generation {} \
              since {}",

@@ -63,12 +63,12 @@ fn producers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             continue;
         };
         let attempt = &facts.history.attempts[next.place];
-        let base = facts.base_of(attempt).unwrap_or_default();
+        let base = facts.base_offset_of(attempt).unwrap_or_default();
         if before.position < next.position && base <= before.last {
             let earlier = facts.history.attempts[before.place].values.0;
             let (client, value) = (attempt.client, attempt.values.0);
             let place = ViolationLocation::offset(attempt.partition, base).with_value(value);
-            findings.broken(place, |name| {
+            findings.record_violation(place, |name| {
                 format!(
                     "{client} sent {value} after {earlier} to {name}, but it was acked at offset \
                      {base}, and the earlier one ends at {}",
@@ -83,13 +83,13 @@ fn producers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 }
 
 fn acked(facts: &HistoryIndex<'_>, place: usize, attempt: &ProduceAttempt) -> Option<Acked> {
-    let last = facts.base_of(attempt)? + i64::from(attempt.values.1) - 1;
+    let last = facts.base_offset_of(attempt)? + i64::from(attempt.values.1) - 1;
     let (stream, position) = match attempt.identity {
         Some(BatchIdentity {
             producer, epoch, ..
         }) => (
             OrderedSender::Idempotent(producer, epoch),
-            facts.first_of(attempt).number,
+            facts.original_attempt(attempt).number,
         ),
         None => (OrderedSender::Plain(attempt.connection), attempt.number),
     };
@@ -112,7 +112,7 @@ fn readers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         let reader = readers.entry(key).or_insert_with(|| Reader {
             name: read.client.to_string(),
             partition: read.partition,
-            log: facts.offsets[facts.number(read.partition)].present(),
+            log: facts.offsets[facts.partition_index(read.partition)].offsets(),
             next: read.offset,
         });
         if let Some(records) = read.records() {
@@ -176,7 +176,7 @@ fn repeated_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         let mut reader = Reader {
             name: format!("a reader of {}'s replica", read.node),
             partition: read.partition,
-            log: facts.offsets[facts.number(read.partition)].present(),
+            log: facts.offsets[facts.partition_index(read.partition)].offsets(),
             next: first
                 .map_or(read.end, |first| first.start)
                 .min(read.log_start),
@@ -212,12 +212,12 @@ impl Reader<'_> {
             .log
             .get(self.log.partition_point(|offset| *offset < next));
         if first < next {
-            findings.broken(ViolationLocation::offset(self.partition, first), |name| {
+            findings.record_violation(ViolationLocation::offset(self.partition, first), |name| {
                 let last = next - 1;
                 format!("{client} reads offset {first} of {name} after offset {last}")
             });
         } else if let Some(skipped) = due.filter(|due| **due < first) {
-            findings.broken(
+            findings.record_violation(
                 ViolationLocation::offset(self.partition, *skipped),
                 |name| {
                     format!(
@@ -244,19 +244,19 @@ fn real_time(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             Some(_) => facts.sent[facts.contents.values.index(attempt.values.0)].storable_since,
             None => attempt.sent,
         };
-        let (starts, known) = &mut partitions[facts.number(attempt.partition)];
+        let (starts, known) = &mut partitions[facts.partition_index(attempt.partition)];
         starts.push((began, place));
         known.push(KnownSince::new(attempt.answered, last, place));
     }
     for comparison in partitions {
         largest_before(comparison, |place, before| {
             let attempt = &attempts[place];
-            let Some(base) = attempt.acked().filter(|base| *base <= before.offset) else {
+            let Some(base) = attempt.acked_offset().filter(|base| *base <= before.offset) else {
                 return;
             };
             let place =
                 ViolationLocation::offset(attempt.partition, base).with_value(attempt.values.0);
-            findings.broken(place, |name| {
+            findings.record_violation(place, |name| {
                 format!(
                     "{} was sent at {} and acked at offset {base} of {name}, but offset {} had \
                      been acked at {}",

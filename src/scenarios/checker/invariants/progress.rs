@@ -14,10 +14,11 @@ use crate::scenarios::checker::facts::HistoryIndex;
 use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
 use crate::scenarios::history::{
     ClientKind, ClientSpan, EndReason, GapLimits, History, LoadClient, Micros, TopicPartition,
-    extension, millis,
+    millis, time_limit_extension,
 };
 use crate::scenarios::metrics::{
-    ClientProgress, Gap, Interval, exceptions, progress, reached, received,
+    ClientProgress, Gap, Interval, allowed_stall_times, measure_waits, reached_offsets,
+    received_records,
 };
 
 /// Adds a violation to `findings` if a client made no progress for longer than the history's [`GapLimits`] allow. Also
@@ -25,7 +26,7 @@ use crate::scenarios::metrics::{
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     let Some(limits) = history.header.limits else {
-        return findings.missing_evidence(|| {
+        return findings.record_missing_evidence(|| {
             String::from("the history has no time limits and no times of its clients")
         });
     };
@@ -34,21 +35,22 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         .end
         .is_none_or(|end| end.how == EndReason::Interrupted)
     {
-        return findings.missing_evidence(|| String::from("the load did not run to its end"));
+        return findings
+            .record_missing_evidence(|| String::from("the load did not run to its end"));
     }
     needed_clients(history, findings);
-    let clients = progress(history);
+    let clients = measure_waits(history);
     for client in &clients {
         findings.examined += 1;
         check_client(history, limits, client, findings);
         unseen(history, client.span, findings);
     }
-    for exception in exceptions(history) {
-        findings.remark(exception.to_string());
+    for exception in allowed_stall_times(history) {
+        findings.add_note(exception.to_string());
     }
     for gap in longest_of_each_kind(history, &clients) {
         let length = millis(gap.length());
-        findings.remark(format!("longest gap of {}: {length:.0} ms", gap.what));
+        findings.add_note(format!("longest gap of {}: {length:.0} ms", gap.what));
     }
 }
 
@@ -60,7 +62,8 @@ fn needed_clients(history: &History, findings: &mut ViolationLog<'_>) {
             .iter()
             .any(|span| (span.client.kind(), span.partition.0) == (*kind, *topic))
         {
-            findings.missing_evidence(|| format!("topic {topic} of the history has no {kind}"));
+            findings
+                .record_missing_evidence(|| format!("topic {topic} of the history has no {kind}"));
             continue;
         }
         for partition in history
@@ -69,7 +72,7 @@ fn needed_clients(history: &History, findings: &mut ViolationLog<'_>) {
         {
             if let Some(at) = first_without(history, *kind, partition) {
                 let name = history.name_of(partition);
-                findings.missing_evidence(|| format!("{name} has no {kind} at {at}"));
+                findings.record_missing_evidence(|| format!("{name} has no {kind} at {at}"));
             }
         }
     }
@@ -112,7 +115,7 @@ fn check_client(
     let span = client.span;
     let name = || format!("{}, {}", span.client, history.name_of(span.partition));
     if client.is_unserved && !has_requests(history, span) {
-        return findings.missing_evidence(|| format!("{}: no request is recorded", name()));
+        return findings.record_missing_evidence(|| format!("{}: no request is recorded", name()));
     }
     for gap in &client.gaps {
         let limit = limit(history, limits, span, &gap.during);
@@ -121,7 +124,7 @@ fn check_client(
         }
     }
     if client.is_unserved {
-        findings.missing_evidence(|| {
+        findings.record_missing_evidence(|| {
             format!(
                 "{}: the client was still waiting when it was stopped",
                 name()
@@ -139,7 +142,7 @@ fn unseen(history: &History, span: &ClientSpan, findings: &mut ViolationLog<'_>)
     ) {
         return;
     }
-    let responses = received(history, span.client, span.partition);
+    let responses = received_records(history, span.client, span.partition);
     let seen: BTreeSet<i64> = responses
         .flat_map(|(_, records)| ranges(records))
         .flatten()
@@ -147,10 +150,10 @@ fn unseen(history: &History, span: &ClientSpan, findings: &mut ViolationLog<'_>)
     let attempts = history.attempts.iter();
     let acked = attempts
         .filter(|attempt| attempt.partition == span.partition)
-        .filter_map(|ack| Some(ack.acked()?..=ack.last_offset()?));
+        .filter_map(|ack| Some(ack.acked_offset()?..=ack.last_offset()?));
     let is_skipped = |offset: &i64| Some(offset) < seen.last() && !seen.contains(offset);
     if let Some(offset) = acked.flatten().filter(is_skipped).min() {
-        findings.broken(ViolationLocation::offset(span.partition, offset), |name| {
+        findings.record_violation(ViolationLocation::offset(span.partition, offset), |name| {
             format!(
                 "{}, {name}: offset {offset} was acked, but only later ones were received",
                 span.client
@@ -208,7 +211,7 @@ fn wait_for_lost_member(history: &History, span: &ClientSpan, gap: &Range<Micros
 
 /// Whether a consumer has advanced in its span, up to `until`.
 fn was_served(history: &History, span: &ClientSpan, until: Micros) -> bool {
-    let mut positions = reached(history, span.client, span.partition);
+    let mut positions = reached_offsets(history, span.client, span.partition);
     positions.any(|position| (span.began..=until).contains(&position.at))
 }
 
@@ -219,7 +222,10 @@ fn check_long_gap(
     (gap, limit): (&Gap, Duration),
     findings: &mut ViolationLog<'_>,
 ) {
-    let (span, extension) = (client.span, extension(&history.delays, &gap.during));
+    let (span, extension) = (
+        client.span,
+        time_limit_extension(&history.delays, &gap.during),
+    );
     let (length, start, interval) = (gap.length, gap.during.start, client.interval(history, gap));
     let describe = || {
         let until_the_end = client.is_unserved && gap.during.end >= span.ended;
@@ -241,10 +247,12 @@ fn check_long_gap(
     // The limit of another engine, or for a lost member, may be that long without any delay.
     let is_in_doubt = limit <= LONGEST_EXTENDED_LIMIT || length <= extended;
     if extended > LONGEST_EXTENDED_LIMIT && is_in_doubt {
-        findings.missing_evidence(|| format!("the machine was too slow to judge {}", describe()));
+        findings.record_missing_evidence(|| {
+            format!("the machine was too slow to judge {}", describe())
+        });
     } else if length > extended {
         let place = ViolationLocation::partition(span.partition).at(start);
-        findings.broken(place, |_| describe());
+        findings.record_violation(place, |_| describe());
     }
 }
 
@@ -252,7 +260,7 @@ fn longest_of_each_kind(history: &History, clients: &[ClientProgress<'_>]) -> Ve
     let mut kinds = BTreeMap::<ClientKind, Vec<Interval>>::new();
     for client in clients {
         let gaps = kinds.entry(client.span.client.kind()).or_default();
-        gaps.extend(client.longest(history));
+        gaps.extend(client.longest_wait(history));
     }
     let longest = kinds
         .into_values()

@@ -11,10 +11,11 @@ use crate::scenarios::history::ReplicaRead;
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     if facts.history.healed.is_none() {
         // Replicas may differ until all faults are healed, and this history ends before that.
-        return findings.missing_evidence(|| String::from("no replica was read after healing"));
+        return findings
+            .record_missing_evidence(|| String::from("no replica was read after healing"));
     }
     for partition in &facts.partitions {
-        let copies: Vec<&ReplicaRead> = facts.finals_of(*partition).collect();
+        let copies: Vec<&ReplicaRead> = facts.final_reads(*partition).collect();
         for copy in copies.iter().filter(|copy| !copy.is_complete()) {
             behind(copy, findings);
         }
@@ -22,7 +23,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             && facts.history.replicas_of(*partition).len() > 1
         {
             let name = facts.history.name_of(*partition);
-            findings.missing_evidence(|| format!("{name} was only read from {}", only.node));
+            findings.record_missing_evidence(|| format!("{name} was only read from {}", only.node));
         }
         let Some((first, others)) = copies
             .split_first()
@@ -39,7 +40,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 }
 
 fn behind(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
-    findings.broken(ViolationLocation::partition(copy.partition), |name| {
+    findings.record_violation(ViolationLocation::partition(copy.partition), |name| {
         format!(
             "{}'s replica of {name} ends at offset {}, expected {}: {}",
             copy.node,
@@ -59,11 +60,11 @@ fn compare(
     let partition = first.partition;
     let nodes = format!("{} and {}", first.node, other.node);
     if let Some(offset) = difference(facts, first, other) {
-        findings.broken(ViolationLocation::offset(partition, offset), |name| {
+        findings.record_violation(ViolationLocation::offset(partition, offset), |name| {
             format!("the replicas of {name} on {nodes} differ at offset {offset}")
         });
     } else if first.end != other.end {
-        findings.broken(ViolationLocation::partition(partition), |name| {
+        findings.record_violation(ViolationLocation::partition(partition), |name| {
             format!(
                 "the replicas of {name} on {nodes} end at {} and {}",
                 first.end, other.end
@@ -82,7 +83,7 @@ fn compare_hashes(reads: &[ReplicaRead], findings: &mut ViolationLog<'_>) {
                 && first.records.unexpected == read.records.unexpected
         });
         if let Some(first) = first.filter(|first| first.hash != read.hash) {
-            findings.broken(ViolationLocation::partition(read.partition), |name| {
+            findings.record_violation(ViolationLocation::partition(read.partition), |name| {
                 format!(
                     "the replicas of {name} on {} and {} have the same values, but the hashes of all \
                      their bytes differ: {:016x} and {:016x}",
@@ -102,11 +103,13 @@ fn difference(facts: &HistoryIndex<'_>, first: &ReplicaRead, other: &ReplicaRead
     }
     let held = |copy: &ReplicaRead| {
         let mut held: HashMap<i64, ContentId> = HashMap::new();
-        facts.contents.each(&copy.records, |offset, content| {
-            if (start..end).contains(&offset) {
-                held.insert(offset, content);
-            }
-        });
+        facts
+            .contents
+            .for_each_record(&copy.records, |offset, content| {
+                if (start..end).contains(&offset) {
+                    held.insert(offset, content);
+                }
+            });
         held
     };
     let (first, other) = (held(first), held(other));

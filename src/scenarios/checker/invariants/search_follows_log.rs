@@ -20,7 +20,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         }
         let Some(log) = log(facts, *partition) else {
             let name = facts.history.name_of(*partition);
-            findings.missing_evidence(|| format!("no replica of {name} was read for comparison"));
+            findings.record_missing_evidence(|| {
+                format!("no replica of {name} was read for comparison")
+            });
             continue;
         };
         for read in reads {
@@ -51,7 +53,9 @@ fn final_searches(history: &History, findings: &mut ViolationLog<'_>) {
         let nodes = history.header.nodes.iter();
         for node in nodes.filter(|node| !finals.contains(&(partition, **node))) {
             let name = history.name_of(partition);
-            findings.missing_evidence(|| format!("{node} did not search all of {name} at the end"));
+            findings.record_missing_evidence(|| {
+                format!("{node} did not search all of {name} at the end")
+            });
         }
     }
 }
@@ -74,7 +78,7 @@ fn committed_only(
             continue;
         }
         let place = ViolationLocation::offset(read.partition, offset).with_value(value);
-        findings.broken(place, |name| {
+        findings.record_violation(place, |name| {
             let holds = there.map_or(String::from("nothing"), |there| there.to_string());
             let (node, at) = (read.node, read.answered);
             format!(
@@ -84,7 +88,7 @@ fn committed_only(
         });
     }
     for unexpected in &read.hits.unexpected {
-        findings.broken(ViolationLocation::offset(read.partition, unexpected.offset), |name| {
+        findings.record_violation(ViolationLocation::offset(read.partition, unexpected.offset), |name| {
             let (node, offset) = (read.node, unexpected.offset);
             format!(
                 "{node}'s search finds a record at offset {offset} of {name} that is not from this \
@@ -100,7 +104,7 @@ fn once(read: &SearchRead, findings: &mut ViolationLog<'_>) -> HashSet<i64> {
     for (offset, value) in read.hits.values.iter().flat_map(|run| run.pairs()) {
         if !found.insert(offset) {
             let place = ViolationLocation::offset(read.partition, offset).with_value(value);
-            findings.broken(place, |name| {
+            findings.record_violation(place, |name| {
                 format!("{node}'s search finds {value} at offset {offset} of {name} more than once")
             });
         }
@@ -111,7 +115,7 @@ fn once(read: &SearchRead, findings: &mut ViolationLog<'_>) -> HashSet<i64> {
 fn everything(log: &Log, found: &HashSet<i64>, read: &SearchRead, findings: &mut ViolationLog<'_>) {
     let node = read.node;
     if let Some(why) = &read.unread {
-        findings.broken(ViolationLocation::partition(read.partition), |name| {
+        findings.record_violation(ViolationLocation::partition(read.partition), |name| {
             format!("{node}'s search did not find all of {name} in time: {why}")
         });
     }
@@ -119,7 +123,7 @@ fn everything(log: &Log, found: &HashSet<i64>, read: &SearchRead, findings: &mut
         findings.examined += 1;
         if !found.contains(offset) {
             let place = ViolationLocation::offset(read.partition, *offset).with_value(*value);
-            findings.broken(place, |name| {
+            findings.record_violation(place, |name| {
                 format!("{value} at offset {offset} of {name} is not found by {node}'s search at the end")
             });
         }

@@ -21,29 +21,31 @@ use crate::scenarios::history::{
 pub fn check_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut reported = HashSet::new();
     for read in &facts.history.stable_reads {
-        facts.contents.each(&read.records, |offset, content| {
-            findings.examined += 1;
-            let transaction = facts.transactions.of(facts.history, content);
-            let is_hidden = facts.transactions.is_hidden(content);
-            let at_the_end = is_hidden.then_some("but no replica returns it at the end");
-            let hidden = transaction.and_then(|transaction| {
-                Some((transaction, hides(transaction, read).or(at_the_end)?))
+        facts
+            .contents
+            .for_each_record(&read.records, |offset, content| {
+                findings.examined += 1;
+                let transaction = facts.transactions.transaction_of(facts.history, content);
+                let is_hidden = facts.transactions.is_hidden(content);
+                let at_the_end = is_hidden.then_some("but no replica returns it at the end");
+                let hidden = transaction.and_then(|transaction| {
+                    Some((transaction, hides(transaction, read).or(at_the_end)?))
+                });
+                let Some((transaction, why)) = hidden else {
+                    return;
+                };
+                if !reported.insert((read.node, transaction.client, transaction.sent)) {
+                    return;
+                }
+                let value = facts.contents.values.id(content.0);
+                let place = ViolationLocation::offset(read.partition, offset).with_value(value);
+                findings.record_violation(place, |name| {
+                    format!(
+                        "{} returned {value} of {name} to a client with read_committed, {why}",
+                        read.node
+                    )
+                });
             });
-            let Some((transaction, why)) = hidden else {
-                return;
-            };
-            if !reported.insert((read.node, transaction.client, transaction.sent)) {
-                return;
-            }
-            let value = facts.contents.values.id(content.0);
-            let place = ViolationLocation::offset(read.partition, offset).with_value(value);
-            findings.broken(place, |name| {
-                format!(
-                    "{} returned {value} of {name} to a client with read_committed, {why}",
-                    read.node
-                )
-            });
-        });
     }
 }
 
@@ -62,10 +64,10 @@ pub fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>
     for read in &facts.history.stable_reads {
         let Some(why) = &read.unread else { continue };
         if was_stopped(facts.history) {
-            findings.missing_evidence(|| String::from(STOPPED));
+            findings.record_missing_evidence(|| String::from(STOPPED));
             continue;
         }
-        findings.broken(ViolationLocation::partition(read.partition), |name| {
+        findings.record_violation(ViolationLocation::partition(read.partition), |name| {
             format!(
                 "{} does not return all of {name} with read_committed: {why}",
                 read.node
@@ -80,7 +82,7 @@ pub fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>
             _ if transaction.outcome == TransactionOutcome::Aborted => continue,
             Visibility::Part { shown, hidden } => {
                 let place = ViolationLocation::default().with_value(hidden);
-                findings.broken(place, |_| {
+                findings.record_violation(place, |_| {
                     format!(
                         "{client} wrote {shown} and {hidden} in one transaction, but clients with \
                          read_committed only get {shown} from each replica"
@@ -93,14 +95,15 @@ pub fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>
                     .values
                     .first()
                     .map_or(place, |range| place.with_value(range.0));
-                findings.broken(place, |_| {
+                findings.record_violation(place, |_| {
                     let at = transaction.sent;
                     format!("{client} committed a transaction at {at}, but its records are missing")
                 });
             }
             Visibility::Unread => {
-                findings
-                    .missing_evidence(|| String::from("no replica was read with read_committed"));
+                findings.record_missing_evidence(|| {
+                    String::from("no replica was read with read_committed")
+                });
             }
             Visibility::All | Visibility::None => {}
         }
@@ -122,7 +125,7 @@ fn final_reads(history: &History, findings: &mut ViolationLog<'_>) {
                 .any(|read| (read.partition, read.node) == (partition, *node))
             {
                 let name = history.name_of(partition);
-                findings.missing_evidence(|| {
+                findings.record_missing_evidence(|| {
                     format!(
                         "{node}'s replica of {name} was not read with read_committed at the end"
                     )
@@ -137,21 +140,21 @@ pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
     let fenced = fenced(&facts.history.transactions);
     let is_late = |client, at| fenced.get(&client).is_some_and(|since| at > *since);
     for attempt in &facts.history.attempts {
-        let first = facts.first_of(attempt);
+        let first = facts.original_attempt(attempt);
         if first.number != attempt.number || !is_late(first.client, first.sent) {
             continue;
         }
         findings.examined += 1;
         let value = attempt.values.0;
         let sent = &facts.sent[facts.contents.values.index(value)];
-        if sent.found.is_none() && sent.acked().is_none() {
+        if sent.found.is_none() && sent.ack_event_index().is_none() {
             continue;
         }
         let place = ViolationLocation {
             offset: sent.found,
             ..ViolationLocation::partition(attempt.partition).with_value(value)
         };
-        findings.broken(place, |name| {
+        findings.record_violation(place, |name| {
             let (client, sent) = (attempt.client, attempt.sent);
             format!("{client} was fenced, but wrote {value} to {name} at {sent}")
         });
@@ -163,7 +166,7 @@ pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
         findings.examined += 1;
         if visibility.is_committed(transaction) == Some(true) {
             let place = ViolationLocation::partition(transaction.input).at(transaction.sent);
-            findings.broken(place, |_| {
+            findings.record_violation(place, |_| {
                 let (client, sent) = (transaction.client, transaction.sent);
                 format!("{client} was fenced, but committed a transaction at {sent}")
             });
@@ -198,7 +201,7 @@ pub fn check_processing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_
             Some(true) => committed.push(transaction),
             Some(false) => {}
             None => {
-                return findings.missing_evidence(|| {
+                return findings.record_missing_evidence(|| {
                     let client = transaction.client;
                     format!("it is not known whether {client} committed a transaction")
                 });
@@ -222,7 +225,7 @@ pub fn check_processing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_
 fn misplaced(transaction: &Transaction, next: i64, findings: &mut ViolationLog<'_>) {
     let (client, from) = (transaction.client, transaction.from);
     let place = ViolationLocation::partition(transaction.input).at(transaction.sent);
-    findings.broken(place, |name| {
+    findings.record_violation(place, |name| {
         if from < next {
             format!("{client} processed {name} from offset {from} on again, up to {next}")
         } else {
@@ -254,17 +257,17 @@ fn unprocessed(
         .iter()
         .any(|read| read.goal.is_some())
     {
-        return findings.missing_evidence(|| String::from("the processing did not end"));
+        return findings.record_missing_evidence(|| String::from("the processing did not end"));
     }
     if was_stopped(facts.history) {
-        return findings.missing_evidence(|| String::from(STOPPED));
+        return findings.record_missing_evidence(|| String::from(STOPPED));
     }
-    let number = facts.number(input);
+    let number = facts.partition_index(input);
     let mut acked = facts.acked.iter();
     if let Some(left) = acked.find(|ack| ack.partition == number && ack.offset >= Some(next)) {
         let value = facts.contents.values.id(left.index);
         let place = ViolationLocation::offset(input, left.offset.unwrap_or(next)).with_value(value);
-        findings.broken(place, |name| {
+        findings.record_violation(place, |name| {
             format!("{value} of {name} was never processed")
         });
     }

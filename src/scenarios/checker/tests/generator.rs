@@ -113,7 +113,7 @@ impl World {
     fn new(seed: u64, shape: Shape) -> Self {
         let minimum = MinimumEvidence {
             acks: shape.claimed,
-            ..MinimumEvidence::faults(1).with_leader_change()
+            ..MinimumEvidence::with_faults(1).with_leader_change()
         };
         let producer = |lane: u32| Producer {
             client: ClientId(lane),

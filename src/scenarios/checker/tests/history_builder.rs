@@ -68,7 +68,7 @@ impl HistoryBuilder {
     pub fn unhealed() -> Self {
         let history = Self(History::new(header(MinimumEvidence {
             acks: 0,
-            ..MinimumEvidence::load()
+            ..MinimumEvidence::acks_only()
         })));
         history.event(Event::Topic(Topic {
             at: Micros(0),

@@ -48,7 +48,7 @@ impl<'a> Naive<'a> {
     fn new(history: &'a History) -> Self {
         let mut seen = Vec::new();
         for attempt in &history.attempts {
-            let Some(base) = attempt.acked() else {
+            let Some(base) = attempt.acked_offset() else {
                 continue;
             };
             for (offset, value) in (base..).zip(attempt.values.ids()) {
@@ -187,7 +187,7 @@ impl<'a> Naive<'a> {
                     };
                     (b.partition, b.connection) == (a.partition, a.connection)
                         && b.identity.is_some_and(precedes)
-                        && b.acked().is_some()
+                        && b.acked_offset().is_some()
                         && b.number < a.number
                 };
                 attempts.iter().any(follows)
@@ -199,7 +199,7 @@ impl<'a> Naive<'a> {
                                     && (of.sequence..last).contains(&sequence)
                             };
                             b.identity.as_ref().is_some_and(same)
-                                && b.acked().is_some()
+                                && b.acked_offset().is_some()
                                 && b.answered < a.sent
                         })
                     })
@@ -241,7 +241,7 @@ impl<'a> Naive<'a> {
             .history
             .attempts
             .iter()
-            .filter(|attempt| attempt.acked().is_some())
+            .filter(|attempt| attempt.acked_offset().is_some())
             .collect();
         let first = |attempt: &ProduceAttempt| self.attempts_of(attempt.values.0)[0];
         acked.iter().any(|a| {
@@ -263,7 +263,7 @@ impl<'a> Naive<'a> {
                         && producer(a) == producer(b)
                         && (producer(a).is_some() || a.connection == b.connection);
                     let before = a.answered < began || stream && turn(a) < turn(b);
-                    before && b.acked() <= a.last_offset()
+                    before && b.acked_offset() <= a.last_offset()
                 })
         })
     }
@@ -355,7 +355,7 @@ impl<'a> Naive<'a> {
         let acked = |a: &ProduceAttempt| {
             let copies = self.history.replicas.iter().rev();
             let copy = copies.clone().find(|copy| copy.partition == a.partition)?;
-            let base = a.acked().filter(|base| *base < copy.end)?;
+            let base = a.acked_offset().filter(|base| *base < copy.end)?;
             let first = a.identity.is_none() || self.attempts_of(a.values.0)[0] == a;
             copy.records.epoch_at(base).filter(|_| first)
         };

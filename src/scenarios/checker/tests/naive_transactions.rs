@@ -105,7 +105,7 @@ fn accepted_fenced(history: &History) -> bool {
     let wrote = history.attempts.iter().any(|attempt| {
         let value = attempt.values.0;
         let is_read = history.stable_reads.iter().any(|read| has(read, value));
-        is_late(attempt.client, attempt.sent) && (attempt.acked().is_some() || is_read)
+        is_late(attempt.client, attempt.sent) && (attempt.acked_offset().is_some() || is_read)
     });
     let committed = |transaction: &Transaction| is_committed(history, transaction) == Some(true);
     wrote

@@ -28,7 +28,7 @@ fn acked(
     wanted: fn(&ProduceAttempt) -> bool,
 ) -> Option<usize> {
     let attempts = history.attempts.iter().enumerate();
-    let acked = attempts.filter(|(_, attempt)| attempt.acked().is_some() && wanted(attempt));
+    let acked = attempts.filter(|(_, attempt)| attempt.acked_offset().is_some() && wanted(attempt));
     some(acked.map(|(place, _)| place), rng)
 }
 
@@ -97,7 +97,7 @@ fn drop_value(history: &mut History, rng: &mut StdRng, nodes: &[NodeId], from: u
 pub fn cut_tail(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |attempt| attempt.identity.is_some())?;
     let attempt = &history.attempts[place];
-    let (partition, base) = (attempt.partition, attempt.acked()?);
+    let (partition, base) = (attempt.partition, attempt.acked_offset()?);
     rewrite(history, partition, &NODES, |held| {
         held.truncate(base as usize);
     });
@@ -113,7 +113,7 @@ pub fn leave_unread(history: &mut History, rng: &mut StdRng) -> Option<()> {
 pub fn same_offset(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let one = acked(history, rng, |_| true)?;
     let other = acked(history, rng, |_| true)?;
-    let base = history.attempts[other].acked()?;
+    let base = history.attempts[other].acked_offset()?;
     let differ = history.attempts[one].values != history.attempts[other].values
         && history.attempts[one].partition == history.attempts[other].partition;
     history.attempts[one].outcome = ProduceOutcome::Ok { base };
@@ -123,7 +123,7 @@ pub fn same_offset(history: &mut History, rng: &mut StdRng) -> Option<()> {
 pub fn swap_records(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |attempt| attempt.values.1 > 1)?;
     let attempt = &history.attempts[place];
-    let (partition, base) = (attempt.partition, attempt.acked()? as usize);
+    let (partition, base) = (attempt.partition, attempt.acked_offset()? as usize);
     rewrite(history, partition, &NODES, |held| held.swap(base, base + 1));
     Some(())
 }
@@ -147,7 +147,7 @@ pub fn overwrite(history: &mut History, rng: &mut StdRng) -> Option<()> {
 
 pub fn offset_plus_one(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |attempt| attempt.identity.is_some())?;
-    let base = history.attempts[place].acked()? + 1;
+    let base = history.attempts[place].acked_offset()? + 1;
     history.attempts[place].outcome = ProduceOutcome::Ok { base };
     Some(())
 }
@@ -257,7 +257,7 @@ pub fn swap_sends(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let (client, first) = (history.attempts[one].client, history.attempts[one].values);
     let same = |(_, attempt): &(usize, &ProduceAttempt)| {
         let single = attempt.values.1 == 1 && attempt.values != first;
-        attempt.client == client && attempt.acked().is_some() && single
+        attempt.client == client && attempt.acked_offset().is_some() && single
     };
     let other = some(history.attempts.iter().enumerate().filter(same), rng)?.0;
     exchange(history, one, other)
@@ -271,7 +271,7 @@ pub fn append_late(history: &mut History, rng: &mut StdRng) -> Option<()> {
         attempt.client != early.client
             && attempt.partition == early.partition
             && attempt.values.1 == 1
-            && attempt.acked().is_some()
+            && attempt.acked_offset().is_some()
             && attempt.sent > early.answered
     };
     let other = some(history.attempts.iter().enumerate().filter(later), rng)?.0;
@@ -287,8 +287,8 @@ pub fn append_late(history: &mut History, rng: &mut StdRng) -> Option<()> {
 
 fn exchange(history: &mut History, one: usize, other: usize) -> Option<()> {
     let bases = (
-        history.attempts[one].acked()?,
-        history.attempts[other].acked()?,
+        history.attempts[one].acked_offset()?,
+        history.attempts[other].acked_offset()?,
     );
     history.attempts[one].outcome = ProduceOutcome::Ok { base: bases.1 };
     history.attempts[other].outcome = ProduceOutcome::Ok { base: bases.0 };
@@ -362,7 +362,7 @@ pub fn refuse_sequence(history: &mut History, _: &mut StdRng) -> Option<()> {
     let mut attempts = history.attempts.iter_mut();
     let first = attempts.find(|attempt| {
         let identity = attempt.identity;
-        identity.is_some_and(|identity| identity.sequence == 0) && attempt.acked().is_some()
+        identity.is_some_and(|identity| identity.sequence == 0) && attempt.acked_offset().is_some()
     })?;
     first.outcome = ProduceOutcome::Failed { code: 45 };
     Some(())
@@ -407,7 +407,7 @@ pub fn past_watermark(history: &mut History, rng: &mut StdRng) -> Option<()> {
 pub fn out_of_range(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |_| true)?;
     let attempt = &history.attempts[place];
-    let (partition, offset, after) = (attempt.partition, attempt.acked()?, attempt.answered);
+    let (partition, offset, after) = (attempt.partition, attempt.acked_offset()?, attempt.answered);
     let reads = history.reads.iter_mut();
     let mut later = reads.filter(|read| read.partition == partition && read.sent > after);
     let read = later.next()?;
@@ -420,7 +420,7 @@ pub fn deposed(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let healed = history.faults[0].ended?;
     let attempts = history.attempts.iter_mut();
     let late = attempts.filter(|attempt| {
-        attempt.sent > healed && attempt.identity.is_none() && attempt.acked().is_some()
+        attempt.sent > healed && attempt.identity.is_none() && attempt.acked_offset().is_some()
     });
     let attempt = some(late, rng)?;
     attempt.broker = NodeId(attempt.broker.0 % 3 + 1);
@@ -470,7 +470,7 @@ pub fn commit_passes(history: &mut History, rng: &mut StdRng) -> Option<()> {
 pub fn diverge(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |_| true)?;
     let attempt = &history.attempts[place];
-    let (partition, base) = (attempt.partition, attempt.acked()? as usize);
+    let (partition, base) = (attempt.partition, attempt.acked_offset()? as usize);
     rewrite(history, partition, &NODES[1..2], |held| {
         held[base] = ValueId::of(0, 0);
     });

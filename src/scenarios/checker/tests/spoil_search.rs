@@ -36,7 +36,7 @@ pub fn lacks(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let acked: Vec<_> = history
         .attempts
         .iter()
-        .filter_map(|attempt| Some((attempt.partition, attempt.acked()?)))
+        .filter_map(|attempt| Some((attempt.partition, attempt.acked_offset()?)))
         .collect();
     let (search, mut hits, _) = some(history, rng)?;
     // Records without an ack may be missing.

@@ -34,7 +34,7 @@ impl TestHistory {
             nodes: nodes.clone(),
             settings: Vec::new(),
             skipped: Vec::new(),
-            minimum: MinimumEvidence::load(),
+            minimum: MinimumEvidence::acks_only(),
         };
         let topic = Event::Topic(Topic {
             at: Micros(0),
@@ -231,12 +231,12 @@ fn an_empty_history_yields_no_metrics() {
 #[test]
 fn cluster_formation_time_runs_from_the_first_node_spawn_until_the_cluster_is_ready() {
     let history = TestHistory::new().spawned(7, 2).spawned(5, 1);
-    assert_eq!(history.measure().measured(Metric::Formation), None);
+    assert_eq!(history.measure().measured_interval(Metric::Formation), None);
     let history = history
         .milestone(55, FORMED, None)
         .milestone(99, FORMED, None);
     assert_eq!(
-        span(history.measure().measured(Metric::Formation)),
+        span(history.measure().measured_interval(Metric::Formation)),
         Some((5, 55))
     );
 }
@@ -250,7 +250,7 @@ fn election_time_is_measured_from_the_kill_until_a_live_node_reports_the_new_lea
         .reported(140, 3, 2, 5, &[2, 3])
         .reported(135, 2, 2, 5, &[2, 3]);
     let metrics = history.measure();
-    let election = metrics.measured(Metric::Election).unwrap();
+    let election = metrics.measured_interval(Metric::Election).unwrap();
     assert_eq!(span(Some(election)), Some((100, 135)));
     assert_eq!(election.what, "kill node-1, orders-0");
     assert_eq!(election.length(), Duration::from_millis(35));
@@ -258,7 +258,10 @@ fn election_time_is_measured_from_the_kill_until_a_live_node_reports_the_new_lea
 
 #[test]
 fn no_election_time_is_reported_if_the_run_recorded_no_election() {
-    assert_eq!(failover().measure().measured(Metric::Election), None);
+    assert_eq!(
+        failover().measure().measured_interval(Metric::Election),
+        None
+    );
 }
 
 #[test]
@@ -266,13 +269,13 @@ fn the_measured_failover_time_ends_with_the_new_leaders_first_ack() {
     let history = failover().acks(&[160, 165, 1150, 9000], 2);
     // The longer gaps after the failover have other causes.
     assert_eq!(
-        span(history.measure().measured(Metric::Failover)),
+        span(history.measure().measured_interval(Metric::Failover)),
         Some((100, 160))
     );
     let gap = history
         .producing(1, 9000)
         .measure()
-        .measured(Metric::LongestGap)
+        .measured_interval(Metric::LongestGap)
         .cloned();
     assert_eq!(span(gap.as_ref()), Some((1150, 9000)));
     assert_eq!(gap.unwrap().what, "plain producer, orders-0");
@@ -281,17 +284,17 @@ fn the_measured_failover_time_ends_with_the_new_leaders_first_ack() {
 #[test]
 fn the_failover_metric_ignores_an_ack_from_the_old_partition_leader() {
     let history = failover().ack(105, 1);
-    assert_eq!(history.measure().measured(Metric::Failover), None);
+    assert_eq!(history.measure().measured_interval(Metric::Failover), None);
     let history = history.ack(150, 3);
     assert_eq!(
-        span(history.measure().measured(Metric::Failover)),
+        span(history.measure().measured_interval(Metric::Failover)),
         Some((105, 150))
     );
 }
 
 #[test]
 fn failed_requests_after_the_last_ack_count_toward_the_longest_outage() {
-    let gap = |history: &TestHistory| span(history.measure().measured(Metric::LongestGap));
+    let gap = |history: &TestHistory| span(history.measure().measured_interval(Metric::LongestGap));
     let history = failover().acks(&[120], 2).producing(1, 130);
     assert_eq!(gap(&history), Some((40, 90)));
     let history = history.attempt(130, 400, 2, false);
@@ -307,8 +310,8 @@ fn no_failover_time_is_measured_when_a_follower_is_killed() {
         .acks(&[200], 1);
     assert_eq!(
         (
-            history.measure().measured(Metric::Failover),
-            history.measure().measured(Metric::Election)
+            history.measure().measured_interval(Metric::Failover),
+            history.measure().measured_interval(Metric::Election)
         ),
         (None, None)
     );
@@ -323,7 +326,7 @@ fn the_failover_metric_treats_the_node_that_acked_last_before_a_kill_as_the_lead
         .fault(100, FaultKind::Kill, &[3], &[])
         .acks(&[130], 1);
     assert_eq!(
-        span(history.measure().measured(Metric::Failover)),
+        span(history.measure().measured_interval(Metric::Failover)),
         Some((100, 130))
     );
 }
@@ -337,7 +340,7 @@ fn failover_time_is_measured_when_the_leader_is_cut_off_from_the_majority() {
             .fault(100, FaultKind::Cut, &[], edges)
             .acks(&[180], 2)
             .measure()
-            .measured(Metric::Failover)
+            .measured_interval(Metric::Failover)
             .cloned()
     };
     assert_eq!(span(cut(&isolated).as_ref()), Some((100, 180)));
@@ -355,7 +358,7 @@ fn quorum_loss_is_not_measured_as_a_failover() {
         .fault(101, FaultKind::Kill, &[2], &[])
         .fault(102, FaultKind::Kill, &[3], &[])
         .acks(&[900], 2);
-    assert_eq!(history.measure().measured(Metric::Failover), None);
+    assert_eq!(history.measure().measured_interval(Metric::Failover), None);
 }
 
 #[test]
@@ -365,7 +368,10 @@ fn the_failover_metric_ignores_a_kill_while_another_node_is_down() {
         .acks(&second, 2)
         .fault(5000, FaultKind::Kill, &[2], &[])
         .acks(&[5100], 3);
-    let first = history.measure().measured(Metric::Failover).cloned();
+    let first = history
+        .measure()
+        .measured_interval(Metric::Failover)
+        .cloned();
     assert_eq!(span(first.as_ref()), Some((100, 150)), "then two are down");
     let healed = self::failover()
         .acks(&second, 2)
@@ -377,7 +383,7 @@ fn the_failover_metric_ignores_a_kill_while_another_node_is_down() {
         .fault(5000, FaultKind::Kill, &[2], &[])
         .acks(&[5100], 3);
     assert_eq!(
-        span(healed.measure().measured(Metric::Failover)),
+        span(healed.measure().measured_interval(Metric::Failover)),
         Some((5000, 5100))
     );
 }
@@ -389,17 +395,20 @@ fn the_metrics_of_a_graceful_stop_include_handover_and_shutdown_times() {
         .fault(100, FaultKind::Stop, &[1], &[])
         .acks(&[115], 2);
     assert_eq!(
-        history.measure().measured(Metric::Shutdown),
+        history.measure().measured_interval(Metric::Shutdown),
         None,
         "not reaped yet"
     );
     let metrics = history.exited(170, 1).measure();
     assert_eq!(
-        span(metrics.measured(Metric::HandoverGap)),
+        span(metrics.measured_interval(Metric::HandoverGap)),
         Some((100, 115))
     );
-    assert_eq!(span(metrics.measured(Metric::Shutdown)), Some((100, 170)));
-    assert_eq!(metrics.measured(Metric::Failover), None);
+    assert_eq!(
+        span(metrics.measured_interval(Metric::Shutdown)),
+        Some((100, 170))
+    );
+    assert_eq!(metrics.measured_interval(Metric::Failover), None);
 }
 
 #[test]

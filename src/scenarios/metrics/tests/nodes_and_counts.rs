@@ -18,9 +18,9 @@ fn the_rejoin_metric_measures_until_a_restarted_node_is_caught_up_and_in_the_isr
         .log_end(120, 3, 30)
         .reported(130, 1, 1, 4, &[1, 2])
         .log_end(140, 3, 40);
-    assert_eq!(behind.measure().measured(Metric::Rejoin), None);
+    assert_eq!(behind.measure().measured_interval(Metric::Rejoin), None);
     let metrics = behind.reported(150, 1, 1, 4, &[1, 2, 3]).measure();
-    let rejoin = metrics.measured(Metric::Rejoin).unwrap();
+    let rejoin = metrics.measured_interval(Metric::Rejoin).unwrap();
     assert_eq!(span(Some(rejoin)), Some((100, 150)));
     assert_eq!(rejoin.what, "restart of node-3");
 }
@@ -28,10 +28,10 @@ fn the_rejoin_metric_measures_until_a_restarted_node_is_caught_up_and_in_the_isr
 #[test]
 fn the_rejoin_time_of_a_restarted_node_does_not_end_when_another_node_rejoins() {
     let other = restarted().milestone(120, REJOINED, Some(2));
-    assert_eq!(other.measure().measured(Metric::Rejoin), None);
+    assert_eq!(other.measure().measured_interval(Metric::Rejoin), None);
     let own = other.milestone(130, REJOINED, Some(3));
     assert_eq!(
-        span(own.measure().measured(Metric::Rejoin)),
+        span(own.measure().measured_interval(Metric::Rejoin)),
         Some((100, 130))
     );
 }
@@ -43,7 +43,7 @@ fn rejoin_time_is_measured_even_if_the_history_lacks_the_first_start_of_the_node
         .exited(50, 3);
     let history = history.spawned(100, 3).milestone(130, REJOINED, Some(3));
     assert_eq!(
-        span(history.measure().measured(Metric::Rejoin)),
+        span(history.measure().measured_interval(Metric::Rejoin)),
         Some((100, 130))
     );
 }

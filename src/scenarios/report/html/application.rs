@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::timeline::{Axis, LEFT, RIGHT, fitting, n};
+use super::timeline::{Axis, LEFT, RIGHT, shorten_to_fit, svg_number};
 use super::{badge, document};
 use crate::client::ErrorCode;
 use crate::scenarios::application::Recording;
 use crate::scenarios::application::finding::Severity;
-use crate::scenarios::application::report::format::{grouped, moment};
+use crate::scenarios::application::report::format::{format_seconds, format_thousands};
 use crate::scenarios::application::report::{ApplicationReport, NOT_VISIBLE, Section};
 use crate::scenarios::history::Micros;
 use crate::supervisor::traffic::{FaultPeriod, IncidentKind, Traffic};
@@ -98,23 +98,23 @@ fn timeline(report: &ApplicationReport) -> Markup {
     });
     html! {
         div.scroll {
-            svg.timeline viewBox={ "0 0 1000 " (n(bottom + ROW)) } role="img" aria-label="timeline" {
+            svg.timeline viewBox={ "0 0 1000 " (svg_number(bottom + ROW)) } role="img" aria-label="timeline" {
                 @for (x, label) in axis.ticks() {
-                    line.grid x1=(n(x)) x2=(n(x)) y1=(HEADING) y2=(n(bottom)) {}
-                    text.tick x=(n(x)) y=(n(bottom + 16.0)) text-anchor="middle" { (label) }
+                    line.grid x1=(svg_number(x)) x2=(svg_number(x)) y1=(HEADING) y2=(svg_number(bottom)) {}
+                    text.tick x=(svg_number(x)) y=(svg_number(bottom + 16.0)) text-anchor="middle" { (label) }
                 }
                 @for fault in &traffic.faults {
                     @let (x, width) = extent(fault, axis);
-                    rect.band.fault x=(n(x)) y=(HEADING) width=(n(width)) height=(n(bottom - HEADING)) {}
+                    rect.band.fault x=(svg_number(x)) y=(HEADING) width=(svg_number(width)) height=(svg_number(bottom - HEADING)) {}
                 }
                 @for (top, (_, part)) in tops.zip(&parts) {
-                    g transform={ "translate(0 " (n(top)) ")" } { (part) }
+                    g transform={ "translate(0 " (svg_number(top)) ")" } { (part) }
                 }
             }
         }
         details.changes open[traffic.faults.len() < 10] {
             summary { "Faults" }
-            ul { @for fault in &traffic.faults { li { time { (moment(fault.began)) } (described(fault)) } } }
+            ul { @for fault in &traffic.faults { li { time { (format_seconds(fault.began)) } (described(fault)) } } }
         }
     }
 }
@@ -128,7 +128,7 @@ fn client_parts(
     let acked = traffic
         .batches
         .iter()
-        .filter(|batch| is_own(batch.client) && batch.acked().is_some());
+        .filter(|batch| is_own(batch.client) && batch.acked_offset().is_some());
     let fetched = traffic.fetches.iter().filter(|fetch| is_own(fetch.client));
     let commits = traffic
         .commits
@@ -172,7 +172,7 @@ fn lag(recording: &Recording, axis: Axis) -> Option<TimelinePart> {
             .committed()
             .map(|batch| {
                 (
-                    column(axis, traffic.time_of(batch.timestamp_ms)),
+                    column(axis, traffic.time_since_start(batch.timestamp_ms)),
                     batch.end(),
                 )
             })
@@ -203,10 +203,15 @@ fn described(fault: &FaultPeriod) -> String {
     let lasted = fault
         .ended
         .filter(|_| !fault.fault.is_instant())
-        .map(|ended| format!(", for {}", moment(ended.saturating_sub(fault.began))));
+        .map(|ended| {
+            format!(
+                ", for {}",
+                format_seconds(ended.saturating_sub(fault.began))
+            )
+        });
     let election = fault
         .election
-        .map(|took| format!("; new leader after {}", moment(took)));
+        .map(|took| format!("; new leader after {}", format_seconds(took)));
     [Some(fault.fault.to_string()), lasted, election]
         .into_iter()
         .flatten()
@@ -225,7 +230,7 @@ fn extent(fault: &FaultPeriod, axis: Axis) -> (f64, f64) {
 fn heading(name: &str) -> TimelinePart {
     (
         HEADING,
-        html! { text.part x="0" y=(HEADING - 7.0) { (fitting(name, RIGHT)) } },
+        html! { text.part x="0" y=(HEADING - 7.0) { (shorten_to_fit(name, RIGHT)) } },
     )
 }
 
@@ -245,14 +250,14 @@ fn faults(traffic: &Traffic, axis: Axis) -> TimelinePart {
         (label("elections", ROW + 12.0))
         @for (fault, next) in traffic.faults.iter().zip(next) {
             @let (x, width) = extent(fault, axis);
-            rect.bar.broken x=(n(x)) width=(n(width)) height="16" rx="2" { title { (described(fault)) } }
+            rect.bar.broken x=(svg_number(x)) width=(svg_number(width)) height="16" rx="2" { title { (described(fault)) } }
             @let name = fault.fault.to_string();
-            @if fitting(&name, (next - x).max(ROW)) == name {
-                text.within x=(n(x + 6.0)) y="12" { (name) }
+            @if shorten_to_fit(&name, (next - x).max(ROW)) == name {
+                text.within x=(svg_number(x + 6.0)) y="12" { (name) }
             }
             @if let Some(took) = fault.election {
                 @let width = (axis.x(Micros::of(fault.began + took)) - x).max(3.0);
-                rect.bar.electing x=(n(x)) y=(ROW) width=(n(width)) height="16" rx="2" { title { (moment(took)) } }
+                rect.bar.electing x=(svg_number(x)) y=(ROW) width=(svg_number(width)) height="16" rx="2" { title { (format_seconds(took)) } }
             }
         }
     };
@@ -286,12 +291,12 @@ fn bars(
     let (most, base) = (*columns.values().max()? as f64, CHART - 6.0);
     let chart = html! {
         (label(name, base - 14.0))
-        (label(&grouped(figure), base))
+        (label(&format_thousands(figure), base))
         line.base x1=(LEFT) x2=(RIGHT) y1=(base) y2=(base) {}
         @for (x, &records) in columns {
-            @let top = n(base - (base * (records as f64 / most).sqrt()).max(1.5));
+            @let top = svg_number(base - (base * (records as f64 / most).sqrt()).max(1.5));
             path.acks.(color) d={ "M" (x) " " (base) "V" (top) "h" (COLUMN) "V" (base) "z" } {
-                title { (grouped(records)) }
+                title { (format_thousands(records)) }
             }
         }
     };
@@ -323,7 +328,7 @@ fn incidents(
         let row = html! {
             (label(name, 12.0))
             @for (x, (what, at)) in marks {
-                path.(class) d={ "M" (x) " 3l5 5l-5 5l-5 -5z" } { title { (what) " at " (moment(at)) } }
+                path.(class) d={ "M" (x) " 3l5 5l-5 5l-5 -5z" } { title { (what) " at " (format_seconds(at)) } }
             }
         };
         (ROW, row)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::timeline::{ACKS, Axis, LATENCY, LEFT, Layout, MISSED, RIGHT, n, round_step};
+use super::timeline::{ACKS, Axis, LATENCY, LEFT, Layout, MISSED, RIGHT, round_step, svg_number};
 use crate::scenarios::history::{Micros, millis};
 use crate::scenarios::report::timeline_data::{BIN, LatencyWindow, TimelineData};
 
@@ -18,17 +18,16 @@ fn bins(data: &TimelineData, shown: Axis) -> Range<usize> {
     first.min(all)..last.min(all)
 }
 
-/// Returns the number of acked records in each 10 ms of the time range `shown`, as a comma-separated list in which
-/// zeros are left blank. The HTML report displays these numbers at the mouse pointer.
-pub fn totals(data: &TimelineData, shown: Axis) -> String {
-    joined(bins(data, shown).map(|bin| data.load.total(bin)))
+/// Returns the number of acked records in each 10 ms of `time_range`, as a comma-separated list in which zeros are left
+/// blank. The HTML report displays these numbers at the mouse pointer.
+pub fn ack_counts(data: &TimelineData, time_range: Axis) -> String {
+    joined(bins(data, time_range).map(|bin| data.load.total(bin)))
 }
 
-/// Formats the counts of unacked records that the HTML report displays when the mouse hovers over a chart. `shown` is
-/// the chart's time range. The result is a comma-separated list with one count per 10 ms, in which zeros are left
-/// empty.
-pub fn missed_of(data: &TimelineData, shown: Axis) -> String {
-    joined(bins(data, shown).map(|bin| data.load.missed[bin]))
+/// Formats the counts of unacked records along `time_axis`, for the tooltip of a chart in the HTML report. The result
+/// is a comma-separated list with one count per 10 ms, in which zeros are left empty.
+pub fn unacked_counts_csv(data: &TimelineData, time_axis: Axis) -> String {
+    joined(bins(data, time_axis).map(|bin| data.load.missed[bin]))
 }
 
 fn joined(counts: impl Iterator<Item = u32>) -> String {
@@ -55,7 +54,7 @@ fn limit(data: &TimelineData, bins: Range<usize>) -> f64 {
 }
 
 /// The SVG chart of acked records over time.
-pub fn acks(data: &TimelineData, layout: &Layout) -> Markup {
+pub fn ack_chart(data: &TimelineData, layout: &Layout) -> Markup {
     let bins = bins(data, layout.axis);
     let limit = limit(data, bins.clone());
     let base = layout.acks + ACKS;
@@ -68,10 +67,10 @@ pub fn acks(data: &TimelineData, layout: &Layout) -> Markup {
             path class=(class) d=(area(data, bins.clone(), place, (&x, &y))) {}
         }
         path.over d=(over(data, bins.clone(), limit, (&x, layout.acks))) {}
-        line.base x1=(n(LEFT)) x2=(n(RIGHT)) y1=(n(base)) y2=(n(base)) {}
+        line.base x1=(svg_number(LEFT)) x2=(svg_number(RIGHT)) y1=(svg_number(base)) y2=(svg_number(base)) {}
         path.missed d=(missed(data, bins, limit, (&x, base))) {}
-        text.part x=(n(LEFT - 8.0)) y=(n(layout.acks - 8.0)) text-anchor="end" { "acks" }
-        text.part x=(n(LEFT - 8.0)) y=(n(base + MISSED - 5.0)) text-anchor="end" { "not acked" }
+        text.part x=(svg_number(LEFT - 8.0)) y=(svg_number(layout.acks - 8.0)) text-anchor="end" { "acks" }
+        text.part x=(svg_number(LEFT - 8.0)) y=(svg_number(base + MISSED - 5.0)) text-anchor="end" { "not acked" }
     }
 }
 
@@ -80,8 +79,8 @@ fn scale(limit: f64, y: &impl Fn(f64) -> f64) -> Markup {
     let steps = (limit / step) as u32;
     html! {
         @for count in (0..=steps).map(|number| f64::from(number) * step) {
-            line.grid x1=(n(LEFT)) x2=(n(RIGHT)) y1=(n(y(count))) y2=(n(y(count))) {}
-            text.tick x=(n(LEFT - 8.0)) y=(n(y(count) + 4.0)) text-anchor="end" { (n(count)) }
+            line.grid x1=(svg_number(LEFT)) x2=(svg_number(RIGHT)) y1=(svg_number(y(count))) y2=(svg_number(y(count))) {}
+            text.tick x=(svg_number(LEFT - 8.0)) y=(svg_number(y(count) + 4.0)) text-anchor="end" { (svg_number(count)) }
         }
     }
 }
@@ -96,17 +95,22 @@ fn area<X: Fn(usize) -> f64, Y: Fn(f64) -> f64>(
     place: usize,
     (x, y): Scales<'_, X, Y>,
 ) -> String {
-    let mut path = format!("M{} {}", n(x(bins.start)), n(y(0.0)));
+    let mut path = format!("M{} {}", svg_number(x(bins.start)), svg_number(y(0.0)));
     let mut level = 0;
     for bin in bins.clone() {
         let rows = data.load.acked[..=place].iter();
         let count: u32 = rows.map(|row| row[bin]).sum();
         if count != level {
-            let _infallible = write!(path, "H{}V{}", n(x(bin)), n(y(f64::from(count))));
+            let _infallible = write!(
+                path,
+                "H{}V{}",
+                svg_number(x(bin)),
+                svg_number(y(f64::from(count)))
+            );
             level = count;
         }
     }
-    let _infallible = write!(path, "H{}V{}Z", n(x(bins.end)), n(y(0.0)));
+    let _infallible = write!(path, "H{}V{}Z", svg_number(x(bins.end)), svg_number(y(0.0)));
     path
 }
 
@@ -120,7 +124,7 @@ fn over<X: Fn(usize) -> f64>(
     let taller = bins.filter(|bin| f64::from(data.load.total(*bin)) > limit);
     let arrows = taller.map(|bin| {
         let middle = f64::midpoint(x(bin), x(bin + 1));
-        format!("M{} {}l3 5h-6Z", n(middle), n(top - 6.0))
+        format!("M{} {}l3 5h-6Z", svg_number(middle), svg_number(top - 6.0))
     });
     arrows.collect()
 }
@@ -137,8 +141,12 @@ fn missed<X: Fn(usize) -> f64>(
         let share = (f64::from(data.load.missed[bin]) / limit).min(1.0);
         let (left, width) = (x(bin), (x(bin + 1) - x(bin)).max(1.5));
         let height = (share * MISSED).max(4.0);
-        let (width, height) = (n(width), n(height));
-        format!("M{} {}h{width}v{height}h-{width}Z", n(left), n(base + 1.0))
+        let (width, height) = (svg_number(width), svg_number(height));
+        format!(
+            "M{} {}h{width}v{height}h-{width}Z",
+            svg_number(left),
+            svg_number(base + 1.0)
+        )
     });
     bars.collect()
 }
@@ -182,10 +190,10 @@ fn shown_of(data: &TimelineData, shown: Axis) -> Vec<LatencyWindow> {
         .collect()
 }
 
-/// Encodes the latencies in the time range `shown` for `page.js`, which displays them at the mouse pointer. Each
+/// Encodes the latencies in `time_range` for `page.js`, which displays them at the mouse pointer. Each
 /// [`LatencyWindow`] becomes `time,median,p99,maximum` in µs, and `;` separates the windows.
-pub fn readout(data: &TimelineData, shown: Axis) -> String {
-    let windows = shown_of(data, shown).into_iter().map(|one| {
+pub fn encode_latencies(data: &TimelineData, time_range: Axis) -> String {
+    let windows = shown_of(data, time_range).into_iter().map(|one| {
         let (p50, p99) = (one.p50.as_micros(), one.p99.as_micros());
         format!("{},{p50},{p99},{}", one.at.0, one.max.as_micros())
     });
@@ -199,11 +207,11 @@ pub fn latencies(data: &TimelineData, layout: &Layout) -> Markup {
     let line =
         |of: fn(&LatencyWindow) -> Duration| line(&latencies, layout, |one| scale.y(of(one)));
     html! {
-        text.part x=(n(LEFT - 8.0)) y=(n(layout.latency - 9.0)) text-anchor="end" { "latency" }
+        text.part x=(svg_number(LEFT - 8.0)) y=(svg_number(layout.latency - 9.0)) text-anchor="end" { "latency" }
         @for power in scale.least..=scale.most {
             @let y = scale.at(f64::from(power));
-            line.grid x1=(n(LEFT)) x2=(n(RIGHT)) y1=(n(y)) y2=(n(y)) {}
-            text.tick x=(n(LEFT - 8.0)) y=(n(y + 4.0)) text-anchor="end" { (label(power)) }
+            line.grid x1=(svg_number(LEFT)) x2=(svg_number(RIGHT)) y1=(svg_number(y)) y2=(svg_number(y)) {}
+            text.tick x=(svg_number(LEFT - 8.0)) y=(svg_number(y + 4.0)) text-anchor="end" { (label(power)) }
         }
         path.latency.max d=(line(|one| one.max)) {}
         path.latency.p99 d=(line(|one| one.p99)) {}
@@ -233,7 +241,7 @@ fn names(latencies: &[LatencyWindow], layout: &Layout, scale: &Scale) -> Markup 
     });
     html! {
         @for (name, y) in named.into_iter().flatten() {
-            text class=(format!("name {name}")) x=(n((x + 4.0).min(RIGHT - 22.0))) y=(n(y)) { (name) }
+            text class=(format!("name {name}")) x=(svg_number((x + 4.0).min(RIGHT - 22.0))) y=(svg_number(y)) { (name) }
         }
     }
 }
@@ -247,7 +255,7 @@ fn line(latencies: &[LatencyWindow], layout: &Layout, y: impl Fn(&LatencyWindow)
     for one in latencies {
         let follows = previous.is_some_and(|last| one.at.0 - last <= usual * 3);
         let command = if follows { 'L' } else { 'M' };
-        let (x, y) = (n(layout.axis.x(one.at)), n(y(one)));
+        let (x, y) = (svg_number(layout.axis.x(one.at)), svg_number(y(one)));
         let _infallible = write!(path, "{command}{x} {y}");
         previous = Some(one.at.0);
     }

@@ -10,10 +10,10 @@ mod timeline;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::model::{Report, RunReport, ScenarioReport};
-use super::text::{seconds, title, value};
+use super::text::{format_value, seconds, title};
 use crate::scenarios::checker::{Conclusion, Counts, InvariantReport, InvariantResult, Violation};
 use crate::scenarios::metrics::{Distribution, Metric, Unit};
-use timeline::{n, timelines};
+use timeline::{svg_number, timelines};
 
 pub use application::application_html;
 
@@ -52,7 +52,7 @@ fn page(conclusion: Conclusion, subject: &str, body: &Markup) -> Markup {
                 meta http-equiv="Content-Security-Policy" content=(POLICY);
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
-                title { (conclusion.word()) " · chronik-dev " (subject) }
+                title { (conclusion.uppercase_name()) " · chronik-dev " (subject) }
                 style { (PreEscaped(STYLE)) }
             }
             body { (body) }
@@ -71,16 +71,23 @@ fn badge(conclusion: Conclusion) -> Markup {
     };
     html! {
         span class=(format!("badge {}", conclusion.name())) {
-            span aria-hidden="true" { (shape) } " " (conclusion.word())
+            span aria-hidden="true" { (shape) } " " (conclusion.uppercase_name())
         }
     }
 }
 
 fn head(report: &Report) -> Markup {
     let (all, passed) = (report.scenarios.len(), report.number_of(Conclusion::Pass));
-    let took = report.scenarios.iter().map(ScenarioReport::took).sum();
+    let took = report
+        .scenarios
+        .iter()
+        .map(ScenarioReport::total_duration)
+        .sum();
     let total = |of: fn(&Counts) -> Option<u64>| {
-        let counts = report.scenarios.iter().filter_map(|one| one.count(of));
+        let counts = report
+            .scenarios
+            .iter()
+            .filter_map(|one| one.sum_counter(of));
         counts.reduce(|sum, one| sum + one)
     };
     html! {
@@ -124,14 +131,14 @@ fn overview(report: &Report) -> Markup {
 
 fn row(scenario: &ScenarioReport) -> Markup {
     let count = |of: fn(&Counts) -> Option<u64>| {
-        let count = scenario.count(of);
+        let count = scenario.sum_counter(of);
         count.map_or_else(|| String::from("–"), grouped)
     };
     let metric = |metric| {
         let worst = scenario
             .distribution(metric)
             .map(|distribution| distribution.max);
-        worst.map_or_else(|| String::from("–"), |worst| value(metric, worst))
+        worst.map_or_else(|| String::from("–"), |worst| format_value(metric, worst))
     };
     html! {
         tr {
@@ -144,7 +151,7 @@ fn row(scenario: &ScenarioReport) -> Markup {
             td.count { (metric(Metric::Failover)) }
             td.count { (metric(Metric::Rejoin)) }
             td.count { (metric(Metric::LongestGap)) }
-            td.count { (seconds(scenario.took())) }
+            td.count { (seconds(scenario.total_duration())) }
         }
     }
 }
@@ -158,7 +165,7 @@ fn section(scenario: &ScenarioReport) -> Markup {
             header {
                 h2 { (title(&scenario.name)) }
                 (badge(scenario.conclusion()))
-                span.aside { (seconds(scenario.took())) }
+                span.aside { (seconds(scenario.total_duration())) }
             }
             (tiles(scenario))
             @match scenario.runs.as_slice() {
@@ -292,7 +299,7 @@ fn tile(scenario: &ScenarioReport, metric: Metric, distribution: &Distribution) 
             h4 { (metric) }
             @if let [only] = scenario.runs.as_slice() {
                 p.figure { (precise(metric, distribution.max)) }
-                @if let Some(measured) = only.metrics.measured(metric) {
+                @if let Some(measured) = only.metrics.measured_interval(metric) {
                     p.aside { (measured.what) br; (measured.from) " to " (measured.to) }
                 }
             } @else {
@@ -313,7 +320,7 @@ fn precise(metric: Metric, figure: f64) -> String {
     match metric.unit() {
         Unit::Count => grouped(figure as u64),
         Unit::Millis if figure < 1000.0 => format!("{figure:.1} ms"),
-        Unit::Millis => value(metric, figure),
+        Unit::Millis => format_value(metric, figure),
     }
 }
 
@@ -326,7 +333,7 @@ fn dots(scenario: &ScenarioReport, metric: Metric, distribution: &Distribution) 
         svg.dots viewBox="0 0 200 14" aria-hidden="true" {
             line x1="4" x2="196" y1="7" y2="7" {}
             @for value in values {
-                circle cx=(n(4.0 + (value - distribution.min) / width * 192.0)) cy="7" r="3.5" {}
+                circle cx=(svg_number(4.0 + (value - distribution.min) / width * 192.0)) cy="7" r="3.5" {}
             }
         }
     }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::charts;
 use crate::scenarios::history::Micros;
 use crate::scenarios::metrics::Interval;
-use crate::scenarios::report::text::several;
+use crate::scenarios::report::text::count_with_noun;
 use crate::scenarios::report::timeline_data::{BIN, TimelineData, TimelineRow, TimelineState};
 
 /// Height of the area at the top for the labels of faults and the marks of leader changes.
@@ -75,21 +75,21 @@ fn chart(data: &TimelineData, shown: &Interval) -> Markup {
     let height = layout.bottom + TIMES;
     html! {
         div.scroll {
-            svg.timeline viewBox=(format!("0 0 1000 {}", n(height))) role="img"
+            svg.timeline viewBox=(format!("0 0 1000 {}", svg_number(height))) role="img"
                 aria-label=(format!("timeline of {}", shown.what))
                 data-from=(shown.from.0) data-to=(shown.to.0) data-bin=(BIN)
-                data-left=(n(LEFT)) data-right=(n(RIGHT))
-                data-acks=(charts::totals(data, axis)) data-missed=(charts::missed_of(data, axis))
-                data-latency=(charts::readout(data, axis))
+                data-left=(svg_number(LEFT)) data-right=(svg_number(RIGHT))
+                data-acks=(charts::ack_counts(data, axis)) data-missed=(charts::unacked_counts_csv(data, axis))
+                data-latency=(charts::encode_latencies(data, axis))
             {
                 (times(&layout))
                 (bands(data, &layout))
-                (charts::acks(data, &layout))
+                (charts::ack_chart(data, &layout))
                 (rows(data, &data.nodes, layout.nodes, axis))
                 (rows(data, &data.leaders, layout.leaders, axis))
                 (charts::latencies(data, &layout))
                 (flags(data, &layout))
-                line.cursor x1="0" x2="0" y1=(n(FLAGS)) y2=(n(layout.bottom)) {}
+                line.cursor x1="0" x2="0" y1=(svg_number(FLAGS)) y2=(svg_number(layout.bottom)) {}
             }
         }
         p.readout aria-hidden="true" { "\u{a0}" }
@@ -100,8 +100,8 @@ fn chart(data: &TimelineData, shown: &Interval) -> Markup {
 fn times(layout: &Layout) -> Markup {
     html! {
         @for (x, label) in layout.axis.ticks() {
-            line.grid x1=(n(x)) x2=(n(x)) y1=(n(FLAGS)) y2=(n(layout.bottom)) {}
-            text.tick x=(n(x)) y=(n(layout.bottom + 16.0)) text-anchor="middle" { (label) }
+            line.grid x1=(svg_number(x)) x2=(svg_number(x)) y1=(svg_number(FLAGS)) y2=(svg_number(layout.bottom)) {}
+            text.tick x=(svg_number(x)) y=(svg_number(layout.bottom + 16.0)) text-anchor="middle" { (label) }
         }
     }
 }
@@ -122,7 +122,7 @@ fn legend(data: &TimelineData) -> Markup {
         }
         @if !data.changes.is_empty() {
             details.changes {
-                summary { (several(data.changes.len(), "leader change")) }
+                summary { (count_with_noun(data.changes.len(), "leader change")) }
                 ul {
                     @for change in data.changes.iter().take(200) {
                         li { time { (format!("{:.1} ms", change.at.ms())) } (change.what) }
@@ -143,8 +143,8 @@ fn rows(data: &TimelineData, rows: &[TimelineRow], top: f64, axis: Axis) -> Mark
     html! {
         @for (number, row) in rows.iter().enumerate() {
             @let y = top + number as f64 * ROW;
-            text.lane x=(n(LEFT - 8.0)) y=(n(y + 11.5)) text-anchor="end" {
-                (fitting(&row.name, LEFT - 14.0)) title { (row.name) }
+            text.lane x=(svg_number(LEFT - 8.0)) y=(svg_number(y + 11.5)) text-anchor="end" {
+                (shorten_to_fit(&row.name, LEFT - 14.0)) title { (row.name) }
             }
             @for (state, span) in row.spans.iter().filter(|(_, span)| axis.shows(span)) {
                 (bar(data, *state, span, (y, axis)))
@@ -154,7 +154,7 @@ fn rows(data: &TimelineData, rows: &[TimelineRow], top: f64, axis: Axis) -> Mark
 }
 
 /// Shortens a name to fit `width` pixels. Keeps the end of the name, which says more than its beginning.
-pub fn fitting(name: &str, width: f64) -> String {
+pub fn shorten_to_fit(name: &str, width: f64) -> String {
     let letters = (width / LETTER) as usize;
     let all = name.chars().count();
     if all <= letters {
@@ -179,11 +179,11 @@ fn bar(
     };
     let fits = width > name.chars().count() as f64 * LETTER + 8.0;
     html! {
-        rect class=(class(data, state)) x=(n(left)) y=(n(y)) width=(n(width)) height=(n(BAR)) rx="2" {
+        rect class=(class(data, state)) x=(svg_number(left)) y=(svg_number(y)) width=(svg_number(width)) height=(svg_number(BAR)) rx="2" {
             (tooltip(span))
         }
         @if fits {
-            text class=(if state == TimelineState::Electing { "within on-wait" } else { "within" }) x=(n(left + 5.0)) y=(n(y + 11.0)) { (name) }
+            text class=(if state == TimelineState::Electing { "within on-wait" } else { "within" }) x=(svg_number(left + 5.0)) y=(svg_number(y + 11.0)) { (name) }
         }
     }
 }
@@ -214,8 +214,8 @@ fn bands(data: &TimelineData, layout: &Layout) -> Markup {
     html! {
         @for (class, span) in faults.chain(elections).filter(|(_, span)| axis.shows(span)) {
             @let (left, right) = (axis.x(span.from), axis.x(span.to));
-            rect class=(class) x=(n(left)) y=(n(FLAGS)) width=(n((right - left).max(1.5)))
-                height=(n(layout.bottom - FLAGS))
+            rect class=(class) x=(svg_number(left)) y=(svg_number(FLAGS)) width=(svg_number((right - left).max(1.5)))
+                height=(svg_number(layout.bottom - FLAGS))
             {
                 (tooltip(span))
             }
@@ -236,14 +236,14 @@ fn flags(data: &TimelineData, layout: &Layout) -> Markup {
     });
     html! {
         @for (x, label) in faults {
-            line.fault x1=(n(x)) x2=(n(x)) y1="4" y2=(n(layout.bottom)) {}
+            line.fault x1=(svg_number(x)) x2=(svg_number(x)) y1="4" y2=(svg_number(layout.bottom)) {}
             @if let Some(label) = label {
-                text.flag x=(n(x + 4.0)) y="13" { "✕ " (label) }
+                text.flag x=(svg_number(x + 4.0)) y="13" { "✕ " (label) }
             }
         }
         @for (x, changes) in changes(data, layout.axis) {
-            line.change x1=(n(x)) x2=(n(x)) y1=(n(FLAGS - 8.0)) y2=(n(layout.bottom)) {}
-            path.change d=(format!("M{} {}l5 6l-5 6l-5-6Z", n(x), n(FLAGS - 18.0))) {
+            line.change x1=(svg_number(x)) x2=(svg_number(x)) y1=(svg_number(FLAGS - 8.0)) y2=(svg_number(layout.bottom)) {}
+            path.change d=(format!("M{} {}l5 6l-5 6l-5-6Z", svg_number(x), svg_number(FLAGS - 18.0))) {
                 title { (changes.join("\n")) }
             }
         }
@@ -310,18 +310,18 @@ fn seconds(micros: f64, step: f64) -> String {
     format!("{:.digits$} s", micros / 1e6)
 }
 
-/// The smallest number that is 1, 2 or 5 times a power of ten and not below `least`.
-pub fn round_step(least: f64) -> f64 {
-    let power = 10_f64.powf(least.max(1e-9).log10().floor());
+/// The smallest number that is 1, 2 or 5 times a power of ten and not below `minimum`.
+pub fn round_step(minimum: f64) -> f64 {
+    let power = 10_f64.powf(minimum.max(1e-9).log10().floor());
     let factors = [1.0, 2.0, 5.0, 10.0];
     let fits = factors
         .into_iter()
-        .find(|factor| factor * power >= least * 0.999);
+        .find(|factor| factor * power >= minimum * 0.999);
     fits.unwrap_or(10.0) * power
 }
 
 /// Formats a number for an SVG attribute. One decimal is precise enough for pixels.
-pub fn n(value: f64) -> String {
+pub fn svg_number(value: f64) -> String {
     let text = format!("{value:.1}");
     text.strip_suffix(".0")
         .map_or(text.clone(), ToOwned::to_owned)

@@ -14,7 +14,7 @@ fn a_run_with_lost_records_is_reported_as_failed() {
 
 #[test]
 fn json_data_matches_its_snapshot() {
-    insta::assert_json_snapshot!(data(&samples::one_of_each()), {
+    insta::assert_json_snapshot!(json_summary(&samples::one_of_each()), {
         ".scenarios[].anomalies" => "[anomalies]",
     });
 }
@@ -35,12 +35,12 @@ fn the_summary_lists_a_skipped_scenario_with_the_reason_for_skipping_it() {
     let text = text(&report);
     assert!(text.contains("NOT RUN - Chaos (it needs a new cluster)"));
     assert!(text.ends_with("1 SCENARIO PASSED, 1 NOT RUN"), "{text}");
-    assert_eq!(data(&report)["skipped"][0]["name"], "chaos");
+    assert_eq!(json_summary(&report)["skipped"][0]["name"], "chaos");
 }
 
 #[test]
 fn the_json_report_gives_the_cause_start_and_end_of_a_measured_failover() {
-    let full = full(&samples::report(vec![samples::scenario(&[
+    let full = full_report(&samples::report(vec![samples::scenario(&[
         SampleRun::good(),
     ])]));
     let failover = &full["scenarios"][0]["runs"][0]["metrics"]["failover_ms"];
@@ -56,7 +56,7 @@ fn the_json_report_gives_the_cause_start_and_end_of_a_measured_failover() {
 
 #[test]
 fn the_json_report_has_null_for_values_that_were_not_measured() {
-    let data = data(&samples::report(vec![samples::checked(
+    let data = json_summary(&samples::report(vec![samples::checked(
         SampleRun::interrupted(),
         Verdict::Unknown,
     )]));

@@ -29,7 +29,7 @@ fn the_report_directory_contains_html_json_and_junit_reports_the_history_and_nod
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Failed);
     let node_files = leftovers(temporary.path());
     create_history(&dir, "leader-failover", 1).unwrap();
-    keep(&dir, 1, &mut scenario.runs[0], &node_files).unwrap();
+    save_node_files(&dir, 1, &mut scenario.runs[0], &node_files).unwrap();
     let report = samples::report(vec![scenario]);
     write(&dir, &report).unwrap();
     write(&dir, &report).unwrap();
@@ -65,8 +65,8 @@ fn the_report_of_a_passed_run_keeps_node_logs_but_no_data_directories() {
     let temporary = tempfile::tempdir().unwrap();
     let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
     let node_files = leftovers(temporary.path());
-    keep(temporary.path(), 1, &mut scenario.runs[0], &node_files).unwrap();
-    let kept = scenario.kept().unwrap();
+    save_node_files(temporary.path(), 1, &mut scenario.runs[0], &node_files).unwrap();
+    let kept = scenario.output_dir().unwrap();
     assert!(kept.join("logs/node-1.log").is_file() && !kept.join("data").exists());
 }
 
@@ -77,6 +77,7 @@ fn the_error_for_a_node_log_that_cannot_be_copied_names_the_file() {
     let node_files = leftovers(temporary.path());
     let in_the_way = "leader-failover/run-1/logs/node-1.log";
     fs::create_dir_all(temporary.path().join(in_the_way)).unwrap();
-    let refused = keep(temporary.path(), 1, &mut scenario.runs[0], &node_files).unwrap_err();
+    let refused =
+        save_node_files(temporary.path(), 1, &mut scenario.runs[0], &node_files).unwrap_err();
     assert!(refused.to_string().contains("node.log"), "{refused}");
 }

@@ -39,10 +39,10 @@ impl AckedRecords {
             .map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// Checks that a replica's log holds the acked records. `removal` says which records may be missing, for example
-    /// because of retention or compaction. Returns how many were removed that way. Fails if any other record is
+    /// Checks that a replica's log holds the acked records. `allowed_removal` says which records may be missing, for
+    /// example because of retention or compaction. Returns how many were removed that way. Fails if any other record is
     /// missing, or if a record is duplicated or changed.
-    pub fn check(&self, log: &ReplicaLog, removal: Removal) -> Result<usize, Unmet> {
+    pub fn check(&self, log: &ReplicaLog, allowed_removal: Removal) -> Result<usize, Unmet> {
         let mut values = BTreeSet::new();
         if let Some(copy) = log
             .records
@@ -63,7 +63,7 @@ impl AckedRecords {
                         "offset {offset} has another record than the acked one"
                     ));
                 }
-                None if self.may_lack(acked, log, removal) => {
+                None if self.may_lack(acked, log, allowed_removal) => {
                     removed += usize::from(!(log.own_start..log.start).contains(offset));
                 }
                 None => return Err(unmet!("the acked record at offset {offset} is lost")),

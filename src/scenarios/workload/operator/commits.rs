@@ -8,7 +8,7 @@ use crate::client::admin::{Admin, CoordinatorOf};
 use crate::client::group::{Membership, offsets};
 use crate::client::{CallError, Connection, ErrorCode};
 use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until};
 
 /// Groups with consecutive names are in different partitions of `__consumer_offsets`, which has three by default.
 pub const GROUPS: usize = 3;
@@ -37,15 +37,15 @@ impl GroupCommits {
 impl Operator {
     /// Deletes and recreates this test client's topic through the broker `node`. Then waits until each of the client's
     /// consumer groups can fetch its committed offset and commit a new one. Fails if the recreation or a wait takes
-    /// longer than `limit`.
-    pub async fn create_again_through(
+    /// longer than `timeout`.
+    pub async fn recreate_topic_via(
         &mut self,
         node: NodeId,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<(), ScenarioError> {
-        until(
+        poll_until(
             &format!("{} is created again", self.topic),
-            limit,
+            timeout,
             async || {
                 let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await;
                 let broker = broker.map_err(Unmet::observed)?;
@@ -53,7 +53,7 @@ impl Operator {
             },
         )
         .await?;
-        self.verify_groups(limit).await
+        self.verify_groups(timeout).await
     }
 
     /// Returns the coordinator of each consumer group that this test client uses. Sends the FindCoordinator requests to
@@ -77,7 +77,7 @@ impl Operator {
     pub(super) async fn verify_groups(&mut self, limit: Duration) -> Result<(), ScenarioError> {
         for group in 0..GROUPS {
             let what = format!("group {} commits an offset", self.group_id(group));
-            until(&what, limit, async || {
+            poll_until(&what, limit, async || {
                 self.check_and_commit(group).await.map_err(Unmet::observed)
             })
             .await?;
@@ -98,7 +98,7 @@ impl Operator {
         let response = coordinator
             .call(offsets::fetch_request(&id, &self.topic, &[0]), timeout)
             .await?;
-        let returned = offsets::committed(&response, &self.topic)
+        let returned = offsets::committed_offsets(&response, &self.topic)
             .map_err(|code| ErrorCode(code).to_string())?;
         let returned = returned.into_values().next().flatten();
         if !self.commits[group].accept(returned) {
@@ -108,7 +108,7 @@ impl Operator {
                 "{} returned offset {returned} instead of {acked} for group {id}",
                 found.node
             );
-            self.context.recorder.record_broken(OFFSET_KEPT, why);
+            self.context.recorder.record_failed_check(OFFSET_KEPT, why);
         }
         self.commit_offset(&coordinator, group).await
     }
@@ -122,7 +122,8 @@ impl Operator {
             generation: -1,
             ..Membership::default()
         };
-        let request = offsets::commit(&id, &no_member, &self.topic, &[(0, commits.sent)].into());
+        let request =
+            offsets::commit_request(&id, &no_member, &self.topic, &[(0, commits.sent)].into());
         let codes = offsets::commit_codes(&coordinator.call(request, timeout).await?, &self.topic);
         check(*codes.get(&0).ok_or("the response lacks the partition")?)?;
         commits.acked = commits.unacked.take(&commits.sent);

@@ -18,7 +18,7 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 
-use super::outcome::produced;
+use super::outcome::partition_result;
 use super::{ANSWER_TIMEOUT, RunContext};
 use crate::client::admin::{Admin, CoordinatorOf, NewTopic, ProducerIdentity};
 use crate::client::producer::{Acks, now_ms, produce_request};
@@ -181,8 +181,8 @@ impl Operator {
         let is_only_unacked =
             record.value.is_none() && acked.unacked_tombstone_keys.insert(record.key.clone());
         let answer = leader.call(request, timeout).await?;
-        let (code, offset) =
-            produced(&answer, &self.topic, partition).ok_or("the response lacks the partition")?;
+        let (code, offset) = partition_result(&answer, &self.topic, partition)
+            .ok_or("the response lacks the partition")?;
         check(code)?;
         if is_only_unacked {
             acked.unacked_tombstone_keys.remove(&record.key);
@@ -195,7 +195,7 @@ impl Operator {
             );
             self.context
                 .recorder
-                .record_broken("acked offsets increase", why);
+                .record_failed_check("acked offsets increase", why);
         }
         record.offset = offset;
         acked.records.insert(offset, record);
@@ -348,7 +348,7 @@ impl Operator {
     }
 
     fn timeout(&self) -> Duration {
-        self.context.recorder.timeout(self.timeout)
+        self.context.recorder.extend_timeout(self.timeout)
     }
 }
 

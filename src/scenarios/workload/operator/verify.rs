@@ -12,7 +12,7 @@ use crate::client::consumer::{Position, fetch};
 use crate::client::producer::now_ms;
 use crate::model::NodeId;
 use crate::protocol::records::TransactionResult;
-use crate::scenarios::error::{ScenarioError, Unmet, unmet, until};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
 
 const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
@@ -20,42 +20,42 @@ const ACKED_RECORDS_KEPT: &str =
 impl Operator {
     /// Checks that the test topic still works after this client's admin operations on it: it must accept records, and
     /// each replica must match the acked records. If those operations delete and recreate the topic, committing a
-    /// transaction and consumer offsets must work, too. Fails if a step takes longer than `limit`.
-    pub async fn verify(&mut self, limit: Duration) -> Result<(), ScenarioError> {
+    /// transaction and consumer offsets must work, too. Fails if a step takes longer than `timeout`.
+    pub async fn verify(&mut self, timeout: Duration) -> Result<(), ScenarioError> {
         self.timeout = ANSWER_TIMEOUT;
         let what = format!("{} accepts records", self.topic);
-        until(&what, limit, async || {
+        poll_until(&what, timeout, async || {
             self.write_to_all().await.map_err(Unmet::observed)
         })
         .await?;
         if self.removal == Removal::DeleteTopic {
             let what = format!("a transaction on {} commits", self.topic);
-            until(&what, limit, async || {
+            poll_until(&what, timeout, async || {
                 self.commit().await.map_err(Unmet::observed)
             })
             .await?;
-            self.verify_groups(limit).await?;
+            self.verify_groups(timeout).await?;
         }
-        self.compare(limit).await.map(drop)
+        self.compare(timeout).await.map(drop)
     }
 
     /// Verifies that the cluster really removes records from this client's test topic. If the client tests compaction,
     /// retention or DeleteRecords, it keeps operating on the topic until every replica has removed a record. If it
     /// tests topic deletion, it deletes and recreates the topic, then checks the new topic's contents.
     ///
-    /// Fails if a step does not succeed within `limit`.
-    pub async fn verify_removal(&mut self, limit: Duration) -> Result<(), ScenarioError> {
+    /// Fails if a step does not succeed within `timeout`.
+    pub async fn verify_removal(&mut self, timeout: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);
-            until(&what, limit, async || {
+            poll_until(&what, timeout, async || {
                 self.shrink().await.map_err(Unmet::observed)
             })
             .await?;
-            return self.verify(limit).await;
+            return self.verify(timeout).await;
         }
         let what = format!("each replica of {} removes a record", self.topic);
-        until(&what, limit, async || {
-            let all_have_removed = self.compare(limit).await.map_err(Unmet::observed)?;
+        poll_until(&what, timeout, async || {
+            let all_have_removed = self.compare(timeout).await.map_err(Unmet::observed)?;
             if all_have_removed {
                 return Ok(());
             }
@@ -79,7 +79,7 @@ impl Operator {
 
     async fn commit(&mut self) -> RequestResult {
         let (producer, coordinator) = self.begin_transaction().await?;
-        let request = producer.end(TransactionResult::Commit);
+        let request = producer.end_request(TransactionResult::Commit);
         check(coordinator.call(request, self.timeout()).await?.error_code)
     }
 
@@ -90,7 +90,7 @@ impl Operator {
             for node in self.context.brokers.keys() {
                 let replica = format!("{}-{partition} on {node}", self.topic);
                 let read = async || self.read(*node, partition).await.map_err(Unmet::observed);
-                let log = until(&format!("{replica} is complete"), limit, read).await?;
+                let log = poll_until(&format!("{replica} is complete"), limit, read).await?;
                 match self
                     .check_were_sent(&log)
                     .and_then(|()| acked.check(&log, self.removal))
@@ -99,7 +99,7 @@ impl Operator {
                     Err(why) => self
                         .context
                         .recorder
-                        .record_broken(ACKED_RECORDS_KEPT, format!("{replica}: {why}")),
+                        .record_failed_check(ACKED_RECORDS_KEPT, format!("{replica}: {why}")),
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Network faults, as users name them and as relays apply them. These are pure values.
 //!
 //! A [`LinkFault`] is about nodes, a [`LinkEffect`] about the bytes in one direction of one relay.
-//! [`LinkFault::on`] translates between them: it returns what happens to bytes from one node to
+//! [`LinkFault::effect_on`] translates between them: it returns what happens to bytes from one node to
 //! another, whichever of the two dialed the connection.
 
 use std::collections::BTreeSet;
@@ -61,7 +61,7 @@ pub enum LinkEffect {
 impl LinkEffect {
     /// Combines two network faults that affect the same traffic: returns the more disruptive one. Of two delays, the
     /// longer one applies.
-    pub fn and(self, other: Self) -> Self {
+    pub fn combine(self, other: Self) -> Self {
         match (self, other) {
             (Self::Delay(one), Self::Delay(two)) => Self::Delay(one.max(two)),
 
@@ -82,7 +82,7 @@ impl LinkEffect {
 
 impl LinkFault {
     /// What this fault does to bytes that `from` sends to `to`.
-    pub fn on(&self, from: NodeId, to: NodeId) -> LinkEffect {
+    pub fn effect_on(&self, from: NodeId, to: NodeId) -> LinkEffect {
         let between = |a: &NodeId, b: &NodeId| (from, to) == (*a, *b) || (from, to) == (*b, *a);
         match self {
             Self::Partition(groups) => {
@@ -108,7 +108,7 @@ impl LinkFault {
             .iter()
             .flat_map(|from| nodes.iter().map(|to| (*from, *to)));
         pairs
-            .filter(|(from, to)| from != to && self.on(*from, *to) != LinkEffect::Pass)
+            .filter(|(from, to)| from != to && self.effect_on(*from, *to) != LinkEffect::Pass)
             .collect()
     }
 
@@ -196,9 +196,13 @@ mod tests {
     #[test]
     fn a_network_partition_passes_traffic_only_between_nodes_on_the_same_side() {
         let fault = LinkFault::Partition(vec![group(&[1, 2])]);
-        assert_eq!(fault.on(ONE, TWO), LinkEffect::Pass);
+        assert_eq!(fault.effect_on(ONE, TWO), LinkEffect::Pass);
         for (from, to) in [(ONE, THREE), (THREE, ONE), (TWO, THREE), (THREE, NodeId(4))] {
-            assert_eq!(fault.on(from, to), LinkEffect::Drop, "{from} to {to}");
+            assert_eq!(
+                fault.effect_on(from, to),
+                LinkEffect::Drop,
+                "{from} to {to}"
+            );
         }
     }
 
@@ -214,28 +218,31 @@ mod tests {
     #[test]
     fn a_link_cut_affects_one_direction_but_a_link_delay_affects_both() {
         let cut = LinkFault::Cut { from: ONE, to: TWO };
-        assert_eq!(cut.on(ONE, TWO), LinkEffect::Drop);
-        assert_eq!(cut.on(TWO, ONE), LinkEffect::Pass);
+        assert_eq!(cut.effect_on(ONE, TWO), LinkEffect::Drop);
+        assert_eq!(cut.effect_on(TWO, ONE), LinkEffect::Pass);
         let delay = Duration::from_millis(5);
         let slow = LinkFault::Slow {
             a: ONE,
             b: TWO,
             delay,
         };
-        assert_eq!(slow.on(ONE, TWO), LinkEffect::Delay(delay));
-        assert_eq!(slow.on(TWO, ONE), LinkEffect::Delay(delay));
-        assert_eq!(slow.on(TWO, THREE), LinkEffect::Pass);
+        assert_eq!(slow.effect_on(ONE, TWO), LinkEffect::Delay(delay));
+        assert_eq!(slow.effect_on(TWO, ONE), LinkEffect::Delay(delay));
+        assert_eq!(slow.effect_on(TWO, THREE), LinkEffect::Pass);
     }
 
     #[test]
     fn combining_two_faults_on_a_link_yields_the_more_severe_effect() {
         let short = LinkEffect::Delay(Duration::from_millis(1));
         let long = LinkEffect::Delay(Duration::from_millis(9));
-        assert_eq!(short.and(long), long);
-        assert_eq!(long.and(short), long);
-        assert_eq!(LinkEffect::Drop.and(long), LinkEffect::Drop);
-        assert_eq!(LinkEffect::Pass.and(short), short);
-        assert_eq!(LinkEffect::Reset.and(LinkEffect::Drop), LinkEffect::Reset);
+        assert_eq!(short.combine(long), long);
+        assert_eq!(long.combine(short), long);
+        assert_eq!(LinkEffect::Drop.combine(long), LinkEffect::Drop);
+        assert_eq!(LinkEffect::Pass.combine(short), short);
+        assert_eq!(
+            LinkEffect::Reset.combine(LinkEffect::Drop),
+            LinkEffect::Reset
+        );
     }
 
     #[test]

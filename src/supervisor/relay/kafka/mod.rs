@@ -67,7 +67,7 @@ impl ClientRelays {
             recorder: spec
                 .client_links
                 .as_ref()
-                .map_or_else(SharedRecorder::off, |_| SharedRecorder::new()),
+                .map_or_else(SharedRecorder::disabled, |_| SharedRecorder::new()),
             open: BTreeMap::new(),
             runtime: RelayRuntime::open("client-relays")?,
         }))

@@ -132,7 +132,7 @@ impl ConnectionObserver {
     /// Creates the observer of a new connection from the Kafka client `client_id`, and registers the connection with
     /// `recorder`.
     pub fn new(recorder: SharedRecorder, client_id: String) -> Self {
-        let (client, connection) = recorder.lock().connect(&client_id);
+        let (client, connection) = recorder.lock().record_connection(&client_id);
         Self {
             recorder,
             client_id,
@@ -146,7 +146,7 @@ impl ConnectionObserver {
     }
 
     /// Returns whether `name` is the client id of this connection, or a consumer group that the client belongs to.
-    pub fn is_named(&self, name: &str) -> bool {
+    pub fn matches_name(&self, name: &str) -> bool {
         self.client_id == name
             || self.with_client(|client| client.groups.contains(name)) == Some(true)
     }
@@ -156,8 +156,8 @@ impl ConnectionObserver {
     }
 
     /// Records a client request that passes through the relay. When the response arrives, call
-    /// [`ObservedRequest::answered`] on the returned value.
-    pub fn request(&self, body: RequestKind) -> ObservedRequest<'_> {
+    /// [`ObservedRequest::record_response`] on the returned value.
+    pub fn record_request(&self, body: RequestKind) -> ObservedRequest<'_> {
         let sent = self.recorder.lock().now();
         let fencing_id = match &body {
             RequestKind::JoinGroup(join) => join.group_instance_id.as_ref(),
@@ -192,7 +192,7 @@ impl ConnectionObserver {
     }
 
     /// Adds to the traffic recording that the client has just closed this connection.
-    pub fn closed_by_client(&self) {
+    pub fn record_client_close(&self) {
         let mut recorder = self.recorder.lock();
         let now = recorder.now();
         recorder.record(0, |traffic| {
@@ -239,7 +239,7 @@ impl ConnectionObserver {
     fn note_fetch(&self, partition: Partition, offsets: std::ops::Range<i64>, records: u64) {
         let mut recorder = self.recorder.lock();
         let at = recorder.now();
-        recorder.note_fetch(FetchedRange {
+        recorder.record_fetch(FetchedRange {
             client: self.client,
             connection: self.connection,
             partition,
@@ -262,7 +262,7 @@ impl ObservedRequest<'_> {
     ///
     /// `positions` remembers the connection's fetch offsets, because requests in a fetch session (KIP-227) omit
     /// unchanged ones.
-    pub fn answered(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
+    pub fn record_response(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
         let results = result_codes(response);
         let error = results
             .iter()
@@ -344,10 +344,10 @@ impl ObservedRequest<'_> {
             ended: recorder.now(),
             result,
         };
-        if batch.acked().is_some() || acks == 0 {
-            recorder.note_records(&batch.partition, batch.records.into());
+        if batch.acked_offset().is_some() || acks == 0 {
+            recorder.count_records(&batch.partition, batch.records.into());
         }
-        recorder.record(size_of_val(batch.unacked()), |traffic| {
+        recorder.record(size_of_val(batch.unacked_hashes()), |traffic| {
             traffic.batches.push(batch);
         });
     }
@@ -383,7 +383,7 @@ impl ObservedRequest<'_> {
                     transactional,
                     at: self.sent,
                 };
-                self.observer.recorder.lock().note_commit(commit);
+                self.observer.recorder.lock().record_commit(commit);
             }
         }
     }

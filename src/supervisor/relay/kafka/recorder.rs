@@ -52,7 +52,7 @@ impl SharedRecorder {
     }
 
     /// Creates a disabled recorder, which stores no client traffic.
-    pub fn off() -> Self {
+    pub fn disabled() -> Self {
         let recorder = Self::new();
         recorder.lock().bytes = MAX_BYTES;
         recorder
@@ -110,32 +110,32 @@ impl TrafficRecorder {
         }
     }
 
-    /// Calls `add` to store one event in the traffic recording. If the event would exceed the recording's size limit,
-    /// marks the recording as full instead. The event's size in bytes is estimated as `EVENT_BYTES + extra`.
-    pub fn record(&mut self, extra: usize, add: impl FnOnce(&mut Traffic)) {
-        self.bytes = self.bytes.saturating_add(EVENT_BYTES + extra);
+    /// Calls `add_event` to store one event in the traffic recording. If the event would exceed the recording's size
+    /// limit, marks the recording as full instead. The event's size is estimated as `EVENT_BYTES + extra_bytes`.
+    pub fn record(&mut self, extra_bytes: usize, add_event: impl FnOnce(&mut Traffic)) {
+        self.bytes = self.bytes.saturating_add(EVENT_BYTES + extra_bytes);
         if self.bytes <= MAX_BYTES {
-            add(&mut self.traffic);
+            add_event(&mut self.traffic);
         } else if self.traffic.full_at.is_none() {
             self.traffic.full_at = Some(self.now());
         }
     }
 
-    /// Records a new connection from the Kafka client with the client id `id`. Returns the client's index in the list
-    /// of recorded clients, and the connection's number. Connections are numbered from 1, across all clients.
-    pub fn connect(&mut self, id: &str) -> (usize, u64) {
+    /// Records a new connection from a Kafka client. Returns the client's index in the list of recorded clients, and
+    /// the connection's number. Connections are numbered from 1, across all clients.
+    pub fn record_connection(&mut self, client_id: &str) -> (usize, u64) {
         self.activity.connections += 1;
         self.traffic.open_connections += 1;
-        let known = self.client_numbers.get(id).copied();
+        let known = self.client_numbers.get(client_id).copied();
         let number = known.unwrap_or(self.traffic.clients.len());
         if known.is_none() {
             let client = Client {
-                id: id.to_owned(),
+                id: client_id.to_owned(),
                 ..Client::default()
             };
-            self.record(2 * id.len(), |traffic| traffic.clients.push(client));
+            self.record(2 * client_id.len(), |traffic| traffic.clients.push(client));
             if self.traffic.full_at.is_none() {
-                self.client_numbers.insert(id.to_owned(), number);
+                self.client_numbers.insert(client_id.to_owned(), number);
             }
         }
         (number, self.activity.connections)
@@ -146,7 +146,7 @@ impl TrafficRecorder {
         self.traffic.open_connections -= 1;
     }
 
-    /// Returns the recorded data of a Kafka client. `number` is the client's index, as returned by [`Self::connect`].
+    /// Returns the recorded data of a Kafka client. `number` is the client's index, as returned by [`Self::record_connection`].
     /// Returns `None` if the client was not recorded because the recording was already full.
     pub fn client(&mut self, number: usize) -> Option<&mut Client> {
         self.traffic.clients.get_mut(number)
@@ -154,17 +154,17 @@ impl TrafficRecorder {
 
     /// Counts records that a client produced to or fetched from `partition`, for [`Self::activity`]. Also notes that
     /// partition as the most recently used one.
-    pub fn note_records(&mut self, partition: &Partition, records: u64) {
-        self.activity.records += records;
+    pub fn count_records(&mut self, partition: &Partition, record_count: u64) {
+        self.activity.records += record_count;
         self.activity.partition = Some(partition.clone());
     }
 
     /// Adds a client's fetch to the traffic recording. If the fetch has records that are new to the client, also counts
     /// them as progress of the application.
-    pub fn note_fetch(&mut self, fetch: FetchedRange) {
+    pub fn record_fetch(&mut self, fetch: FetchedRange) {
         let key = (fetch.client, fetch.partition.clone());
         if fetch.records > 0 && self.fetched.get(&key) < Some(&fetch.offsets.end) {
-            self.note_records(&fetch.partition, fetch.records);
+            self.count_records(&fetch.partition, fetch.records);
             self.activity.fetched += fetch.records;
             if self.bytes < MAX_BYTES {
                 self.fetched.insert(key, fetch.offsets.end);
@@ -183,7 +183,7 @@ impl TrafficRecorder {
 
     /// Records a consumer group's offset commit. Skips it if the offset equals the group's previous one for that
     /// partition, because auto commit repeats the offsets of idle partitions.
-    pub fn note_commit(&mut self, commit: CommittedOffset) {
+    pub fn record_commit(&mut self, commit: CommittedOffset) {
         let key = (commit.group.clone(), commit.partition.clone());
         if self.bytes >= MAX_BYTES
             || self.committed.insert(key, commit.offset) != Some(commit.offset)
@@ -235,7 +235,7 @@ impl TrafficRecorder {
     }
 
     /// Records that the injected fault `id` has ended because it has affected its configured number of client requests.
-    pub fn note_used_fault(&mut self, id: FaultId) {
+    pub fn record_exhausted_fault(&mut self, id: FaultId) {
         self.activity.used_faults.push(id);
     }
 
@@ -246,10 +246,10 @@ impl TrafficRecorder {
 
     /// Records how long it took to elect a successor to `old_leader`. The duration is attached to the latest fault,
     /// such as a kill, that was injected into that node's process.
-    pub fn note_election(&mut self, old_leader: NodeId, took: Duration) {
+    pub fn note_election(&mut self, old_leader: NodeId, duration: Duration) {
         let hit_leader = |period: &&mut FaultPeriod| matches!(period.fault, Fault::Process(node, _) if node == old_leader);
         if let Some(period) = self.traffic.faults.iter_mut().rfind(hit_leader) {
-            period.election = Some(took);
+            period.election = Some(duration);
         }
     }
 
@@ -269,9 +269,9 @@ mod tests {
     fn the_relay_stops_recording_client_traffic_once_the_recording_reaches_its_size_limit() {
         let shared = SharedRecorder::new();
         let mut recorder = shared.lock();
-        recorder.connect("early");
+        recorder.record_connection("early");
         recorder.record(MAX_BYTES, |_| unreachable!());
-        let (late, _) = recorder.connect("late");
+        let (late, _) = recorder.record_connection("late");
         recorder.note_incident(late, IncidentKind::Rebalance);
         let traffic = recorder.snapshot();
         assert!(traffic.full_at.is_some() && traffic.incidents.is_empty());

@@ -221,7 +221,7 @@ pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: 
 /// Rewrites a Kafka response so that the client keeps connecting through the relays. Replaces broker addresses with the
 /// relay addresses in `listener`, and caps the advertised API versions at those that a relay can decode. Returns
 /// whether the response was rewritten.
-pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool {
+pub fn advertise_relays(response: &mut ResponseKind, listener: &ClientListener) -> bool {
     let mut changed = false;
     let mut set = |id: BrokerId, host: &mut StrBytes, port: &mut i32| {
         let node = NodeId::from_broker_id(id.0);
@@ -253,7 +253,7 @@ pub fn advertise(response: &mut ResponseKind, listener: &ClientListener) -> bool
         }
         ResponseKind::ApiVersions(it) if it.error_code == 0 => {
             for api in &mut it.api_keys {
-                api.max_version = api.max_version.min(last_version(api.api_key));
+                api.max_version = api.max_version.min(max_version(api.api_key));
             }
             changed = true;
         }
@@ -268,17 +268,17 @@ pub fn unsupported_api_versions() -> ResponseKind {
     let key = ApiKey::ApiVersions as i16;
     let own = ApiVersion::default()
         .with_api_key(key)
-        .with_max_version(last_version(key));
+        .with_max_version(max_version(key));
     let response = ApiVersionsResponse::default().with_api_keys(vec![own]);
     response
         .with_error_code(ResponseError::UnsupportedVersion.code())
         .into()
 }
 
-/// Returns the highest version of a Kafka API that clients may use through the relay. `key` is the API key. An API that
-/// the relay forwards without decoding has no limit, and gets `i16::MAX`.
-pub fn last_version(key: i16) -> i16 {
-    match decoded_api(key).zip(supported_api(key)) {
+/// Returns the highest version of a Kafka API that clients may use through the relay. An API that the relay forwards
+/// without decoding has no limit, and gets `i16::MAX`.
+pub fn max_version(api_key: i16) -> i16 {
+    match decoded_api(api_key).zip(supported_api(api_key)) {
         Some((ApiKey::Fetch, _)) => LAST_FETCH_WITH_NAMES,
         Some((_, supported)) => supported.max,
         None => i16::MAX,

@@ -73,7 +73,7 @@ pub async fn relay_connection(client: TcpStream, mut route: Route) {
 
 /// Waits until a fault requires that this connection is reset.
 async fn reset_is_due(mut route: Route) {
-    let due = |state: &EdgeState| state.ends(route.resets_at_start);
+    let due = |state: &EdgeState| state.must_close_connection(route.resets_at_start);
     // This fails only if the relay itself has ended. Its connections end then too.
     let _relay_ended = route.state.wait_for(due).await;
 }
@@ -109,7 +109,7 @@ async fn carries_pings(client: &TcpStream, server: &TcpStream) -> bool {
 
 /// Sets SO_LINGER to 0 on `client`, so that closing the socket sends a TCP reset. Also sets TCP_NODELAY. Fails if an
 /// option cannot be set.
-pub fn prepare(client: &TcpStream) -> io::Result<()> {
+pub fn set_socket_options(client: &TcpStream) -> io::Result<()> {
     client.set_zero_linger()?;
     client.set_nodelay(true)
 }
@@ -146,7 +146,7 @@ async fn wait_until_open(
 
 async fn wait_until_passable(state: &mut watch::Receiver<EdgeState>, direction: Direction) {
     loop {
-        let fault = state.borrow_and_update().of(direction);
+        let fault = state.borrow_and_update().effect(direction);
         let late = async {
             match fault {
                 LinkEffect::Pass => {}
@@ -192,7 +192,7 @@ async fn exchange(client: &TcpStream, server: &TcpStream, mut route: Route) {
         let now = *route.state.borrow_and_update();
         // A fault that dropped bytes may have ended since [`reset_is_due`] last checked. Check
         // again, because the stream must not continue with bytes missing.
-        if now.ends(route.resets_at_start) {
+        if now.must_close_connection(route.resets_at_start) {
             return;
         }
         tokio::select! {

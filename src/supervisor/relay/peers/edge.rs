@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::debug;
 
-use super::connection::{HeldConnection, Route, prepare, relay_connection};
+use super::connection::{HeldConnection, Route, relay_connection, set_socket_options};
 use crate::ports::ACCEPT_PAUSE;
 use crate::supervisor::api::LinkEffect;
 
@@ -36,7 +36,7 @@ impl EdgeState {
 
     /// Returns what the active link faults do to bytes that travel in `direction`, such as delaying them or letting
     /// them pass.
-    pub fn of(&self, direction: Direction) -> LinkEffect {
+    pub fn effect(&self, direction: Direction) -> LinkEffect {
         match direction {
             Direction::Forward => self.forward,
             Direction::Backward => self.backward,
@@ -51,7 +51,7 @@ impl EdgeState {
     /// Whether the relay must close a connection between two nodes because of a connection reset fault. True if such a
     /// fault is active, or has occurred since the connection opened. `resets_at_start` is the value that `self.resets`
     /// had when the connection opened.
-    pub fn ends(&self, resets_at_start: u64) -> bool {
+    pub fn must_close_connection(&self, resets_at_start: u64) -> bool {
         self.resets != resets_at_start || self.has(LinkEffect::Reset)
     }
 
@@ -88,12 +88,12 @@ impl Relay {
     /// Starts a TCP relay from `listen` to `upstream`. Returns the relay and a handle that injects faults into it.
     /// Fails if `listen` cannot be bound.
     ///
-    /// Connections that carry the nodes' pings run on the current tokio runtime. All others run on the runtime `data`,
-    /// so that they do not delay the pings.
+    /// Connections that carry the nodes' pings run on the current tokio runtime. All others run on the runtime
+    /// `data_runtime`, so that they do not delay the pings.
     pub fn start(
         listen: SocketAddr,
         upstream: SocketAddr,
-        data: &Handle,
+        data_runtime: &Handle,
     ) -> io::Result<(Self, RelayControl)> {
         let listener = std::net::TcpListener::bind(listen)?;
         listener.set_nonblocking(true)?;
@@ -108,7 +108,7 @@ impl Relay {
             upstream,
             state,
             resets_at_start: 0,
-            data: data.clone(),
+            data: data_runtime.clone(),
         };
         tasks.spawn(serve(listener, route));
         let relay = Self {
@@ -161,7 +161,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             // Setting the options fails if the connection has already ended.
-            Ok((client, _)) if prepare(&client).is_ok() => return client,
+            Ok((client, _)) if set_socket_options(&client).is_ok() => return client,
             Ok(_) => {}
             Err(error) => {
                 debug!(%error, "relay cannot accept a connection");

@@ -63,8 +63,9 @@ impl RelayProbe {
         let own = socket.local_addr()?;
         let reported = async {
             let stream = socket.connect(self.address).await;
-            let is_proof =
-                |held: HeldConnection| held.from == own && held.effect.and(expected) == held.effect;
+            let is_proof = |held: HeldConnection| {
+                held.from == own && held.effect.combine(expected) == held.effect
+            };
             while !reports.recv().await.is_ok_and(is_proof) {}
             stream
         };
@@ -82,7 +83,7 @@ impl RelayProbe {
 
 /// Returns the bytes that a connectivity probe sends to get a response from a node's peer port. They are an ApiVersions
 /// request if the nodes use the Kafka protocol between them, and the HTTP/2 preface otherwise.
-pub fn greeting(engine: &Engine) -> &'static [u8] {
+pub fn probe_bytes(engine: &Engine) -> &'static [u8] {
     match engine.file().and_then(|file| file.links.as_ref()) {
         Some(links) if links.protocol == PeerProtocol::Kafka => API_VERSIONS,
         _ => PREFACE,
@@ -107,9 +108,9 @@ pub async fn target(
             .is_some_and(|file| file.links.is_some())
     {
         let (address, _) = super::routes(&cluster.ports, &cluster.engine, (from, to))[0];
-        return Ok((address, greeting(&cluster.engine)));
+        return Ok((address, probe_bytes(&cluster.engine)));
     }
-    let path = dir.node_spec(from);
+    let path = dir.node_spec_path(from);
     let text = tokio::fs::read_to_string(&path).await;
     let text =
         text.map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))?;
@@ -119,17 +120,17 @@ pub async fn target(
     Ok((peer.dial, PREFACE))
 }
 
-/// Checks that the server at `address` responds to the bytes `greeting`. Fails on a connection error, or if no response
-/// arrives in time.
-pub async fn answers(
+/// Checks that the server at `address` responds to `request`. Fails on a connection error, or if no response arrives
+/// within `max_wait`.
+pub async fn check_responds(
     address: SocketAddr,
-    greeting: &[u8],
-    within: Duration,
+    request: &[u8],
+    max_wait: Duration,
 ) -> Result<(), LinkProbeError> {
-    let answer = async { greet(TcpStream::connect(address).await?, greeting).await };
-    Ok(timeout(within, answer)
+    let answer = async { greet(TcpStream::connect(address).await?, request).await };
+    Ok(timeout(max_wait, answer)
         .await
-        .map_err(|_elapsed| LinkProbeError::Silent(within))??)
+        .map_err(|_elapsed| LinkProbeError::Silent(max_wait))??)
 }
 
 async fn greet(mut stream: TcpStream, greeting: &[u8]) -> io::Result<()> {
@@ -171,7 +172,7 @@ mod tests {
     async fn a_connectivity_check_fails_if_the_peer_is_silent_or_refuses_the_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
-        let silent = answers(addr, PREFACE, SOON).await.unwrap_err();
+        let silent = check_responds(addr, PREFACE, SOON).await.unwrap_err();
         assert_eq!(silent.to_string(), "no answer within 50 ms");
         let (mut held, _) = listener.accept().await.unwrap();
         drop(held.shutdown().await);
@@ -181,9 +182,9 @@ mod tests {
             // Keep the connection open until the probe closes it.
             let _ = stream.read_to_end(&mut Vec::new()).await;
         };
-        let (answered, ()) = tokio::join!(answers(addr, PREFACE, SOON), greet);
+        let (answered, ()) = tokio::join!(check_responds(addr, PREFACE, SOON), greet);
         answered.unwrap();
         drop(listener);
-        assert!(answers(addr, PREFACE, SOON).await.is_err());
+        assert!(check_responds(addr, PREFACE, SOON).await.is_err());
     }
 }

@@ -106,7 +106,7 @@ impl Relays {
         let probes = self.edges.iter().map(|(edge, relay)| RelayProbe {
             edge: *edge,
             address: relay.address(),
-            greeting: link_probe::greeting(engine),
+            greeting: link_probe::probe_bytes(engine),
             held: relay.held.clone(),
         });
         probes.collect()
@@ -124,10 +124,10 @@ pub fn relay_ip(from: NodeId, to: NodeId) -> Ipv4Addr {
 /// For each relay of an edge: where it listens, and the port to which it connects.
 fn routes(plan: &PortPlan, engine: &Engine, (from, to): Edge) -> Vec<(SocketAddr, u16)> {
     let Some(file) = engine.file() else {
-        return vec![((Ipv4Addr::LOCALHOST, 0).into(), plan.of(to).raft)];
+        return vec![((Ipv4Addr::LOCALHOST, 0).into(), plan.ports_of(to).raft)];
     };
     let services = file.links.iter().flat_map(|links| &links.ports);
-    let ports = services.filter_map(|service| plan.of(to).of(*service.get_ref()));
+    let ports = services.filter_map(|service| plan.ports_of(to).of(*service.get_ref()));
     ports
         .map(|port| ((relay_ip(from, to), port).into(), port))
         .collect()
@@ -137,6 +137,6 @@ fn routes(plan: &PortPlan, engine: &Engine, (from, to): Edge) -> Vec<(SocketAddr
 fn combined(faults: &[&LinkFault], from: NodeId, to: NodeId) -> LinkEffect {
     faults
         .iter()
-        .map(|fault| fault.on(from, to))
-        .fold(LinkEffect::Pass, LinkEffect::and)
+        .map(|fault| fault.effect_on(from, to))
+        .fold(LinkEffect::Pass, LinkEffect::combine)
 }

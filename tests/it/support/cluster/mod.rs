@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     pub(crate) async fn controller(&self) -> Admin {
-        let controller = bootstrap::controller(&self.bootstrap(), SOON).await;
+        let controller = bootstrap::connect_to_controller(&self.bootstrap(), SOON).await;
         controller.expect("a whole cluster has a controller")
     }
 

@@ -47,7 +47,7 @@ pub struct Column {
 
 impl Column {
     /// Whether the column shows an outage: no record was acked, and at least one partition was stalled.
-    pub fn is_gap(self) -> bool {
+    pub fn is_outage(self) -> bool {
         self.acked == 0 && self.stalled > 0
     }
 }
@@ -102,7 +102,7 @@ pub struct StatusSample {
 
 impl AckChart {
     /// Adds the records acked since the previous sample to the chart. Returns whether the chart has changed.
-    pub fn sample(&mut self, sample: &StatusSample) -> bool {
+    pub fn add_sample(&mut self, sample: &StatusSample) -> bool {
         let (acked, stalled) = self.count(sample);
         let spans = u64::from(sample.spans);
         let mut changed = false;
@@ -171,25 +171,24 @@ impl AckChart {
         changed
     }
 
-    /// Returns the chart's latest columns, oldest first. `most` is the maximum number to return.
-    pub fn last(&self, most: usize) -> impl DoubleEndedIterator<Item = Column> {
-        let skipped = self.columns.len().saturating_sub(most);
+    /// Returns up to `max_columns` of the chart's latest columns, oldest first.
+    pub fn latest_columns(&self, max_columns: usize) -> impl DoubleEndedIterator<Item = Column> {
+        let skipped = self.columns.len().saturating_sub(max_columns);
         self.columns.iter().skip(skipped).copied()
     }
 
     /// The number of records acked in the last second.
     pub fn rate(&self) -> u64 {
-        self.last(10).map(|column| column.acked).sum()
+        self.latest_columns(10).map(|column| column.acked).sum()
     }
 
-    /// Returns the length, in chart columns, of the longest recent outage. `most` is the number of columns to examine,
-    /// counted back from the newest. A column shows an outage if no record was acked and at least one partition was
-    /// stalled.
-    pub fn longest_gap(&self, most: usize) -> usize {
+    /// Returns the length, in columns, of the longest outage within the chart's latest `max_columns`. A column shows an
+    /// outage if no record was acked and at least one partition was stalled.
+    pub fn longest_outage(&self, max_columns: usize) -> usize {
         let mut longest = 0;
         let mut run = 0;
-        for column in self.last(most) {
-            run = if column.is_gap() { run + 1 } else { 0 };
+        for column in self.latest_columns(max_columns) {
+            run = if column.is_outage() { run + 1 } else { 0 };
             longest = longest.max(run);
         }
         longest
@@ -197,12 +196,12 @@ impl AckChart {
 
     /// Returns how many partitions were acking records steadily but have stopped, as of the chart's latest time
     /// interval.
-    pub fn stalled(&self) -> usize {
+    pub fn stalled_partition_count(&self) -> usize {
         self.columns.back().map_or(0, |column| column.stalled)
     }
 
     /// Marks all partitions as idle, so that stopping the dashboard's test load is not shown as an outage.
-    pub fn expect_none(&mut self) {
+    pub fn mark_all_idle(&mut self) {
         for flow in self.flows.values_mut() {
             flow.steady = 0;
         }
@@ -301,26 +300,26 @@ mod tests {
     /// Ten columns of a steady flow of five records per sample. Returns the last high watermark.
     fn steady(chart: &mut AckChart) -> i64 {
         for number in 0..=20 {
-            chart.sample(&sample(1_000 + 5 * number));
+            chart.add_sample(&sample(1_000 + 5 * number));
         }
         1_100
     }
 
     fn shape(chart: &AckChart) -> String {
         let shape = |column: Column| match column {
-            gap if gap.is_gap() => 'x',
+            gap if gap.is_outage() => 'x',
             Column { acked: 0, .. } => '.',
             Column { stalled: 0, .. } => '#',
             Column { .. } => '%',
         };
-        chart.last(KEPT).map(shape).collect()
+        chart.latest_columns(KEPT).map(shape).collect()
     }
 
     #[test]
     fn the_ack_chart_ignores_records_acked_before_it_started_sampling() {
         let mut chart = AckChart::default();
-        assert!(!chart.sample(&sample(1_000_000)));
-        assert!(!chart.sample(&sample(1_000_000)));
+        assert!(!chart.add_sample(&sample(1_000_000)));
+        assert!(!chart.add_sample(&sample(1_000_000)));
         assert_eq!(chart.rate(), 0);
         assert_eq!(shape(&chart), ".");
     }
@@ -331,13 +330,13 @@ mod tests {
             let mut chart = AckChart::default();
             let high = steady(&mut chart);
             for number in 1..=offset {
-                chart.sample(&sample(high + 5 * number));
+                chart.add_sample(&sample(high + 5 * number));
             }
             let high = high + 5 * offset;
-            chart.sample(&sample(high));
-            chart.sample(&sample(high));
+            chart.add_sample(&sample(high));
+            chart.add_sample(&sample(high));
             for number in 1..=4 {
-                chart.sample(&sample(high + 5 * number));
+                chart.add_sample(&sample(high + 5 * number));
             }
             let shape = shape(&chart);
             assert!(shape.contains('x') || shape.contains("%%"), "{shape}");
@@ -348,14 +347,14 @@ mod tests {
     fn the_chart_does_not_show_an_idle_cluster_as_an_outage() {
         let mut chart = AckChart::default();
         for _ in 0..100 {
-            assert!(!chart.sample(&sample(7)));
+            assert!(!chart.add_sample(&sample(7)));
         }
-        chart.sample(&sample(1_007));
-        assert!(chart.sample(&sample(1_007)), "a burst shows");
+        chart.add_sample(&sample(1_007));
+        assert!(chart.add_sample(&sample(1_007)), "a burst shows");
         for _ in 0..20 {
-            chart.sample(&sample(1_007));
+            chart.add_sample(&sample(1_007));
         }
-        assert_eq!(chart.longest_gap(KEPT), 0, "a burst's end is no outage");
+        assert_eq!(chart.longest_outage(KEPT), 0, "a burst's end is no outage");
     }
 
     #[test]
@@ -369,13 +368,13 @@ mod tests {
         };
         // One sample completes the open column, and each two more make a column.
         for _ in 0..9 {
-            chart.sample(&silence);
+            chart.add_sample(&silence);
         }
-        assert_eq!(chart.longest_gap(KEPT), 4);
-        assert_eq!(chart.stalled(), 1);
-        chart.sample(&sample(high + 5));
-        chart.sample(&sample(high + 10));
-        assert_eq!(chart.stalled(), 0);
+        assert_eq!(chart.longest_outage(KEPT), 4);
+        assert_eq!(chart.stalled_partition_count(), 1);
+        chart.add_sample(&sample(high + 5));
+        chart.add_sample(&sample(high + 10));
+        assert_eq!(chart.stalled_partition_count(), 0);
     }
 
     #[test]
@@ -383,20 +382,20 @@ mod tests {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         for high in [high + 1, high + 2, high + 2, high + 2, high + 2] {
-            chart.sample(&sample(high));
+            chart.add_sample(&sample(high));
         }
-        assert_eq!(chart.stalled(), 1);
+        assert_eq!(chart.stalled_partition_count(), 1);
     }
 
     #[test]
     fn the_chart_shows_no_outage_when_the_user_stops_the_producer_load() {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
-        chart.expect_none();
+        chart.mark_all_idle();
         for _ in 0..4 {
-            chart.sample(&sample(high));
+            chart.add_sample(&sample(high));
         }
-        assert_eq!(chart.stalled(), 0);
+        assert_eq!(chart.stalled_partition_count(), 0);
     }
 
     #[test]
@@ -404,12 +403,15 @@ mod tests {
         let mut chart = AckChart::default();
         let high = steady(&mut chart);
         for _ in 0..ENDED_IF_HEALTHY - 1 {
-            chart.sample(&sample(high));
+            chart.add_sample(&sample(high));
         }
-        assert!(chart.stalled() > 0, "it could be one");
-        chart.sample(&sample(high));
-        chart.sample(&sample(high));
-        assert_eq!((chart.stalled(), chart.longest_gap(KEPT)), (0, 0));
+        assert!(chart.stalled_partition_count() > 0, "it could be one");
+        chart.add_sample(&sample(high));
+        chart.add_sample(&sample(high));
+        assert_eq!(
+            (chart.stalled_partition_count(), chart.longest_outage(KEPT)),
+            (0, 0)
+        );
     }
 
     #[test]
@@ -419,15 +421,15 @@ mod tests {
         let mut leaderless = sample(high);
         leaderless.seen[0].partitions[0].leader = None;
         for _ in 0..ENDED {
-            chart.sample(&leaderless);
+            chart.add_sample(&leaderless);
         }
-        assert!(chart.stalled() > 0);
+        assert!(chart.stalled_partition_count() > 0);
         for _ in 0..ENDED_IF_HEALTHY {
-            chart.sample(&sample(high));
+            chart.add_sample(&sample(high));
         }
-        assert_eq!(chart.stalled(), 0);
+        assert_eq!(chart.stalled_partition_count(), 0);
         assert!(
-            chart.longest_gap(KEPT) as u32 >= ENDED / SAMPLES - 1,
+            chart.longest_outage(KEPT) as u32 >= ENDED / SAMPLES - 1,
             "and stays on record"
         );
     }
@@ -441,19 +443,22 @@ mod tests {
             seen: vec![node(1, Vec::new())],
             silent: 0,
         };
-        chart.sample(&without);
-        assert_eq!(chart.stalled(), 0);
+        chart.add_sample(&without);
+        assert_eq!(chart.stalled_partition_count(), 0);
     }
 
     #[test]
     fn the_chart_spreads_acks_over_several_columns_after_a_delayed_status_poll() {
         let mut chart = AckChart::default();
-        chart.sample(&sample(0));
-        chart.sample(&StatusSample {
+        chart.add_sample(&sample(0));
+        chart.add_sample(&StatusSample {
             spans: 7,
             ..sample(100)
         });
-        let columns: Vec<u64> = chart.last(KEPT).map(|column| column.acked).collect();
+        let columns: Vec<u64> = chart
+            .latest_columns(KEPT)
+            .map(|column| column.acked)
+            .collect();
         assert_eq!(columns, [14, 28, 29, 29]);
     }
 }

@@ -137,7 +137,7 @@ impl Model {
     /// The dashboard command that pressing `key` runs on the selected node. For example, `p` pauses a running node and
     /// resumes a paused one. `None` if no node is selected, or the key has no command for it.
     pub fn node_command(&self, key: char) -> Option<DashboardCommand> {
-        let node = self.node()?;
+        let node = self.selected_node()?;
         let action = match key {
             'k' => NodeAction::Kill,
             's' => NodeAction::Stop,
@@ -158,7 +158,7 @@ impl Model {
     fn run(&mut self, command: DashboardCommand) -> Option<Effect> {
         self.status()?;
         self.last_command = Some(LastCommand {
-            command: command.command(&self.cluster),
+            command: command.command_line(&self.cluster),
             status: CommandStatus::Running,
         });
         Some(Effect::Run(command))
@@ -223,14 +223,14 @@ mod tests {
         press_char(&mut model, '9');
         press_char(&mut model, '0');
         let isolate = command(press_char(&mut model, 'i'));
-        assert_eq!(isolate.words(), "net partition 3 1,2");
+        assert_eq!(isolate.cli_arguments(), "net partition 3 1,2");
     }
 
     #[test]
     fn the_pause_key_resumes_a_paused_node_and_the_restart_key_starts_an_exited_one() {
         let mut model = model(Ownership::Theirs);
         let mut status = cluster();
-        let words = |model: &Model, key| model.node_command(key).unwrap().words();
+        let words = |model: &Model, key| model.node_command(key).unwrap().cli_arguments();
         assert_eq!(words(&model, 'p'), "pause 1");
         assert_eq!(words(&model, 'r'), "restart 1");
         status.nodes[0].state = NodeState::Paused;

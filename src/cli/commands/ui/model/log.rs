@@ -52,11 +52,10 @@ impl LogPane {
         shown
     }
 
-    /// Returns the newest log lines that pass the pane's filters, in chronological order. `most` is the maximum number
-    /// of lines.
-    pub fn last(&self, most: usize) -> Vec<&Line> {
+    /// Returns up to `max_lines` of the newest log lines that pass the pane's filters, in chronological order.
+    pub fn newest_lines(&self, max_lines: usize) -> Vec<&Line> {
         let shown = self.lines.iter().rev().filter(|line| self.wants(line));
-        let mut last: Vec<&Line> = shown.take(most).collect();
+        let mut last: Vec<&Line> = shown.take(max_lines).collect();
         last.reverse();
         last
     }
@@ -92,7 +91,7 @@ impl LogPane {
     }
 
     /// Returns the `chronik-dev` arguments that print the same log lines as this dashboard pane, such as `logs 2 -f`.
-    pub fn words(&self) -> String {
+    pub fn cli_arguments(&self) -> String {
         let node = self.node.map(|node| format!(" {}", node.0));
         let words = format!("logs{} -f", node.unwrap_or_default());
         if self.filter.text.is_empty() {
@@ -118,7 +117,7 @@ mod tests {
     }
 
     fn texts(pane: &LogPane) -> Vec<&str> {
-        let last = pane.last(10);
+        let last = pane.newest_lines(10);
         last.iter().map(|line| line.text.as_str()).collect()
     }
 
@@ -131,7 +130,7 @@ mod tests {
         assert!(!pane.add(vec![line(1, "INFO more")]), "nothing new to see");
         pane.next_node(&[NodeId(1), NodeId(2)]);
         assert!(texts(&pane).is_empty());
-        assert_eq!(pane.words(), "logs 1 -f --grep '(?i)err'");
+        assert_eq!(pane.cli_arguments(), "logs 1 -f --grep '(?i)err'");
         pane.next_node(&[NodeId(1), NodeId(2)]);
         pane.set_filter("");
         assert_eq!(texts(&pane), ["ERROR down"]);
@@ -157,6 +156,6 @@ mod tests {
                 .collect(),
         );
         assert_eq!(pane.lines.len(), KEPT);
-        assert_eq!(pane.last(1)[0].text, (KEPT + 9).to_string());
+        assert_eq!(pane.newest_lines(1)[0].text, (KEPT + 9).to_string());
     }
 }

@@ -202,7 +202,7 @@ impl Model {
     }
 
     /// The selected node; `None` without a connection to the cluster.
-    pub fn node(&self) -> Option<&NodeView> {
+    pub fn selected_node(&self) -> Option<&NodeView> {
         self.status()?.nodes.get(self.selected)
     }
 
@@ -237,7 +237,7 @@ impl Model {
         round(&mut status);
         let last = status.nodes.len().saturating_sub(1);
         self.selected = self.selected.min(last);
-        for node in status.nodes.iter().filter(|node| !answers(node)) {
+        for node in status.nodes.iter().filter(|node| !can_respond(node)) {
             self.last_statuses.remove(&node.id);
         }
         for node in status.nodes.iter().filter(|node| node.pid.is_none()) {
@@ -286,7 +286,7 @@ impl Model {
 
     fn on_load(&mut self, load: TestLoad) -> bool {
         if load == TestLoad::Off {
-            self.acks.expect_none();
+            self.acks.mark_all_idle();
         }
         put(&mut self.load, load)
     }
@@ -299,7 +299,7 @@ impl Model {
     }
 
     fn on_sample(&mut self, sample: StatusSample) -> bool {
-        let changed = self.acks.sample(&sample);
+        let changed = self.acks.add_sample(&sample);
         for last in self.last_statuses.values_mut() {
             last.missed += sample.spans;
         }
@@ -334,8 +334,8 @@ fn put<T: PartialEq>(place: &mut T, value: T) -> bool {
     changed
 }
 
-/// Whether a node can answer: it has a process that is not paused.
-pub fn answers(node: &NodeView) -> bool {
+/// Whether a node can respond to requests: it has a process that is not paused.
+pub fn can_respond(node: &NodeView) -> bool {
     node.pid.is_some() && node.state != NodeState::Paused
 }
 

@@ -75,13 +75,13 @@ fn the_dashboard_clears_its_data_while_it_is_disconnected_from_the_cluster() {
     let error = ControlError::new(ControlErrorCode::NotRunning, "cluster dev is not running");
     model.apply(Message::Lost(Box::new(error.clone())));
     assert!(model.take_changed());
-    assert!(model.rows.is_empty() && model.node().is_none());
+    assert!(model.rows.is_empty() && model.selected_node().is_none());
     model.apply(Message::Lost(Box::new(error)));
     assert!(!model.take_changed(), "still gone is no news");
     let mut smaller = cluster();
     smaller.nodes.truncate(1);
     model.apply(Message::Status(Box::new(smaller)));
-    assert_eq!(model.node().unwrap().id, NodeId(1));
+    assert_eq!(model.selected_node().unwrap().id, NodeId(1));
 }
 
 #[test]

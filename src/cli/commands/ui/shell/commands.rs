@@ -23,7 +23,7 @@ use crate::scenarios::runner::{
 };
 use crate::scenarios::workload::{ProgressSnapshot, Recorder};
 use crate::supervisor::{
-    ClusterHandle, ClusterName, ControlError, Fault, HealScope, LinkFault, Selector, locate,
+    ClusterHandle, ClusterName, ControlError, Fault, HealScope, LinkFault, Selector, load_spec,
 };
 
 /// Interval at which a scenario's progress is read.
@@ -40,7 +40,7 @@ pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Me
             CommandStatus::Failed(format!("{}{hint}", failure.message))
         }
     };
-    report(command.command(name.as_str()), status, &outbox).await;
+    report(command.command_line(name.as_str()), status, &outbox).await;
 }
 
 /// Sends the result of a finished command to the dashboard for display. The result is dropped if the dashboard has
@@ -55,9 +55,9 @@ async fn request(name: &ClusterName, command: &DashboardCommand) -> Result<Strin
     match command {
         DashboardCommand::Act(action, node) => {
             let select = Selector::Nodes(vec![*node]);
-            let acted = handle.act(*action, select, None).await?;
+            let acted = handle.apply_action(*action, select, None).await?;
             let warnings = acted.warnings.iter().map(|warning| format!("; {warning}"));
-            Ok(nodes::text(*action, &acted) + &warnings.collect::<String>())
+            Ok(nodes::describe_action(*action, &acted) + &warnings.collect::<String>())
         }
         DashboardCommand::Isolate { node, others } => {
             let fault = isolation(*node, others);
@@ -79,23 +79,26 @@ fn isolation(node: NodeId, others: &[NodeId]) -> LinkFault {
 }
 
 /// Runs `scenario` on the cluster `name`, and sends its progress and result to the dashboard through `outbox`. When
-/// `stopped` becomes true, the scenario cleans up and ends.
+/// `stop_signal` becomes true, the scenario cleans up and ends.
 pub async fn run_scenario(
     name: ClusterName,
     scenario: Scenario,
-    stopped: watch::Receiver<bool>,
+    stop_signal: watch::Receiver<bool>,
     outbox: Sender<Message>,
 ) {
-    let command = DashboardCommand::Run(scenario).command(name.as_str());
+    let command = DashboardCommand::Run(scenario).command_line(name.as_str());
     let plan = plan(name, &command);
     let current_recorder = CurrentRecorder::new(None);
-    let mut running = pin!(run_to_end(&plan, scenario, stopped, &current_recorder));
+    let mut running = pin!(run_to_end(&plan, scenario, stop_signal, &current_recorder));
     let result = loop {
         tokio::select! {
             result = &mut running => break result,
             () = sleep(POLL_EVERY) => {}
         }
-        let snapshot = current_recorder.borrow().as_ref().map(Recorder::glance);
+        let snapshot = current_recorder
+            .borrow()
+            .as_ref()
+            .map(Recorder::progress_snapshot);
         if let Some(snapshot) = snapshot {
             let step = Message::Scenario(Some(step(scenario, &snapshot)));
             drop(outbox.send(step).await);
@@ -106,7 +109,7 @@ pub async fn run_scenario(
 }
 
 fn plan(name: ClusterName, command: &str) -> RunPlan {
-    let engine = locate(&user_dirs(), &name).map(|spec| spec.engine);
+    let engine = load_spec(&user_dirs(), &name).map(|spec| spec.engine);
     let plan = RunPlan::new(Target::Named(name), engine.unwrap_or_default(), user_dirs());
     RunPlan {
         repeat: format!("{command} --seed {}", plan.seed),
@@ -128,7 +131,7 @@ fn status(result: Result<RunResult, ScenarioError>, seed: u64) -> CommandStatus 
         Err(error) => return CommandStatus::Failed(error.to_string()),
     };
     let took = report.took.as_secs_f64();
-    let word = report.conclusion.word();
+    let word = report.conclusion.uppercase_name();
     if report.conclusion == Conclusion::Pass {
         return CommandStatus::Done(format!("{word} in {took:.1} s"));
     }
@@ -139,11 +142,11 @@ fn status(result: Result<RunResult, ScenarioError>, seed: u64) -> CommandStatus 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::commands::net::partition;
+    use crate::cli::commands::net::parse_partition;
 
     #[test]
     fn isolating_a_node_keeps_the_other_nodes_connected() {
         let fault = isolation(NodeId(2), &[NodeId(1), NodeId(3)]);
-        assert_eq!(fault, partition(&["2", "1,3"]).unwrap());
+        assert_eq!(fault, parse_partition(&["2", "1,3"]).unwrap());
     }
 }

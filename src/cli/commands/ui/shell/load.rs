@@ -15,7 +15,7 @@ use crate::cli::output::advice::command;
 use crate::client::ErrorCode;
 use crate::client::admin::{Admin, NewTopic};
 use crate::client::producer::{NewRecord, Producer, ProducerSettings};
-use crate::supervisor::{ClusterHandle, ClusterName, ControlError, locate, register_profiles};
+use crate::supervisor::{ClusterHandle, ClusterName, ControlError, load_spec, register_profiles};
 
 const TOPIC: &str = "ui-load";
 /// Interval between two records.
@@ -42,7 +42,7 @@ pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
 /// The nodes' own addresses, so that the verdict about an application does not see this load.
 async fn brokers(cluster: &ClusterName) -> Result<Vec<SocketAddr>, ControlError> {
     let supervisor = ClusterHandle::connect(&user_dirs(), cluster).await?;
-    let spec = locate(&user_dirs(), cluster)?;
+    let spec = load_spec(&user_dirs(), cluster)?;
     register_profiles(&spec, Some(&supervisor));
     let ports = spec.ports.0.iter();
     Ok(ports

@@ -56,17 +56,18 @@ pub struct OwnedCluster {
     pub ready: Option<Box<ClusterStatus>>,
 }
 
-/// Shows the dashboard until the user quits or the cluster ends. `launched` is the cluster's supervisor, if the cluster
-/// was started for this dashboard. Fails if the terminal cannot be used or the signal handlers cannot be set up.
+/// Shows the dashboard until the user quits or the cluster ends. `owned_supervisor` is the cluster's supervisor, if the
+/// cluster was started for this dashboard. Fails if the terminal cannot be used or the signal handlers cannot be set
+/// up.
 pub async fn run(
     name: ClusterName,
     theme: Theme,
-    launched: Option<SupervisorProcess>,
+    owned_supervisor: Option<SupervisorProcess>,
 ) -> Result<ExitReason, Failure> {
     let signals = termination_signals()?;
     let reason = match ratatui::try_init() {
         Ok(terminal) => {
-            let shell = Shell::new(name, launched);
+            let shell = Shell::new(name, owned_supervisor);
             // Scenarios must stay on one thread, so `start_scenario` uses `spawn_local`, which
             // works only in a `LocalSet`.
             let shown = shell.run(terminal, theme, signals);

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::usage::UsageMeter;
-use crate::cli::commands::ui::model::{Message, StatusSample, answers};
+use crate::cli::commands::ui::model::{Message, StatusSample, can_respond};
 use crate::client::status::{StatusConnection, StatusPort};
 use crate::model::{NodeId, NodeStatus};
 use crate::supervisor::ClusterStatus;
@@ -76,7 +76,7 @@ impl PolledNode {
             node: node.id,
             pid: node.pid,
             port: status.status_port(node),
-            answers: answers(node),
+            answers: can_respond(node),
         };
         status.nodes.iter().map(node).collect()
     }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::cli::commands::logs::{LogFile, read_all};
+use crate::cli::commands::logs::{LogFile, read_new_lines};
 use crate::cli::commands::ui::model::Message;
 use crate::model::NodeId;
 use crate::supervisor::ClusterStatus;
@@ -28,7 +28,7 @@ pub async fn run(status: watch::Receiver<Option<Box<ClusterStatus>>>, outbox: Se
         if let Some(status) = status.borrow().as_deref() {
             open(&mut files, status);
         }
-        let lines = read_all(files.values_mut().map(|(_, file)| file));
+        let lines = read_new_lines(files.values_mut().map(|(_, file)| file));
         if !lines.is_empty() {
             drop(outbox.send(Message::Log(lines)).await);
         }

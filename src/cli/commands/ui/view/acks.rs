@@ -11,7 +11,7 @@ use ratatui::widgets::{RenderDirection, Sparkline, SparklineBar};
 
 use super::{Theme, bold, pane};
 use crate::cli::commands::ui::model::{Column, Model};
-use crate::cli::output::render::{Tone, counted};
+use crate::cli::output::render::{Tone, format_count};
 
 /// Fills a column that has no acks although some were expected.
 const GAP: &str = "×";
@@ -27,7 +27,7 @@ const STEPS: u64 = 8;
 
 /// Draws the bar chart of acked records over time, newest on the right.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
-    let columns: Vec<Column> = model.acks.last(usize::from(area.width)).collect();
+    let columns: Vec<Column> = model.acks.latest_columns(usize::from(area.width)).collect();
     let peak = columns.iter().map(|column| column.acked).max().unwrap_or(0);
     let block = pane(theme, title(model, theme, (peak, area.width)));
     let inner = block.inner(area);
@@ -58,7 +58,7 @@ fn top(columns: &[Column], peak: u64) -> u64 {
 
 /// The bar of a column. If the column has any acks, the bar has at least the lowest height.
 fn bar(column: Column, theme: Theme, (top, steps): (u64, u64)) -> SparklineBar {
-    if column.is_gap() {
+    if column.is_outage() {
         return SparklineBar::from(None::<u64>);
     }
     let height = (column.acked * steps).div_ceil(top).min(steps);
@@ -79,7 +79,7 @@ fn reshape(columns: &[Column], theme: Theme, frame: &mut Frame<'_>, area: Rect) 
             let cell = &mut buffer[(x, foot)];
             cell.set_symbol(IDLE).set_style(theme.tone(Tone::Quiet));
         }
-        if column.stalled == 0 || column.is_gap() {
+        if column.stalled == 0 || column.is_outage() {
             continue;
         }
         for y in area.top()..area.bottom() {
@@ -98,14 +98,17 @@ fn title(model: &Model, theme: Theme, (peak, width): (u64, u16)) -> Line<'static
         bold(" acks per 100 ms "),
         theme.span(Tone::Plain, format!("{rate}/s, peak {peak} ")),
     ];
-    let gap = model.acks.longest_gap(usize::from(width));
+    let gap = model.acks.longest_outage(usize::from(width));
     if gap > 0 {
         let text = format!("× longest gap {:.1} s ", gap as f64 / 10.0);
         spans.push(theme.span(Tone::Bad, text));
     }
-    let stalled = model.acks.stalled();
+    let stalled = model.acks.stalled_partition_count();
     if stalled > 0 {
-        let text = format!("▒ {} stalled now ", counted(stalled as u64, "partition"));
+        let text = format!(
+            "▒ {} stalled now ",
+            format_count(stalled as u64, "partition")
+        );
         spans.push(theme.span(Tone::Doubt, text));
     }
     Line::from(spans)

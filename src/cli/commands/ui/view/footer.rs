@@ -61,7 +61,7 @@ fn actions(model: &Model, theme: Theme, width: u16) -> Line<'static> {
     let mut spans = vec![Span::raw(" ")];
     // The command of the key `i` comes last, because it is long: it lists all other nodes.
     for (key, command) in commands.chain(command("i")) {
-        let words = format!(" {}  ", command.words());
+        let words = format!(" {}  ", command.cli_arguments());
         spans.extend([key_of(key, theme), Span::raw(words)]);
     }
     if model.cluster != "dev" && model.status().is_some() {

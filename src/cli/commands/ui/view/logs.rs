@@ -18,7 +18,7 @@ const CLOCK: std::ops::Range<usize> = 11..23;
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let block = pane(theme, title(model, theme));
     let room = usize::from(block.inner(area).height);
-    let lines = model.log.last(room);
+    let lines = model.log.newest_lines(room);
     let lines: Vec<text::Line<'_>> = lines.iter().map(|line| shown(line, theme)).collect();
     frame.render_widget(Paragraph::new(lines).block(block), area);
 }
@@ -37,7 +37,7 @@ fn title(model: &Model, theme: Theme) -> text::Line<'static> {
             "invalid regular expression: all lines are shown ",
         ));
     }
-    let words = command(&model.cluster, &safe(&model.log.words()));
+    let words = command(&model.cluster, &safe(&model.log.cli_arguments()));
     spans.push(theme.span(Tone::Quiet, format!("$ {words} ")));
     text::Line::from(spans)
 }

@@ -30,7 +30,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Borders, Paragraph};
 
 use super::model::Model;
-use crate::cli::output::render::{Tone, counted};
+use crate::cli::output::render::{Tone, format_count};
 use crate::supervisor::escape;
 
 /// Determines how a [`Tone`] is drawn. Without color, tones differ only by bold and dim text.
@@ -124,7 +124,7 @@ fn groups(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) -> Rec
             let lag = group
                 .lag
                 .map_or_else(|| "?".to_owned(), |lag| lag.to_string());
-            let members = counted(group.members.len() as u64, "member");
+            let members = format_count(group.members.len() as u64, "member");
             Line::from(vec![
                 Span::raw(format!("lag {lag:<6} {} ", safe(&group.name))),
                 theme.span(Tone::Quiet, members),

@@ -9,7 +9,7 @@ use ratatui::widgets::{Cell, Paragraph, Row, Table, TableState};
 use super::{Theme, bold, pane, safe};
 use crate::cli::commands::ui::model::Model;
 use crate::cli::output::render::tables::{self, or_dash};
-use crate::cli::output::render::{Tone, counted};
+use crate::cli::output::render::{Tone, format_count};
 use crate::model::ReplicaRole;
 use crate::supervisor::{ClusterState, ClusterStatus, NodeView};
 
@@ -78,7 +78,7 @@ fn plain(text: impl Into<String>) -> (Tone, String) {
 fn role(node: &NodeView) -> (Tone, String) {
     match node.role {
         Some(ReplicaRole::Leader) => (Tone::Good, String::from("★ leader")),
-        other => plain(tables::role(other)),
+        other => plain(tables::role_label(other)),
     }
 }
 
@@ -117,13 +117,12 @@ fn links(model: &Model, node: &NodeView) -> (Tone, String) {
     }
 }
 
-/// The height in terminal rows of the dashboard's node pane, when `room` rows are available. Returns 0 if the dashboard
-/// is not connected to a cluster.
-pub fn height(model: &Model, room: u16) -> u16 {
+/// The height of the dashboard's node pane in terminal rows. Returns 0 if the dashboard is not connected to a cluster.
+pub fn height(model: &Model, available_rows: u16) -> u16 {
     let Some(status) = model.status() else {
         return 0;
     };
-    2 + nodes(status, room) + notes(status, room)
+    2 + nodes(status, available_rows) + notes(status, available_rows)
 }
 
 /// Number of visible nodes. The table scrolls to the selected one.
@@ -221,7 +220,7 @@ fn phases(status: &ClusterStatus) -> String {
 /// The problems to show: a missing majority, failed nodes, faults, and what nodes wait for.
 fn wrong(status: &ClusterStatus) -> Vec<(Tone, String)> {
     let faults = status.faults.iter().map(|fault| {
-        let ends = tables::ends(&status.cluster, fault);
+        let ends = tables::describe_fault_duration(&status.cluster, fault);
         (Tone::Doubt, format!("fault: {} ({ends})", fault.fault))
     });
     let died = status.nodes.iter().filter(|node| node.died);
@@ -237,7 +236,7 @@ fn wrong(status: &ClusterStatus) -> Vec<(Tone, String)> {
     let majority = status.nodes.len() / 2 + 1;
     let few = status.state == ClusterState::Degraded && ready < majority;
     let few = few.then(|| {
-        let ready = counted(ready as u64, "node");
+        let ready = format_count(ready as u64, "node");
         let text = format!("✗ no majority: {ready} ready, {majority} needed to write");
         (Tone::Bad, text)
     });

@@ -96,7 +96,7 @@ fn scenarios(model: &Model, theme: Theme, at: usize) -> Vec<Line<'static>> {
         line.style(Style::new().add_modifier(weight))
     });
     let command =
-        DashboardCommand::Run(catalog::for_existing_cluster()[at]).command(&model.cluster);
+        DashboardCommand::Run(catalog::for_existing_cluster()[at]).command_line(&model.cluster);
     let last = [
         Line::default(),
         Line::from(vec![theme.span(Tone::Quiet, "$ "), bold(command)]),

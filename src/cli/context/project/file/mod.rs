@@ -22,7 +22,7 @@ use crate::model::configs::{
 };
 use crate::model::engine::BUILT_IN;
 use crate::model::{Engine, Settings, defaults};
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 use crate::scenarios::application::rule::{Rule, Side};
 use crate::supervisor::ClusterName;
 
@@ -245,7 +245,7 @@ impl ProjectFile {
     }
 
     fn topic(&self, name: &str, keys: &TopicKeys, nodes: Option<u16>) -> Result<NewTopic, Failure> {
-        valid_name(name).map_err(|why| self.mistake(&["topics", name], why))?;
+        check_name(name).map_err(|why| self.mistake(&["topics", name], why))?;
         let replication_factor = keys.replication_factor.map(NonZeroU16::get);
         if nodes.is_some() && replication_factor > nodes {
             return Err(self.mistake(
@@ -422,7 +422,7 @@ impl ProjectFile {
             .take(byte)
             .filter(|byte| *byte == b'\n')
             .count();
-        mistake::at_line(
+        mistake::error_at_line(
             &self.path,
             index + 1,
             self.text.lines().nth(index).unwrap_or_default(),

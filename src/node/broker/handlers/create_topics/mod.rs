@@ -13,7 +13,7 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
-use super::checks::{check_new_name, check_replicas, repeated};
+use super::checks::{check_new_name, check_replicas, duplicates};
 use super::view::ClusterView;
 use super::{HandlerContext, bounded_timeout, text};
 use crate::model::configs::{self, ConfigLayers, DefaultValueInputs};
@@ -65,7 +65,7 @@ fn plan(
         image,
         partitions: image.partition_count(),
     };
-    let repeated = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
+    let repeated = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
     let topics = request.topics.iter();
     topics
         .map(|topic| {

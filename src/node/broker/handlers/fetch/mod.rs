@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use self::plan::{
-    FetchBudget, FetchPartitionData, advance_past, diverging, is_complete, is_from_consumer,
+    FetchBudget, FetchPartitionData, advance_past, diverging_epoch, is_complete, is_from_consumer,
     record_bytes, response_limit,
 };
 use self::sessions::{NO_SESSION, SessionEpoch};
@@ -66,7 +66,7 @@ pub async fn handle(
 ) -> (FetchResponse, Option<MemoryPermit>) {
     let session = match begin(cx, version, &mut request) {
         Ok(session) => session,
-        Err(error) => return (respond::refused(version, &request, error), None),
+        Err(error) => return (respond::error_response(version, &request, error), None),
     };
     let (mut response, memory) = fetch(cx, version, &request).await;
     let finished = session.map_or(Ok(()), |session| {
@@ -75,7 +75,7 @@ pub async fn handle(
     });
     match finished {
         Ok(()) => (response, memory),
-        Err(error) => (respond::refused(version, &request, error), None),
+        Err(error) => (respond::error_response(version, &request, error), None),
     }
 }
 
@@ -246,8 +246,8 @@ impl Fetch<'_> {
     /// Reserves `wanted` bytes, or fewer if memory is scarce. Returns their number.
     async fn reserve_memory(&self, wanted: usize) -> Option<(usize, MemoryPermit)> {
         let outgoing = &self.cx.outgoing;
-        let limit = wanted.min(outgoing.share().max(REDUCED_RESPONSE_BYTES));
-        if let Some(memory) = outgoing.try_take(limit) {
+        let limit = wanted.min(outgoing.max_response_bytes().max(REDUCED_RESPONSE_BYTES));
+        if let Some(memory) = outgoing.try_reserve(limit) {
             return Some((limit, memory));
         }
         let limit = limit.min(REDUCED_RESPONSE_BYTES);
@@ -255,7 +255,7 @@ impl Fetch<'_> {
     }
 
     async fn wait_for_memory(&self, bytes: usize) -> Option<MemoryPermit> {
-        let memory = self.cx.outgoing.clone().take(bytes);
+        let memory = self.cx.outgoing.clone().reserve(bytes);
         let until = self.until.max(Instant::now() + MEMORY_WAIT);
         timeout_at(until, memory).await.ok()
     }
@@ -266,7 +266,7 @@ impl Fetch<'_> {
         requested: &FetchPartition,
         budget: &mut FetchBudget,
     ) -> PartitionResult {
-        let serving = replica.serving();
+        let serving = replica.serving_role();
         check_epoch(serving, requested.current_leader_epoch)?;
         if matches!(serving, ServingRole::Follower { .. }) && self.version < FOLLOWERS {
             return Err(ResponseError::NotLeaderOrFollower);
@@ -275,7 +275,7 @@ impl Fetch<'_> {
             return Err(ResponseError::OffsetOutOfRange);
         }
         let end_of_epoch = || replica.epoch_end(requested.last_fetched_epoch);
-        if let Some(diverging) = diverging(requested, end_of_epoch).transpose() {
+        if let Some(diverging) = diverging_epoch(requested, end_of_epoch).transpose() {
             // The client may know a later leader than this replica does.
             replica.confirm_leader().await?;
             return Ok(FetchPartitionData {
@@ -287,7 +287,7 @@ impl Fetch<'_> {
         // commits may raise both meanwhile, and the records must lie between the two.
         let log_start = replica.offsets().log_start;
         let from = requested.fetch_offset;
-        let isolation = Isolation::of(self.request.isolation_level);
+        let isolation = Isolation::from_level(self.request.isolation_level);
         let records = match budget.limit(requested.partition_max_bytes) {
             Some(limit) if !bugs::withholds_records(serving, self.request.min_bytes) => {
                 let batches = replica.read_isolated(from, limit, isolation).await?;
@@ -302,7 +302,7 @@ impl Fetch<'_> {
         };
         let is_leader = matches!(serving, ServingRole::Leader { .. });
         let is_at_end = records.is_empty() && from >= offsets.readable_end(isolation);
-        if is_leader && is_at_end && !replica.takes_appends() {
+        if is_leader && is_at_end && !replica.accepts_appends() {
             // This leader reaches no majority, so another node may lead by now. The error makes the
             // client refresh its metadata.
             return Err(ResponseError::NotLeaderOrFollower);
@@ -310,7 +310,7 @@ impl Fetch<'_> {
         let data = FetchPartitionData::new(records, offsets);
         match isolation {
             Isolation::ReadUncommitted => Ok(data),
-            Isolation::ReadCommitted => data.committed(
+            Isolation::ReadCommitted => data.with_aborted_transactions(
                 from,
                 |end| replica.aborted_transactions().between(from, end),
                 || replica.offsets().log_start,

@@ -42,14 +42,14 @@ impl FetchPartitionData {
     }
 
     /// Adds the list of aborted transactions to a `read_committed` fetch result, so that the consumer can skip their
-    /// records (KIP-98). `from` is the fetch offset. `aborted_below(end)` must return the aborted transactions that
-    /// begin before offset `end`, and `log_start()` the current log start offset.
+    /// records (KIP-98). `aborted_below(end)` must return the aborted transactions that begin before offset `end`, and
+    /// `log_start()` the current log start offset.
     ///
-    /// Fails with `OffsetOutOfRange` if records at the fetch offset were deleted in the meantime, because the list may
+    /// Fails with `OffsetOutOfRange` if records at `fetch_offset` were deleted in the meantime, because the list may
     /// then be incomplete.
-    pub fn committed(
+    pub fn with_aborted_transactions(
         mut self,
-        from: i64,
+        fetch_offset: i64,
         aborted_below: impl FnOnce(i64) -> Vec<AbortedTransaction>,
         log_start: impl FnOnce() -> i64,
     ) -> PartitionResult {
@@ -59,7 +59,7 @@ impl FetchPartitionData {
             self.records.truncate(length);
         }
         self.aborted = Some(aborted);
-        if log_start() > from {
+        if log_start() > fetch_offset {
             return Err(ResponseError::OffsetOutOfRange);
         }
         Ok(self)
@@ -119,7 +119,7 @@ pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
 ///
 /// `end_of_epoch` must return this replica's newest epoch up to `requested.last_fetched_epoch`, and that epoch's end
 /// offset, or -1 if it is unknown. An unknown end offset makes the check fail with `OffsetOutOfRange`.
-pub fn diverging(
+pub fn diverging_epoch(
     requested: &FetchPartition,
     end_of_epoch: impl FnOnce() -> (i32, i64),
 ) -> Result<Option<(i32, i64)>, ResponseError> {

@@ -26,7 +26,7 @@ const LEADERS: i16 = 16;
 
 /// Builds the response that rejects a whole Fetch request with `error`. Versions before 7 have no top-level error code,
 /// so there each requested partition gets the error.
-pub fn refused(version: i16, request: &FetchRequest, error: ResponseError) -> FetchResponse {
+pub fn error_response(version: i16, request: &FetchRequest, error: ResponseError) -> FetchResponse {
     if version >= TOP_ERROR {
         return FetchResponse::default().with_error_code(error.code());
     }
@@ -36,12 +36,12 @@ pub fn refused(version: i16, request: &FetchRequest, error: ResponseError) -> Fe
 }
 
 /// Builds a Fetch response from `results`, one per partition in request order. If a partition's leader has changed,
-/// `leader` looks up the new one, so that the response can redirect the client (KIP-951).
+/// `find_leader` looks up the new one, so that the response can redirect the client (KIP-951).
 pub fn respond(
     version: i16,
     request: &FetchRequest,
     results: Vec<PartitionResult>,
-    leader: impl Fn(&FetchTopic, i32) -> Option<LeaderHint>,
+    find_leader: impl Fn(&FetchTopic, i32) -> Option<LeaderHint>,
 ) -> FetchResponse {
     let mut results = results.into_iter();
     let mut endpoints = BTreeMap::new();
@@ -52,7 +52,7 @@ pub fn respond(
             let mut data = entry(version, result).with_partition_index(requested.partition);
             if version >= LEADERS
                 && is_moved(data.error_code)
-                && let Some(hint) = leader(topic, requested.partition)
+                && let Some(hint) = find_leader(topic, requested.partition)
             {
                 data.current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(hint.endpoint.id)

@@ -82,7 +82,7 @@ fn the_fetch_response_can_be_encoded_in_every_api_version() {
             ResponseKind::Fetch(respond::respond(version, &committed, answers(), |_, _| {
                 None
             })),
-            ResponseKind::Fetch(respond::refused(version, &request, error)),
+            ResponseKind::Fetch(respond::error_response(version, &request, error)),
         ]
     });
 }
@@ -120,12 +120,12 @@ fn only_a_read_committed_fetch_lists_aborted_transactions() {
         assert_eq!(end, 7);
         vec![transaction]
     };
-    let committed = data.clone().committed(5, below, || 5);
+    let committed = data.clone().with_aborted_transactions(5, below, || 5);
     assert_eq!(aborted(committed.unwrap()), Some(vec![(7, 3)]));
-    let nothing = found(Bytes::new(), 9).committed(5, below, || 5);
+    let nothing = found(Bytes::new(), 9).with_aborted_transactions(5, below, || 5);
     assert_eq!(aborted(nothing.unwrap()), Some(Vec::new()));
     // Retention has deleted the first record meanwhile, and with it perhaps the transaction.
-    let deleted = data.committed(5, |_| Vec::new(), || 6);
+    let deleted = data.with_aborted_transactions(5, |_| Vec::new(), || 6);
     assert_eq!(deleted, Err(ResponseError::OffsetOutOfRange));
 }
 
@@ -135,7 +135,7 @@ fn a_read_committed_fetch_waits_for_more_data_at_the_last_stable_offset() {
     data.offsets.last_stable = 7;
     let request = asks(1).with_min_bytes(1 << 20).with_max_bytes(i32::MAX);
     assert!(is_complete(&request, &[Ok(data.clone())]));
-    let committed = data.committed(5, |_| Vec::new(), || 0);
+    let committed = data.with_aborted_transactions(5, |_| Vec::new(), || 0);
     assert!(!is_complete(&request, &[committed]));
 }
 
@@ -196,7 +196,7 @@ fn fetches_with_a_replica_id_are_rejected() {
     let state = ReplicaState::default().with_replica_id(BrokerId(2));
     let replica = request.clone().with_replica_state(state);
     assert!(!is_from_consumer(15, &replica));
-    let refused = respond::refused(4, &request, ResponseError::ClusterAuthorizationFailed);
+    let refused = respond::error_response(4, &request, ResponseError::ClusterAuthorizationFailed);
     assert_eq!(refused.responses[0].partitions[0].error_code, 31);
 }
 
@@ -267,7 +267,7 @@ fn a_fetch_past_the_end_of_its_last_fetched_epoch_returns_where_the_logs_diverge
     let requested = FetchPartition::default().with_fetch_offset(10);
     let judge = |epoch, end: (i32, i64)| {
         let requested = requested.clone().with_last_fetched_epoch(epoch);
-        diverging(&requested, || end).map_err(|error| error.code())
+        diverging_epoch(&requested, || end).map_err(|error| error.code())
     };
     assert_eq!(judge(-1, (-1, -1)), Ok(None));
     assert_eq!(judge(3, (3, 10)), Ok(None));
@@ -304,7 +304,8 @@ fn a_read_committed_fetch_stops_at_the_first_batch_after_a_missing_abort_marker(
             first_offset: 0,
             last_offset: marker_offset,
         };
-        let data = found(batches.concat().into(), 9).committed(0, |_| vec![aborted], || 0);
+        let data =
+            found(batches.concat().into(), 9).with_aborted_transactions(0, |_| vec![aborted], || 0);
         assert_eq!(data.unwrap().records, batches[..kept].concat());
     }
 }

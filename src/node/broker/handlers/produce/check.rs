@@ -6,8 +6,8 @@ use kafka_protocol::ResponseError;
 use super::detached;
 use crate::model::configs::TopicConfigs;
 use crate::protocol::records::{
-    BatchHeader, Compression, RecordError, RecordsSummary, TimestampType, filter, inspect,
-    recompress, records, set_append_time, set_max_timestamp, validate_for_append,
+    BatchHeader, Compression, RecordError, RecordsSummary, TimestampType, filter, recompress,
+    records, set_append_time, set_max_timestamp, validate_for_append, validate_records,
 };
 
 /// The first version whose clients support zstd (KIP-110).
@@ -66,7 +66,7 @@ impl BatchValidator {
     pub fn check(&self, batch: Bytes, topic: TopicConfigs<'_>) -> Result<Bytes, RejectedBatch> {
         let header = validate_for_append(&batch, topic.max_message_bytes())?;
         self.check_client(&header)?;
-        let summary = inspect(&batch)?;
+        let summary = validate_records(&batch)?;
         if topic.is_compacted() {
             check_keys(&batch)?;
         }

@@ -38,7 +38,7 @@ use super::view::LeaderHint;
 use super::{HandlerContext, bounded_timeout, bugs, text};
 use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::partition::{Acks, Appended, Partition, TransactionGuard};
-use crate::protocol::topic::valid_name;
+use crate::protocol::topic::check_name;
 
 pub use self::validate::{needs_codec, validate, validate_in_thread};
 
@@ -77,13 +77,17 @@ pub struct PendingProduce {
 ///
 /// If the producer's previous transaction is still completing, retries for up to [`BUSY_WAIT`], as Apache Kafka does.
 /// That is faster than letting the client back off and retry.
-pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest) -> Guards {
+pub async fn verify_transaction(
+    cx: &HandlerContext,
+    version: i16,
+    request: &ProduceRequest,
+) -> Guards {
     let until = Instant::now() + BUSY_WAIT;
     loop {
         // Taken again after each wait, because the markers change them.
         let (mut guards, verification) = take_guards(request, |topic, index, producer| {
             let partition = cx.cluster.partition(topic, index)?;
-            if partition.takes_appends() {
+            if partition.accepts_appends() {
                 Ok(partition.transaction_guard(producer))
             } else {
                 Err(ResponseError::NotLeaderOrFollower)
@@ -116,19 +120,19 @@ pub async fn verify(cx: &HandlerContext, version: i16, request: &ProduceRequest)
 /// Queues the batches of a Produce request on their partitions, in order. Returns a handle to await each partition's
 /// offset or error. As in Kafka, writes to internal topics are rejected unless `client_id` is `__admin_client`.
 ///
-/// For a transactional request, get `guards` from [`verify`]. A partition uses them to reject a batch whose transaction
+/// For a transactional request, get `guards` from [`verify_transaction`]. A partition uses them to reject a batch whose transaction
 /// has ended (KIP-890).
 pub fn start(
     cx: &HandlerContext,
     client_id: Option<&str>,
-    checked: ValidatedRequest,
+    validated_request: ValidatedRequest,
     guards: Guards,
 ) -> PendingProduce {
     let ValidatedRequest {
         version,
         request,
         batches,
-    } = checked;
+    } = validated_request;
     let image = cx.cluster.image();
     let starter = ProduceContext {
         cx,
@@ -241,7 +245,7 @@ impl ProduceContext<'_> {
                 Err(ResponseError::InvalidTopicException)
             }
             Some(topic) => Ok(topic),
-            None if valid_name(name).is_err() => Err(ResponseError::InvalidTopicException),
+            None if check_name(name).is_err() => Err(ResponseError::InvalidTopicException),
             None => Err(ResponseError::UnknownTopicOrPartition),
         }
     }
@@ -271,7 +275,7 @@ impl ProduceContext<'_> {
         let acks = self.acks?;
         let partition = self.cx.cluster.partition(&topic.name, index)?;
         let (partition, batch) = bugs::corrupt_append(&self.cx.cluster, partition, batch?);
-        if let Some(error) = bugs::false_error(&partition, &batch) {
+        if let Some(error) = bugs::planted_error(&partition, &batch) {
             return Err(error.into());
         }
         Ok((partition, acks, batch))

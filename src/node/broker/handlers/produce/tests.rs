@@ -10,7 +10,7 @@ use super::*;
 use crate::model::Settings;
 use crate::model::configs::{DynamicConfigs, TopicConfigs};
 use crate::protocol::records::{
-    BatchBuilder, BatchHeader, Compression, HEADER_LEN, TimestampType, records, seal,
+    BatchBuilder, BatchHeader, Compression, HEADER_LEN, TimestampType, records, write_checksum,
 };
 
 const NOW: i64 = 1_700_000_000_000;
@@ -305,7 +305,7 @@ fn produce_rejects_a_batch_with_fewer_records_than_its_header_declares() {
         for (at, claim) in CLAIMS {
             lying[at..at + 4].copy_from_slice(&claim.to_be_bytes());
         }
-        seal(&mut lying);
+        write_checksum(&mut lying);
         assert_eq!(
             code(lying.into(), &[]),
             ResponseError::InvalidRecord.code(),
@@ -318,7 +318,7 @@ fn produce_rejects_a_batch_with_fewer_records_than_its_header_declares() {
 fn malformed_records_with_a_valid_checksum_are_rejected() {
     let mut garbage = batch_at(&[NOW]).to_vec();
     garbage[HEADER_LEN..].fill(0x7f);
-    seal(&mut garbage);
+    write_checksum(&mut garbage);
     assert_eq!(
         code(garbage.into(), &[]),
         ResponseError::InvalidRecord.code()

@@ -149,7 +149,7 @@ mod tests {
         let mut producers = ProducerTable::default();
         if is_open {
             let header = BatchHeader::parse(&batch(7)).unwrap();
-            producers.note(&BatchKey::of(&header).unwrap(), 0);
+            producers.record_batch(&BatchKey::from_header(&header).unwrap(), 0);
             producers.open_transaction(7, 0);
         }
         producers.transaction_guard(7)

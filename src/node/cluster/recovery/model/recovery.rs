@@ -60,7 +60,7 @@ impl<const N: usize> Recovery<N> {
 
     /// `None` if the replica rejects the append.
     pub(super) fn accept_append(&mut self, sent: Log, flaw: Option<Flaw>) -> Option<()> {
-        if self.state().needs_reports() {
+        if self.state().needs_log_ends() {
             (flaw == Some(Flaw::GuessedEnd)).then_some(())?;
             // A new leader first sends entries from the middle of its log.
             let until = (0, sent.len().div_ceil(2));
@@ -126,7 +126,7 @@ impl<const N: usize> Recovery<N> {
             reports: reports.collect(),
             announced_term: 0,
         };
-        let target = replica.conclusion()?;
+        let target = replica.recovery_target()?;
         let end = target
             .end
             .map(|end| (end.term as Term, end.index as u8 + 1));

@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 
 use super::*;
 use crate::model::NodeId;
-use crate::node::coordinator::find::{coordinator, missing, response};
+use crate::node::coordinator::find::{coordinator, error_entry, response};
 
 #[test]
 fn the_find_coordinator_response_has_the_node_id_host_and_port_in_every_api_version() {
@@ -31,7 +31,7 @@ fn the_find_coordinator_response_has_the_node_id_host_and_port_in_every_api_vers
 #[test]
 fn a_coordinator_not_available_response_can_be_encoded_in_every_api_version() {
     for version in versions(ApiKey::FindCoordinator) {
-        let error = missing(ResponseError::CoordinatorNotAvailable, "no leader");
+        let error = error_entry(ResponseError::CoordinatorNotAvailable, "no leader");
         let response = response(version, vec![text("g")], vec![error]);
         let body = ResponseKind::FindCoordinator(response);
         let ResponseKind::FindCoordinator(read) =

@@ -81,7 +81,7 @@ fn end_of(producer_id: i64, stage: &Stage, result: TransactionResult) {
         result,
         outcome: None,
     };
-    stage.log.take(&marker.build(0));
+    stage.log.append_replicated(&marker.build(0));
 }
 
 #[tokio::test]

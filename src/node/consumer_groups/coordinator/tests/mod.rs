@@ -209,7 +209,8 @@ impl Bench {
 
     fn delete(&mut self, group: &str) -> RequestId {
         let request = self.request();
-        self.coordinator.delete(group, request, &mut self.effects);
+        self.coordinator
+            .delete_group(group, request, &mut self.effects);
         request
     }
 }

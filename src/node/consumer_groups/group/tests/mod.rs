@@ -172,10 +172,12 @@ impl Bench {
             WriteCompletion::Assignment {
                 generation,
                 assignment,
-            } => self.group.assigned(generation, assignment, result, effects),
+            } => self
+                .group
+                .complete_sync(generation, assignment, result, effects),
             WriteCompletion::StaticRejoin { request, joined } => {
                 self.group
-                    .static_rejoined(request, *joined, result, effects);
+                    .complete_static_rejoin(request, *joined, result, effects);
             }
             WriteCompletion::Nothing => {}
             done => panic!("members do not write {done:?}"),

@@ -183,7 +183,7 @@ async fn a_replaced_coordinator_rejects_an_offset_fetch_with_not_coordinator() {
     let stage = Stage::leading();
     stage.commit(0, 7).await.unwrap();
     assert_eq!(stage.offset(0).await, Ok(Some(7)));
-    stage.log.replace();
+    stage.log.lose_leadership_silently();
     assert_eq!(stage.offset(0).await, Err(ResponseError::NotCoordinator));
     stage.close().await;
 }
@@ -200,17 +200,17 @@ async fn a_node_that_is_not_the_group_coordinator_rejects_an_offset_commit() {
 async fn an_offset_commit_is_acked_only_after_it_is_in_the_log() {
     let stage = Stage::leading();
     assert_eq!(stage.offset(0).await, Ok(None));
-    stage.log.set(Mode::Hold);
+    stage.log.set_append_mode(Mode::Hold);
     let seen = std::cell::Cell::new(false);
     let commit = async {
         assert_eq!(stage.commit(0, 5).await, Ok(()));
         assert!(seen.get(), "answered before it was in the log");
     };
     let release = async {
-        until(async || stage.log.appending() == 1).await;
+        until(async || stage.log.pending_appends() == 1).await;
         assert_eq!(stage.offset(0).await, Ok(None));
         seen.set(true);
-        stage.log.set(Mode::Take);
+        stage.log.set_append_mode(Mode::Take);
     };
     tokio::join!(commit, release);
     assert_eq!(stage.offset(0).await, Ok(Some(5)));
@@ -220,15 +220,15 @@ async fn an_offset_commit_is_acked_only_after_it_is_in_the_log() {
 #[tokio::test]
 async fn queued_offset_commits_are_appended_as_one_batch() {
     let stage = Stage::leading();
-    stage.log.set(Mode::Hold);
+    stage.log.set_append_mode(Mode::Hold);
     let commits = futures::future::join_all((0..50).map(|number| stage.commit(number, 7)));
     let release = async {
-        until(async || stage.log.appending() == 1).await;
-        stage.log.set(Mode::Take);
+        until(async || stage.log.pending_appends() == 1).await;
+        stage.log.set_append_mode(Mode::Take);
     };
     let (answers, ()) = tokio::join!(commits, release);
     assert!(answers.iter().all(Result::is_ok));
-    assert!(stage.log.batches() <= 2, "all that waited go together");
+    assert!(stage.log.batch_count() <= 2, "all that waited go together");
     stage.close().await;
 }
 
@@ -293,15 +293,15 @@ async fn a_new_coordinator_drops_a_deleted_offset_even_if_its_tombstone_was_comp
 async fn a_pending_offset_commit_fails_when_the_node_stops_being_coordinator() {
     let stage = Stage::leading();
     stage.offset(0).await.unwrap();
-    stage.log.set(Mode::Hold);
+    stage.log.set_append_mode(Mode::Hold);
     let loss = async {
-        until(async || stage.log.appending() == 1).await;
-        stage.log.follow();
+        until(async || stage.log.pending_appends() == 1).await;
+        stage.log.become_follower();
     };
     let (answer, ()) = tokio::join!(stage.commit(0, 5), loss);
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
     assert_eq!(stage.offset(0).await, Err(ResponseError::NotCoordinator));
-    stage.log.set(Mode::Take);
+    stage.log.set_append_mode(Mode::Take);
     stage.log.lead(3);
     until(async || stage.offset(0).await == Ok(None)).await;
     stage.close().await;
@@ -336,11 +336,11 @@ async fn an_offset_commit_that_the_log_rejects_returns_a_retriable_error_and_has
             ResponseError::NotCoordinator,
         ),
     ] {
-        stage.log.set(Mode::Refuse(code));
+        stage.log.set_append_mode(Mode::Refuse(code));
         assert_eq!(stage.commit(0, 5).await, Err(answer));
         assert_eq!(stage.offset(0).await, Ok(None));
     }
-    stage.log.set(Mode::Take);
+    stage.log.set_append_mode(Mode::Take);
     assert_eq!(stage.commit(0, 6).await, Ok(()));
     assert_eq!(stage.offset(0).await, Ok(Some(6)));
     stage.close().await;
@@ -351,7 +351,7 @@ async fn the_coordinator_serves_a_stored_offset_after_the_offset_commit_timed_ou
     let stage = Stage::leading();
     stage
         .log
-        .set(Mode::TakeAndRefuse(ResponseError::RequestTimedOut));
+        .set_append_mode(Mode::TakeAndRefuse(ResponseError::RequestTimedOut));
     assert!(stage.commit(0, 5).await.is_err());
     until(async || stage.offset(0).await == Ok(Some(5))).await;
     stage.close().await;
@@ -363,9 +363,9 @@ async fn a_timed_out_offset_commit_takes_effect_if_the_log_stored_the_offset() {
     stage.log.mute_high_watermark_updates();
     stage
         .log
-        .set(Mode::TakeAndRefuse(ResponseError::RequestTimedOut));
+        .set_append_mode(Mode::TakeAndRefuse(ResponseError::RequestTimedOut));
     assert!(stage.commit(0, 5).await.is_err());
-    stage.log.set(Mode::Take);
+    stage.log.set_append_mode(Mode::Take);
     assert_eq!(stage.commit(1, 6).await, Ok(()));
     assert_eq!(stage.offset(0).await, Ok(Some(5)));
     assert_eq!(stage.offset(1).await, Ok(Some(6)));
@@ -376,10 +376,10 @@ async fn a_timed_out_offset_commit_takes_effect_if_the_log_stored_the_offset() {
 async fn an_offset_commit_fails_with_not_coordinator_if_the_term_changes_before_its_append() {
     let stage = Stage::leading();
     stage.offset(0).await.unwrap();
-    stage.log.set(Mode::TakeInTerm(9));
+    stage.log.set_append_mode(Mode::TakeInTerm(9));
     let answer = stage.commit(0, 5).await;
     assert_eq!(answer, Err(ResponseError::NotCoordinator));
-    stage.log.set(Mode::Take);
+    stage.log.set_append_mode(Mode::Take);
     until(async || stage.offset(0).await == Ok(Some(5))).await;
     stage.close().await;
 }

@@ -28,7 +28,7 @@ pub struct AbortedTransaction {
 
 impl AbortedTransaction {
     /// Whether a batch belongs to this transaction.
-    pub fn has(&self, batch: &BatchHeader) -> bool {
+    pub fn contains(&self, batch: &BatchHeader) -> bool {
         batch.is_transactional()
             && batch.producer_id == self.producer_id
             && (self.first_offset..self.last_offset).contains(&batch.base_offset)
@@ -78,7 +78,7 @@ impl Default for ProducerTransaction {
 impl ProducerTransaction {
     /// Encodes this producer's transaction state and appends the bytes to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
-        let first_offset = planted_bugs::stored_transaction(self.first_offset);
+        let first_offset = planted_bugs::stored_transaction_start(self.first_offset);
         out.put_i64(first_offset.unwrap_or(NO_OFFSET));
         out.put_i32(self.coordinator_epoch);
         out.put_i64(self.last_marker.unwrap_or(NO_OFFSET));
@@ -220,7 +220,7 @@ impl ProducerTable {
 
     /// Returns the offset at which the oldest open transaction begins. Consumers with `read_committed` must stop there
     /// (KIP-98). Returns `None` if no transaction is open.
-    pub fn first_unstable(&self) -> Option<i64> {
+    pub fn first_unstable_offset(&self) -> Option<i64> {
         self.transactions.open.first().copied()
     }
 

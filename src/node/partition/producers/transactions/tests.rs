@@ -37,7 +37,7 @@ fn append(table: &mut ProducerTable, producer: i64, offset: i64) {
         producer,
         ..key(0, offset as i32)
     };
-    table.note(&key, offset);
+    table.record_batch(&key, offset);
     table.open_transaction(producer, offset);
 }
 
@@ -51,9 +51,9 @@ fn restored(table: &ProducerTable) -> ProducerTable {
 fn a_commit_marker_lets_the_last_stable_offset_advance() {
     let mut table = opened();
     append(&mut table, PRODUCER, 11);
-    assert_eq!(table.first_unstable(), Some(10));
+    assert_eq!(table.first_unstable_offset(), Some(10));
     table.end_transaction(&marker(TransactionResult::Commit), 12);
-    assert_eq!(table.first_unstable(), None);
+    assert_eq!(table.first_unstable_offset(), None);
     assert_eq!(table.aborted_between(0, 100), []);
 }
 
@@ -63,7 +63,7 @@ fn the_producer_table_lists_the_aborted_transactions_in_an_offset_range() {
     append(&mut table, 8, 11);
     append(&mut table, PRODUCER, 12);
     table.end_transaction(&marker(TransactionResult::Abort), 13);
-    assert_eq!(table.first_unstable(), Some(11));
+    assert_eq!(table.first_unstable_offset(), Some(11));
     let later = Marker {
         producer_id: 8,
         ..marker(TransactionResult::Abort)
@@ -174,7 +174,7 @@ fn a_producer_with_an_open_transaction_never_expires() {
     append(&mut table, PRODUCER, 10);
     table.set_time(DAY);
     table.set_time(9 * DAY);
-    assert_eq!(table.first_unstable(), Some(10));
+    assert_eq!(table.first_unstable_offset(), Some(10));
     assert!(table.transaction_guard(PRODUCER).is_open(0));
     table.end_transaction(&marker(TransactionResult::Abort), 11);
     table.set_time(10 * DAY);
@@ -185,7 +185,7 @@ fn a_producer_with_an_open_transaction_never_expires() {
 #[test]
 fn producer_state_saved_in_the_old_format_without_transactions_can_be_decoded() {
     let mut table = ProducerTable::default();
-    table.note(&key(0, 0), 10);
+    table.record_batch(&key(0, 0), 10);
     let mut out = BytesMut::new();
     table.encode(&mut out);
     // One producer with three offsets and an epoch, and the number of aborted transactions.
@@ -248,7 +248,7 @@ proptest! {
             }
         }
         let end = events.len() as i64;
-        let stable = table.first_unstable().unwrap_or(end);
+        let stable = table.first_unstable_offset().unwrap_or(end);
         let aborted = table.aborted_between(0, stable);
         prop_assert!(aborted.is_sorted_by_key(|transaction| transaction.first_offset));
         let outcomes = outcomes(&events);
@@ -282,7 +282,7 @@ fn a_partition_accepts_abort_markers_after_the_coordinator_loses_log_entries() {
             Ok(SequenceCheck::Fresh)
         );
         table.end_transaction(&numbered(4, outcome), offset + 1);
-        assert_eq!(table.first_unstable(), None);
+        assert_eq!(table.first_unstable_offset(), None);
     }
 }
 

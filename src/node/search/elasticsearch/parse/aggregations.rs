@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::Parsed;
 use super::date_math;
 use super::field::field;
-use super::object::{RequestObject, invalid, shown};
+use super::object::{RequestObject, invalid, shorten_and_escape};
 
 /// Maximum nesting of aggregations.
 const MAX_DEPTH: usize = 8;
@@ -30,7 +30,7 @@ fn known(kind: &str) -> Parsed<&'static str> {
         // `precision_threshold` is accepted, as in Elasticsearch, but has no effect.
         "cardinality" => "field, missing, precision_threshold",
         _ => {
-            let kind = shown(kind);
+            let kind = shorten_and_escape(kind);
             return invalid(format!(
                 "unknown aggregation [{kind}]; supported are {SERVED}"
             ));
@@ -50,7 +50,7 @@ fn level(value: &Value, depth: usize, count: &mut usize) -> Parsed<Value> {
         return invalid(format!("aggregations are nested deeper than {MAX_DEPTH}"));
     }
     let mut all = Map::new();
-    for (name, value) in RequestObject::open("aggs", value)?.entries() {
+    for (name, value) in RequestObject::with_any_keys("aggs", value)?.entries() {
         *count += 1;
         if *count > MAX_COUNT {
             return invalid(format!(
@@ -58,7 +58,10 @@ fn level(value: &Value, depth: usize, count: &mut usize) -> Parsed<Value> {
             ));
         }
         if name.is_empty() || name.len() > 256 || name.contains(['[', ']', '>']) {
-            return invalid(format!("invalid aggregation name [{}]", shown(name)));
+            return invalid(format!(
+                "invalid aggregation name [{}]",
+                shorten_and_escape(name)
+            ));
         }
         all.insert(name.to_owned(), one(value, depth, count)?);
     }
@@ -68,14 +71,14 @@ fn level(value: &Value, depth: usize, count: &mut usize) -> Parsed<Value> {
 fn one(value: &Value, depth: usize, count: &mut usize) -> Parsed<Value> {
     let mut out = Map::new();
     let mut kind = None;
-    for (key, value) in RequestObject::open("aggs", value)?.entries() {
+    for (key, value) in RequestObject::with_any_keys("aggs", value)?.entries() {
         match key {
             "aggs" | "aggregations" => {
                 out.insert(String::from("aggs"), level(value, depth + 1, count)?);
             }
             "meta" => return invalid("[aggs] [meta] is not supported"),
             _ if kind.is_some() => {
-                let key = shown(key);
+                let key = shorten_and_escape(key);
                 return invalid(format!("[aggs] takes one kind, and [{key}] is a second"));
             }
             key => {
@@ -149,12 +152,12 @@ fn date_histogram(object: RequestObject, out: &mut Value) -> Parsed<()> {
             return invalid(format!(
                 "[date_histogram.calendar_interval] [{}] is not supported; supported are \
                  minute, hour, day and (without [offset]) week, and any [fixed_interval]",
-                shown(other)
+                shorten_and_escape(other)
             ));
         }
         _ => return invalid("[date_histogram] needs [fixed_interval] or [calendar_interval]"),
     };
-    let length = date_math::length("date_histogram.fixed_interval", interval)?;
+    let length = date_math::parse_duration("date_histogram.fixed_interval", interval)?;
     if length.is_none_or(|length| length.as_millis() == 0) {
         return invalid("[date_histogram.fixed_interval] must be at least 1ms");
     }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
 use super::Parsed;
-use super::object::{invalid, shown, wrong_type};
+use super::object::{invalid, shorten_and_escape, wrong_type};
 
 /// Whether a date that names a whole day, month or other period means its first or its last ms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,26 +34,26 @@ const MAX_STEPS: usize = 16;
 /// `now` is `now_ms`. Fails on anything else.
 ///
 /// If the expression names a period, such as a whole day, `rounding` selects its first or last ms.
-pub fn of_value(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
+pub fn parse_json_date(value: &Value, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     match value {
         Value::Number(number) => match number.as_i64() {
             Some(ms) => Ok(ms),
             None => invalid(format!("[{number}] is not a time in ms")),
         },
-        Value::String(text) => of_text(text, now_ms, rounding),
+        Value::String(text) => parse_text(text, now_ms, rounding),
         other => Err(wrong_type("date", "a string or a number", other)),
     }
 }
 
 /// Parses `text` into ms since the epoch. Fails unless it is a date or date math such as `now-1h`. If it names a whole
 /// period, such as a day, `rounding` selects the first or the last ms.
-pub fn of_text(text: &str, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
+pub fn parse_text(text: &str, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
     match expression(text, now_ms, rounding) {
         Some(ms) => Ok(ms),
         None => invalid(format!(
             "failed to parse date [{}]; examples: 2026-01-31, 2026-01-31T12:30:00Z, now-1h, \
              now/d, 2026-01-31||+1M/d",
-            shown(text)
+            shorten_and_escape(text)
         )),
     }
 }
@@ -61,7 +61,7 @@ pub fn of_text(text: &str, now_ms: i64, rounding: Rounding) -> Parsed<i64> {
 /// Returns the first and the last millisecond, in Unix time, of the period that `text` names, such as a day or a month.
 /// Returns `None` if `text` is not a date, or lies outside the years that the search index can store (about 1678 to
 /// 2261).
-pub fn span(text: &str) -> Option<(i64, i64)> {
+pub fn parse_period(text: &str) -> Option<(i64, i64)> {
     let (from, unit) = literal(text)?;
     let span = (to_ms(from)?, to_ms(last_of(from, unit)?)?);
     let fits = |ms: i64| ms.checked_mul(1_000_000).is_some();
@@ -293,9 +293,9 @@ fn nanos(fraction: &str) -> Option<u32> {
     plain.then(|| format!("{fraction:0<9}").parse().ok())?
 }
 
-/// Parses a duration such as `500ms`, `2s` or `1m`; `None` for `-1`, which means no limit. Fails if the number or the
-/// unit is missing or invalid. `place` names the setting in the error.
-pub fn length(place: &str, text: &str) -> Parsed<Option<Duration>> {
+/// Parses a duration such as `500ms`, `2s` or `1m`; `None` for `-1`, which means no limit. Fails, naming
+/// `setting_name`, if the number or the unit is missing or invalid.
+pub fn parse_duration(setting_name: &str, text: &str) -> Parsed<Option<Duration>> {
     if text == "-1" {
         return Ok(None);
     }
@@ -313,8 +313,8 @@ pub fn length(place: &str, text: &str) -> Parsed<Option<Duration>> {
     match count.parse::<u64>() {
         Ok(count) if nanos > 0 => Ok(Some(Duration::from_nanos(count.saturating_mul(nanos)))),
         _ => invalid(format!(
-            "failed to parse [{place}] [{}] as a duration; examples: 500ms, 2s, 1m",
-            shown(text)
+            "failed to parse [{setting_name}] [{}] as a duration; examples: 500ms, 2s, 1m",
+            shorten_and_escape(text)
         )),
     }
 }
@@ -327,11 +327,11 @@ mod tests {
     const NOW: i64 = 1_774_952_430_500;
 
     fn down(text: &str) -> i64 {
-        of_text(text, NOW, Rounding::Down).unwrap()
+        parse_text(text, NOW, Rounding::Down).unwrap()
     }
 
     fn up(text: &str) -> i64 {
-        of_text(text, NOW, Rounding::Up).unwrap()
+        parse_text(text, NOW, Rounding::Up).unwrap()
     }
 
     #[test]
@@ -381,7 +381,7 @@ mod tests {
             "2026-01-01T10:00:00.",
             "now+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d+1d",
         ] {
-            let refused = of_text(text, NOW, Rounding::Up).unwrap_err();
+            let refused = parse_text(text, NOW, Rounding::Up).unwrap_err();
             assert!(refused.reason().contains("failed to parse date"), "{text}");
         }
     }
@@ -389,16 +389,16 @@ mod tests {
     #[test]
     fn durations_are_parsed_with_their_units() {
         assert_eq!(
-            length("timeout", "2s").unwrap(),
+            parse_duration("timeout", "2s").unwrap(),
             Some(Duration::from_secs(2))
         );
         assert_eq!(
-            length("timeout", "1500nanos").unwrap(),
+            parse_duration("timeout", "1500nanos").unwrap(),
             Some(Duration::from_nanos(1500))
         );
-        assert_eq!(length("timeout", "-1").unwrap(), None);
+        assert_eq!(parse_duration("timeout", "-1").unwrap(), None);
         for text in ["", "2", "s", "2 s", "-2s", "2é", "99999999999999999999s"] {
-            assert!(length("timeout", text).is_err(), "{text}");
+            assert!(parse_duration("timeout", text).is_err(), "{text}");
         }
     }
 }

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
-use super::object::{invalid, lists, number_of, plain_text, shown, wrong_type};
+use super::object::{
+    invalid, list_contains, parse_integer, plain_text, shorten_and_escape, wrong_type,
+};
 use super::{Parsed, date_math};
 use crate::node::search::{Field, Scalar};
 
@@ -24,8 +26,11 @@ pub fn field(name: &str) -> Parsed<Field> {
         "_offset" => Field::Offset,
         "_timestamp" => Field::Timestamp,
         "@timestamp" => Field::Date,
-        _ if lists(UNSERVED, name) || name.contains('*') => {
-            return invalid(format!("field [{}] cannot be searched", shown(name)));
+        _ if list_contains(UNSERVED, name) || name.contains('*') => {
+            return invalid(format!(
+                "field [{}] cannot be searched",
+                shorten_and_escape(name)
+            ));
         }
         _ => named(name),
     })
@@ -49,7 +54,7 @@ pub fn weighted_field(name: &str) -> Parsed<(Field, f32)> {
     };
     match weight.parse::<f32>() {
         Ok(weight) if weight.is_finite() => Ok((field(name)?, weight)),
-        _ => invalid(format!("no number follows [{}^]", shown(name))),
+        _ => invalid(format!("no number follows [{}^]", shorten_and_escape(name))),
     }
 }
 
@@ -57,12 +62,12 @@ pub fn weighted_field(name: &str) -> Parsed<(Field, f32)> {
 /// date. Fails if the value does not fit the field's type.
 ///
 /// A field inside a record's JSON has no fixed type, so for such a field the value keeps its own type.
-pub fn value_of(field: &Field, value: &Value, now_ms: i64) -> Parsed<Scalar> {
+pub fn parse_value(field: &Field, value: &Value, now_ms: i64) -> Parsed<Scalar> {
     match field {
         Field::Timestamp | Field::Date => {
-            date_math::of_value(value, now_ms, date_math::Rounding::Down).map(Scalar::Date)
+            date_math::parse_json_date(value, now_ms, date_math::Rounding::Down).map(Scalar::Date)
         }
-        Field::Partition | Field::Offset => match number_of(value) {
+        Field::Partition | Field::Offset => match parse_integer(value) {
             Some(number) => Ok(Scalar::Integer(number)),
             None => invalid(format!("[{value}] is not a whole number")),
         },
@@ -84,7 +89,7 @@ pub fn scalar(value: &Value) -> Parsed<Scalar> {
 }
 
 /// Reads text as a number or a boolean, such as `404` or `true`. `None` for any other text.
-pub fn text_as_value(text: &str) -> Option<Scalar> {
+pub fn parse_scalar(text: &str) -> Option<Scalar> {
     let mut bytes = text.bytes();
     match text {
         "true" => Some(Scalar::Bool(true)),

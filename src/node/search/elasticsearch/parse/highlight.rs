@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Parsed;
 use super::field::field;
-use super::object::{RequestObject, invalid, list, shown, texts};
+use super::object::{RequestObject, as_list, invalid, shorten_and_escape, string_list};
 use crate::node::search::{Highlight, Query};
 
 const MAX_FIELDS: usize = 64;
@@ -31,8 +31,8 @@ pub fn highlight(value: &Value, query: &Query) -> Parsed<Highlight> {
     let default = with_options(object, default)?;
     let (mut fields, mut highlight) = (Vec::new(), None);
     // `{"a": {}, "b": {}}`, or a list of such objects.
-    for part in list(object.required("fields")?) {
-        for (name, options) in RequestObject::open("highlight.fields", part)?.entries() {
+    for part in as_list(object.required("fields")?) {
+        for (name, options) in RequestObject::with_any_keys("highlight.fields", part)?.entries() {
             let options = RequestObject::new("highlight.fields", options, OPTIONS)?;
             let own = with_options(options, default.clone())?;
             // `Highlight` has one set of options for all fields, so different options are an error.
@@ -60,7 +60,7 @@ pub fn highlight(value: &Value, query: &Query) -> Parsed<Highlight> {
 fn with_options(object: RequestObject, default: Highlight) -> Parsed<Highlight> {
     let tag = |key: &str, default: String| match object.get(key) {
         None => Ok(default),
-        Some(value) => match texts(key, value)?.into_iter().next() {
+        Some(value) => match string_list(key, value)?.into_iter().next() {
             Some(tag) if tag.len() <= MAX_TAG => Ok(tag),
             _ => invalid(format!(
                 "[highlight.{key}] must be a string of at most {MAX_TAG} bytes"
@@ -75,7 +75,7 @@ fn with_options(object: RequestObject, default: Highlight) -> Parsed<Highlight> 
     match object.text("type")? {
         None | Some("unified" | "plain") => {}
         Some(other) => {
-            let other = shown(other);
+            let other = shorten_and_escape(other);
             return invalid(format!("[highlight.type] [{other}] is not supported"));
         }
     }

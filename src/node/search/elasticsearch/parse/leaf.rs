@@ -2,9 +2,11 @@
 
 use serde_json::Value;
 
-use super::field::{field, scalar, value_of, weighted_field};
-use super::object::{RequestObject, invalid, list, plain_text, shown, texts, wrong_type};
-use super::query::{all_of, any_of, boosted, weighted};
+use super::field::{field, parse_value, scalar, weighted_field};
+use super::object::{
+    RequestObject, as_list, invalid, plain_text, shorten_and_escape, string_list, wrong_type,
+};
+use super::query::{all_of, any_of, apply_boost, scale_scores};
 use super::range::period_query;
 use super::{MAX_PATTERN, ParseContext, Parsed};
 use crate::node::search::{Field, Operator, Query, Scalar};
@@ -29,7 +31,7 @@ struct FieldClause<'a> {
 
 impl<'a> FieldClause<'a> {
     fn read(kind: &'a str, body: &'a Value, short: &str, known: &str) -> Parsed<Self> {
-        let (name, mut value) = RequestObject::open(kind, body)?.single()?;
+        let (name, mut value) = RequestObject::with_any_keys(kind, body)?.single()?;
         let mut options = None;
         if value.is_object() {
             let object = RequestObject::new(kind, value, known)?;
@@ -50,52 +52,52 @@ impl<'a> FieldClause<'a> {
 
     fn boosted(&self, query: Query) -> Parsed<Query> {
         match self.options {
-            Some(options) => boosted(query, options),
+            Some(options) => apply_boost(query, options),
             None => Ok(query),
         }
     }
 }
 
 /// Parses a `match` query. Fails on an invalid field, value or option.
-pub fn matching(body: &Value) -> Parsed<Query> {
+pub fn match_query(body: &Value) -> Parsed<Query> {
     let leaf = FieldClause::read("match", body, "query", "query, boost, operator")?;
     let operator = leaf.options.map(|options| options.text("operator"));
-    let words = words(operator.transpose()?.flatten())?;
+    let words = parse_operator(operator.transpose()?.flatten())?;
     let query = match leaf.value {
         Value::Number(_) | Value::Bool(_) if matches!(leaf.field, Field::Path(_)) => {
-            one_term(&leaf.field, scalar(leaf.value)?)
+            term_query(&leaf.field, scalar(leaf.value)?)
         }
-        _ => in_field(&leaf.field, leaf.text()?, words)?,
+        _ => words_query(&leaf.field, leaf.text()?, words)?,
     };
     leaf.boosted(query)
 }
 
 /// Parses `operator` or `default_operator`: `and` or `or` (the default), ignoring case. Fails on any other value.
-pub fn words(operator: Option<&str>) -> Parsed<Operator> {
+pub fn parse_operator(operator: Option<&str>) -> Parsed<Operator> {
     match operator {
         None => Ok(Operator::Any),
         Some(operator) if operator.eq_ignore_ascii_case("or") => Ok(Operator::Any),
         Some(operator) if operator.eq_ignore_ascii_case("and") => Ok(Operator::Every),
         Some(other) => invalid(format!(
             "operator [{}] is neither [and] nor [or]",
-            shown(other)
+            shorten_and_escape(other)
         )),
     }
 }
 
 /// A query for the records that have exactly `value` in `field`.
-pub fn one_term(field: &Field, value: Scalar) -> Query {
+pub fn term_query(field: &Field, value: Scalar) -> Query {
     Query::Terms {
         field: field.clone(),
         values: vec![value],
     }
 }
 
-/// Builds a query that matches the words of `text` in `field`. `words` selects whether any or every word must match.
+/// Builds a query that matches the words of `text` in `field`. `operator` selects whether any or every word must match.
 /// Text such as `404` or `true` also matches the number or boolean.
 ///
 /// Fails if the field holds only numbers or dates and `text` does not parse as such a value.
-pub fn in_field(field: &Field, text: String, words: Operator) -> Parsed<Query> {
+pub fn words_query(field: &Field, text: String, operator: Operator) -> Parsed<Query> {
     if has_values(field) {
         // Only the value `now` needs the current time, and an exact match with `now` is useless. So
         // the time is 0 here.
@@ -103,7 +105,11 @@ pub fn in_field(field: &Field, text: String, words: Operator) -> Parsed<Query> {
     }
     let span = period_query(field, &text);
     let field = field.clone();
-    let query = Query::Match { field, text, words };
+    let query = Query::Match {
+        field,
+        text,
+        words: operator,
+    };
     Ok(any_of(std::iter::once(query).chain(span)))
 }
 
@@ -121,7 +127,7 @@ fn exactly(field: &Field, wanted: &[Value], now_ms: i64) -> Parsed<Query> {
     for value in wanted {
         let span = value.as_str().and_then(|text| period_query(field, text));
         if span.is_none() || matches!(field, Field::Path(_)) {
-            values.push(value_of(field, value, now_ms)?);
+            values.push(parse_value(field, value, now_ms)?);
         }
         spans.extend(span);
     }
@@ -134,10 +140,10 @@ fn exactly(field: &Field, wanted: &[Value], now_ms: i64) -> Parsed<Query> {
 /// place. Fails if `field` holds numbers or dates and `text` does not parse as such a value.
 pub fn phrase_query(field: &Field, text: String, slop: u32) -> Parsed<Query> {
     if has_values(field) {
-        return in_field(field, text, Operator::Any);
+        return words_query(field, text, Operator::Any);
     }
     if let Field::Keyword(_) = field {
-        return Ok(one_term(field, Scalar::Text(text)));
+        return Ok(term_query(field, Scalar::Text(text)));
     }
     let span = period_query(field, &text);
     let field = field.clone();
@@ -164,53 +170,53 @@ pub fn checked_slop(slop: usize) -> Parsed<u32> {
 }
 
 /// Parses an Elasticsearch `multi_match` query, which searches several fields for one text. Each field counts toward
-/// the request's clause limit in `scope`. Fails on a field that cannot be searched, an unknown or malformed option, an
-/// unsupported `type`, or too many clauses.
-pub fn multi_match(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
+/// the request's clause limit in `context`. Fails on a field that cannot be searched, an unknown or malformed option,
+/// an unsupported `type`, or too many clauses.
+pub fn multi_match(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
     let known = "query, fields, type, operator, slop, boost";
     let object = RequestObject::new("multi_match", body, known)?;
     let text = plain_text("multi_match.query", object.required("query")?)?;
     let fields = match object.get("fields") {
         None => vec![String::from("*")],
-        Some(fields) => texts("multi_match.fields", fields)?,
+        Some(fields) => string_list("multi_match.fields", fields)?,
     };
-    let words = words(object.text("operator")?)?;
+    let words = parse_operator(object.text("operator")?)?;
     let slop = checked_slop(object.count("slop")?.unwrap_or(0))?;
     let kind = object.text("type")?.unwrap_or("best_fields");
     let mut queries = Vec::new();
     for name in &fields {
-        scope.enter(1)?;
+        context.enter(1)?;
         let (field, weight) = weighted_field(name)?;
         let text = text.clone();
         let query = match kind {
             "phrase" => phrase_query(&field, text, slop)?,
-            "best_fields" | "most_fields" => in_field(&field, text, words)?,
+            "best_fields" | "most_fields" => words_query(&field, text, words)?,
             other => {
-                let other = shown(other);
+                let other = shorten_and_escape(other);
                 return invalid(format!("[multi_match.type] [{other}] is not supported"));
             }
         };
-        queries.push(weighted(query, weight));
+        queries.push(scale_scores(query, weight));
     }
     let query = match (queries.len(), kind) {
         (0 | 1, _) | (_, "most_fields") => any_of(queries),
         _ => Query::Best(queries),
     };
-    boosted(query, object)
+    apply_boost(query, object)
 }
 
-/// Parses a `term` query, which matches an exact value. `scope` supplies the time for `now` in dates. Fails if `body`
+/// Parses a `term` query, which matches an exact value. `context` supplies the time for `now` in dates. Fails if `body`
 /// is malformed, the field or an option is unsupported, or the value does not fit the field.
-pub fn term(body: &Value, scope: &ParseContext) -> Parsed<Query> {
+pub fn term(body: &Value, context: &ParseContext) -> Parsed<Query> {
     let leaf = FieldClause::read("term", body, "value", "value, boost")?;
     let value = std::slice::from_ref(leaf.value);
-    leaf.boosted(exactly(&leaf.field, value, scope.now_ms)?)
+    leaf.boosted(exactly(&leaf.field, value, context.now_ms)?)
 }
 
-/// Parses an Elasticsearch `terms` query. `scope` supplies the current time for dates such as `now-1d`. Fails unless
+/// Parses an Elasticsearch `terms` query. `context` supplies the current time for dates such as `now-1d`. Fails unless
 /// the query has exactly one field, with an array of at most `MAX_VALUES` values that fit the field's type.
-pub fn terms(body: &Value, scope: &ParseContext) -> Parsed<Query> {
-    let object = RequestObject::open("terms", body)?;
+pub fn terms(body: &Value, context: &ParseContext) -> Parsed<Query> {
+    let object = RequestObject::with_any_keys("terms", body)?;
     let mut named = object.entries().filter(|(key, _)| *key != "boost");
     let (Some((name, values)), None) = (named.next(), named.next()) else {
         return invalid("[terms] takes one field and [boost]");
@@ -219,7 +225,7 @@ pub fn terms(body: &Value, scope: &ParseContext) -> Parsed<Query> {
         return Err(wrong_type("terms", "an array", values));
     };
     check_count("terms", values.len(), MAX_VALUES)?;
-    boosted(exactly(&field(name)?, values, scope.now_ms)?, object)
+    apply_boost(exactly(&field(name)?, values, context.now_ms)?, object)
 }
 
 fn check_count(kind: &str, count: usize, most: usize) -> Parsed<()> {
@@ -269,15 +275,15 @@ pub fn regexp(field: &Field, text: String) -> Parsed<Query> {
     Ok(Query::Regexp { field, pattern })
 }
 
-/// Parses the body of a `prefix`, `wildcard` or `regexp` query, as named by `kind`. The callback `query` builds the
-/// result from the field and the pattern. Fails on an invalid field or option, or if the callback fails.
+/// Parses the body of a `prefix`, `wildcard` or `regexp` query, as named by `kind`. The callback `build_query` builds
+/// the result from the field and the pattern. Fails on an invalid field or option, or if the callback fails.
 pub fn pattern(
     kind: &str,
     body: &Value,
-    query: impl Fn(&Field, String) -> Parsed<Query>,
+    build_query: impl Fn(&Field, String) -> Parsed<Query>,
 ) -> Parsed<Query> {
     let leaf = FieldClause::read(kind, body, "value", "value, boost")?;
-    leaf.boosted(query(&leaf.field, leaf.text()?)?)
+    leaf.boosted(build_query(&leaf.field, leaf.text()?)?)
 }
 
 /// Validates a regular expression and returns it unchanged. Fails if it is invalid, too long, or too large when
@@ -296,14 +302,14 @@ pub fn checked_regex(pattern: String) -> Parsed<String> {
         }
         Err(_) => String::from("is not a regular expression"),
     };
-    invalid(format!("[regexp] [{}] {why}", shown(&pattern)))
+    invalid(format!("[regexp] [{}] {why}", shorten_and_escape(&pattern)))
 }
 
 /// Parses an Elasticsearch `exists` query, which matches the records that have a value in a field. Fails if `field` is
 /// missing or cannot be searched, or an option is unknown or malformed.
 pub fn exists(body: &Value) -> Parsed<Query> {
     let object = RequestObject::new("exists", body, "field, boost")?;
-    boosted(has_field(field(object.required_text("field")?)?), object)
+    apply_boost(has_field(field(object.required_text("field")?)?), object)
 }
 
 /// A query for the records that have a value in `field`.
@@ -316,29 +322,29 @@ pub fn has_field(field: Field) -> Query {
 
 /// Parses an Elasticsearch `ids` query, which selects records by ids of the form `PARTITION-OFFSET`. Fails if `body`
 /// has no `values` key, an id is not a string, or there are too many ids.
-pub fn ids(body: &Value, scope: &mut ParseContext) -> Parsed<Query> {
+pub fn ids(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
     let object = RequestObject::new("ids", body, "values, boost")?;
-    let values = list(object.required("values")?);
+    let values = as_list(object.required("values")?);
     check_count("ids", values.len(), MAX_IDS)?;
     let mut queries = Vec::new();
     for value in values {
-        scope.enter(1)?;
+        context.enter(1)?;
         let Value::String(id) = value else {
             return Err(wrong_type("ids.values", "an array of strings", value));
         };
         // An id of any other form matches no record.
-        if let Some((partition, offset)) = record_id(id) {
+        if let Some((partition, offset)) = parse_document_id(id) {
             queries.push(all_of(vec![
-                one_term(&Field::Partition, Scalar::Integer(partition.into())),
-                one_term(&Field::Offset, Scalar::Integer(offset)),
+                term_query(&Field::Partition, Scalar::Integer(partition.into())),
+                term_query(&Field::Offset, Scalar::Integer(offset)),
             ]));
         }
     }
-    boosted(any_of(queries), object)
+    apply_boost(any_of(queries), object)
 }
 
 /// Parses a document id into (partition, offset). `None` unless it has the form `PARTITION-OFFSET`.
-pub fn record_id(id: &str) -> Option<(u32, i64)> {
+pub fn parse_document_id(id: &str) -> Option<(u32, i64)> {
     let (partition, offset) = id.split_once('-')?;
     let offset = offset.parse().ok().filter(|offset| *offset >= 0)?;
     Some((partition.parse().ok()?, offset))

@@ -22,12 +22,12 @@ mod tests;
 
 use super::error::ErrorResponse;
 
-pub use date_math::length;
-pub use leaf::record_id;
-pub use object::{RequestObject, invalid, lists, shown, texts};
+pub use date_math::parse_duration;
+pub use leaf::parse_document_id;
+pub use object::{RequestObject, invalid, list_contains, shorten_and_escape, string_list};
 pub use params::{Params, TOPICS, wrong_value};
 pub use request::{SearchRequest, count_params, count_request, search_params, search_request};
-pub use source::{SourceFilter, fits};
+pub use source::{SourceFilter, matches_wildcard};
 
 type Parsed<T> = Result<T, ErrorResponse>;
 

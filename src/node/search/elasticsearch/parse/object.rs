@@ -13,25 +13,32 @@ pub struct RequestObject<'a> {
 }
 
 impl<'a> RequestObject<'a> {
-    /// Wraps a JSON object of a request. `place` is its name in error messages. Fails if `value` is not an object, or
-    /// has a key that is not in the comma-separated list `known`.
-    pub fn new(place: &'a str, value: &'a Value, known: &str) -> Parsed<Self> {
-        let object = Self::open(place, value)?;
-        match object.fields.keys().find(|key| !lists(known, key)) {
+    /// Wraps a JSON object of a request. `name` identifies it in error messages. Fails if `value` is not an object, or
+    /// has a key that is not in the comma-separated list `allowed_keys`.
+    pub fn new(name: &'a str, value: &'a Value, allowed_keys: &str) -> Parsed<Self> {
+        let object = Self::with_any_keys(name, value)?;
+        match object
+            .fields
+            .keys()
+            .find(|key| !list_contains(allowed_keys, key))
+        {
             None => Ok(object),
             Some(key) => invalid(format!(
-                "[{place}] unknown key [{}]; supported are [{known}]",
-                shown(key)
+                "[{name}] unknown key [{}]; supported are [{allowed_keys}]",
+                shorten_and_escape(key)
             )),
         }
     }
 
-    /// Wraps a JSON object without checking its keys. `place` is the object's name in error messages. Fails if `value`
+    /// Wraps a JSON object without checking its keys. `name` identifies the object in error messages. Fails if `value`
     /// is not an object.
-    pub fn open(place: &'a str, value: &'a Value) -> Parsed<Self> {
+    pub fn with_any_keys(name: &'a str, value: &'a Value) -> Parsed<Self> {
         match value {
-            Value::Object(fields) => Ok(Self { place, fields }),
-            other => Err(wrong_type(place, "an object", other)),
+            Value::Object(fields) => Ok(Self {
+                place: name,
+                fields,
+            }),
+            other => Err(wrong_type(name, "an object", other)),
         }
     }
 
@@ -47,7 +54,7 @@ impl<'a> RequestObject<'a> {
             (None, _) => invalid(format!("[{place}] is empty")),
             (_, Some((second, _))) => invalid(format!(
                 "[{place}] takes one key, and [{}] is a second",
-                shown(second)
+                shorten_and_escape(second)
             )),
         }
     }
@@ -76,7 +83,7 @@ impl<'a> RequestObject<'a> {
 
     /// The non-negative integer at `key`. `None` if it is missing or null. Fails on any other value.
     pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
-        let count = |value: &Value| number_of(value)?.try_into().ok();
+        let count = |value: &Value| parse_integer(value)?.try_into().ok();
         self.as_kind(key, "a whole number from 0", count)
     }
 
@@ -110,12 +117,12 @@ impl<'a> RequestObject<'a> {
 }
 
 /// Whether `name` is an item of `names`, a list with a comma and a space between items, such as `"query, boost"`.
-pub fn lists(names: &str, name: &str) -> bool {
+pub fn list_contains(names: &str, name: &str) -> bool {
     names.split(", ").any(|listed| listed == name)
 }
 
 /// Reads a whole number. Accepts text, as Elasticsearch does. `None` for any other value.
-pub fn number_of(value: &Value) -> Option<i64> {
+pub fn parse_integer(value: &Value) -> Option<i64> {
     match value {
         Value::Number(number) => number.as_i64(),
         Value::String(text) => text.parse().ok(),
@@ -143,7 +150,7 @@ pub fn wrong_type(place: &str, expected: &str, value: &Value) -> ErrorResponse {
 }
 
 /// Shortens text from a request for an error message, and escapes control characters.
-pub fn shown(text: &str) -> String {
+pub fn shorten_and_escape(text: &str) -> String {
     const MOST: usize = 100;
     let mut shown = String::new();
     for c in text.chars().take(MOST) {
@@ -160,7 +167,7 @@ pub fn shown(text: &str) -> String {
 }
 
 /// The elements of an array, or any other value as a list of one.
-pub fn list(value: &Value) -> &[Value] {
+pub fn as_list(value: &Value) -> &[Value] {
     match value {
         Value::Array(values) => values,
         single => std::slice::from_ref(single),
@@ -169,12 +176,12 @@ pub fn list(value: &Value) -> &[Value] {
 
 /// Reads a JSON string or an array of strings as a list. Fails on any other value. `place` names the value's location
 /// in the request, for the error message.
-pub fn texts(place: &str, value: &Value) -> Parsed<Vec<String>> {
+pub fn string_list(place: &str, value: &Value) -> Parsed<Vec<String>> {
     let text = |value: &Value| match value {
         Value::String(text) => Ok(text.clone()),
         other => Err(wrong_type(place, "a string or an array of strings", other)),
     };
-    list(value).iter().map(text).collect()
+    as_list(value).iter().map(text).collect()
 }
 
 /// Converts a JSON string, number or boolean to text. Fails on any other type; the error names `place` as the value's

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Parsed;
-use super::object::{lists, shown};
+use super::object::{list_contains, shorten_and_escape};
 use crate::node::search::elasticsearch::error::ErrorResponse;
 
 /// Accepted by every endpoint: output formats, and hints that do not change the result.
@@ -19,19 +19,26 @@ pub struct Params {
 }
 
 impl Params {
-    /// Parses `line`, the query string of a URL. `known` holds comma-separated lists of the parameters that this
-    /// endpoint accepts, such as `"from, size"`. The common parameters in `EVERYWHERE` are always accepted. Fails on
-    /// any other parameter, or if `line` is longer than `MAX_BYTES`.
-    pub fn read(line: &str, known: &[&str]) -> Parsed<Self> {
-        if line.len() > MAX_BYTES {
+    /// Parses the query string of a URL. `name_lists` holds comma-separated lists of the parameters that this endpoint
+    /// accepts, such as `"from, size"`. The parameters common to all endpoints are always accepted. Fails on any other
+    /// parameter, or if `query_string` is longer than `MAX_BYTES`.
+    pub fn parse(query_string: &str, name_lists: &[&str]) -> Parsed<Self> {
+        if query_string.len() > MAX_BYTES {
             let reason = format!("the parameters are longer than {MAX_BYTES} bytes");
-            return Err(ErrorResponse::argument(reason));
+            return Err(ErrorResponse::illegal_argument(reason));
         }
         let mut params = Self::default();
-        for (key, value) in form_urlencoded::parse(line.as_bytes()) {
-            if !lists(EVERYWHERE, &key) && !known.iter().any(|known| lists(known, &key)) {
-                let reason = format!("request contains unrecognized parameter: [{}]", shown(&key));
-                return Err(ErrorResponse::argument(reason));
+        for (key, value) in form_urlencoded::parse(query_string.as_bytes()) {
+            if !list_contains(EVERYWHERE, &key)
+                && !name_lists
+                    .iter()
+                    .any(|name_lists| list_contains(name_lists, &key))
+            {
+                let reason = format!(
+                    "request contains unrecognized parameter: [{}]",
+                    shorten_and_escape(&key)
+                );
+                return Err(ErrorResponse::illegal_argument(reason));
             }
             params.values.insert(key.into_owned(), value.into_owned());
         }
@@ -43,11 +50,11 @@ impl Params {
         self.values.get(key).map(String::as_str)
     }
 
-    /// The parameter `key` as a boolean: true if it has no value, and `otherwise` if it is missing. Fails on values
+    /// The parameter `key` as a boolean: true if it has no value, and `default` if it is missing. Fails on values
     /// other than `true` and `false`.
-    pub fn flag(&self, key: &str, otherwise: bool) -> Parsed<bool> {
+    pub fn flag(&self, key: &str, default: bool) -> Parsed<bool> {
         match self.get(key) {
-            None => Ok(otherwise),
+            None => Ok(default),
             Some("" | "true") => Ok(true),
             Some("false") => Ok(false),
             Some(other) => Err(wrong_value(key, "true or false", other)),
@@ -72,6 +79,6 @@ impl Params {
 
 /// The error for a parameter with an invalid value.
 pub fn wrong_value(key: &str, expected: &str, value: &str) -> ErrorResponse {
-    let value = shown(value);
-    ErrorResponse::argument(format!("[{key}] must be {expected}, not [{value}]"))
+    let value = shorten_and_escape(value);
+    ErrorResponse::illegal_argument(format!("[{key}] must be {expected}, not [{value}]"))
 }

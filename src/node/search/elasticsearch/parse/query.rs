@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::object::{RequestObject, invalid, list, shown, wrong_type};
+use super::object::{RequestObject, as_list, invalid, shorten_and_escape, wrong_type};
 use super::{ParseContext, Parsed, leaf, lucene, range};
 use crate::node::search::Query;
 
@@ -10,23 +10,23 @@ use crate::node::search::Query;
 const SERVED: &str = "match, match_phrase, multi_match, term, terms, range, prefix, wildcard, regexp, \
                       exists, ids, bool, constant_score, dis_max, query_string, match_all, match_none";
 
-/// Parses Elasticsearch's query DSL. `scope` counts the request's clauses and supplies the time for `now` in dates.
+/// Parses Elasticsearch's query DSL. `context` counts the request's clauses and supplies the time for `now` in dates.
 /// Fails if a clause is malformed or unsupported, or if the query is too deep or has too many clauses.
-pub fn query(value: &Value, scope: &mut ParseContext) -> Parsed<Query> {
-    nested(value, scope, 1)
+pub fn query(value: &Value, context: &mut ParseContext) -> Parsed<Query> {
+    nested(value, context, 1)
 }
 
 fn nested(value: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
     scope.enter(depth)?;
-    let (kind, body) = RequestObject::open("query", value)?.single()?;
+    let (kind, body) = RequestObject::with_any_keys("query", value)?.single()?;
     match kind {
         "bool" => boolean(body, scope, depth),
         "constant_score" => constant(body, scope, depth),
         "dis_max" => best(body, scope, depth),
         "query_string" => lucene::query_string(body, scope, depth),
-        "match_all" => boosted(Query::All, RequestObject::new(kind, body, "boost")?),
+        "match_all" => apply_boost(Query::All, RequestObject::new(kind, body, "boost")?),
         "match_none" => RequestObject::new(kind, body, "boost").map(|_| Query::Nothing),
-        "match" => leaf::matching(body),
+        "match" => leaf::match_query(body),
         "match_phrase" => leaf::phrase(body),
         "multi_match" => leaf::multi_match(body, scope),
         "term" => leaf::term(body, scope),
@@ -39,14 +39,14 @@ fn nested(value: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query
         "ids" => leaf::ids(body, scope),
         _ => invalid(format!(
             "unknown query [{}]; supported are {SERVED}",
-            shown(kind)
+            shorten_and_escape(kind)
         )),
     }
 }
 
 /// Parses one query or a list of them.
 fn several(value: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Vec<Query>> {
-    let queries = list(value).iter();
+    let queries = as_list(value).iter();
     queries
         .map(|value| nested(value, scope, depth + 1))
         .collect()
@@ -54,19 +54,19 @@ fn several(value: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Vec<
 
 /// Returns `query` with its scores multiplied by the `boost` field of `object`, which defaults to 1. Fails if `boost`
 /// is not a number.
-pub fn boosted(query: Query, object: RequestObject) -> Parsed<Query> {
+pub fn apply_boost(query: Query, object: RequestObject) -> Parsed<Query> {
     let by = object.float("boost")?;
-    Ok(weighted(query, by.map_or(1.0, |by| by as f32)))
+    Ok(scale_scores(query, by.map_or(1.0, |by| by as f32)))
 }
 
-/// Multiplies the scores of a query by `by`.
-pub fn weighted(query: Query, by: f32) -> Query {
+/// Multiplies the scores of a query by `factor`.
+pub fn scale_scores(query: Query, factor: f32) -> Query {
     // A weight of exactly 1 is the default and changes nothing.
-    if by.to_bits() == 1.0_f32.to_bits() {
+    if factor.to_bits() == 1.0_f32.to_bits() {
         return query;
     }
     let query = Box::new(query);
-    Query::Boosted { query, by }
+    Query::Boosted { query, by: factor }
 }
 
 fn boolean(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
@@ -80,7 +80,7 @@ fn boolean(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query
     let (should, must_not) = (clauses("should")?, clauses("must_not")?);
     let default = usize::from(must.is_empty() && filter.is_empty() && !should.is_empty());
     let wanted = object.get("minimum_should_match");
-    let at_least = at_least(wanted, should.len(), default)?;
+    let at_least = minimum_should_match(wanted, should.len(), default)?;
     let all = [&must, &filter, &should, &must_not];
     let query = if all.iter().all(|clauses| clauses.is_empty()) {
         Query::All
@@ -93,17 +93,23 @@ fn boolean(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query
             at_least,
         }
     };
-    boosted(query, object)
+    apply_boost(query, object)
 }
 
-/// Parses `minimum_should_match`, such as `2` or `"75%"`, and returns how many of `count` clauses must match. Returns
-/// `default` if `value` is `None`. A negative value such as `-1` or `"-25%"` is the number or share of clauses that
-/// need not match. Fails on any other form.
-pub fn at_least(value: Option<&Value>, count: usize, default: usize) -> Parsed<usize> {
+/// Parses `minimum_should_match`, such as `2` or `"75%"`, and returns how many of `clause_count` clauses must match.
+/// Returns `default` if `value` is `None`. A negative value such as `-1` or `"-25%"` is the number or share of clauses
+/// that need not match. Fails on any other form.
+pub fn minimum_should_match(
+    value: Option<&Value>,
+    clause_count: usize,
+    default: usize,
+) -> Parsed<usize> {
     let parsed = match value {
         None => return Ok(default),
-        Some(Value::Number(number)) => number.as_i64().map(|number| from_number(number, count)),
-        Some(Value::String(text)) => from_text(text, count),
+        Some(Value::Number(number)) => number
+            .as_i64()
+            .map(|number| from_number(number, clause_count)),
+        Some(Value::String(text)) => from_text(text, clause_count),
         Some(other) => {
             return Err(wrong_type(
                 "minimum_should_match",
@@ -112,9 +118,9 @@ pub fn at_least(value: Option<&Value>, count: usize, default: usize) -> Parsed<u
             ));
         }
     };
-    let text = || shown(&value.map_or_else(String::new, Value::to_string));
+    let text = || shorten_and_escape(&value.map_or_else(String::new, Value::to_string));
     match parsed {
-        Some(count) => Ok(count),
+        Some(clause_count) => Ok(clause_count),
         None => invalid(format!(
             "invalid [minimum_should_match] {}; examples: 2, -1, \"75%\", \"-25%\"",
             text()
@@ -155,7 +161,7 @@ fn constant(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Quer
         must_not: Vec::new(),
         at_least: 0,
     };
-    boosted(query, object)
+    apply_boost(query, object)
 }
 
 fn best(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
@@ -164,7 +170,7 @@ fn best(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
     if queries.is_empty() {
         return invalid("[dis_max] needs a query in [queries]");
     }
-    boosted(Query::Best(queries), object)
+    apply_boost(Query::Best(queries), object)
 }
 
 /// A query that matches if any of `queries` matches.

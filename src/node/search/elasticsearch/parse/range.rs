@@ -9,11 +9,11 @@ use std::ops::Bound;
 use serde_json::Value;
 
 use super::date_math::{self, Rounding};
-use super::field::{field, scalar, text_as_value, value_of};
-use super::object::{RequestObject, invalid, lists, shown};
-use super::query::{any_of, boosted};
+use super::field::{field, parse_scalar, parse_value, scalar};
+use super::object::{RequestObject, invalid, list_contains, shorten_and_escape};
+use super::query::{any_of, apply_boost};
 use super::{ParseContext, Parsed};
-use crate::node::search::{Field, Query, Scalar, limit};
+use crate::node::search::{Field, Query, Scalar, bound_value};
 
 /// The lower and the upper end of a range as written.
 pub type Ends = [Bound<Value>; 2];
@@ -27,8 +27,8 @@ enum DigitsAs {
 }
 
 /// Parses a `range` query. Fails on an invalid field, bound or format, or on two bounds for the same end.
-pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
-    let (name, value) = RequestObject::open("range", body)?.single()?;
+pub fn range(body: &Value, context: &ParseContext) -> Parsed<Query> {
+    let (name, value) = RequestObject::with_any_keys("range", body)?.single()?;
     let object = RequestObject::new("range", value, "gte, gt, lte, lt, boost, format")?;
     let end = |inner: &str, outer: &str| match (object.get(inner), object.get(outer)) {
         (None, None) => Ok(Bound::Unbounded),
@@ -40,22 +40,22 @@ pub fn range(body: &Value, scope: &ParseContext) -> Parsed<Query> {
         field: &field(name)?,
         ends: &[end("gte", "gt")?, end("lte", "lt")?],
         digits: digits_of(object.text("format")?)?,
-        now_ms: scope.now_ms,
+        now_ms: context.now_ms,
     };
-    boosted(range.query()?, object)
+    apply_boost(range.query()?, object)
 }
 
-/// Builds a range query on `field`, with the lower and upper bound in `ends`. Fails if a bound cannot be read as the
-/// field's type.
+/// Builds a query for the records whose `field` is within `bounds`. Fails if a bound cannot be read as the field's
+/// type.
 ///
 /// For dates, a four-digit number is a year, any other number is Unix time in ms, and the word `now` stands for
-/// `scope.now_ms`.
-pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query> {
+/// `context.now_ms`.
+pub fn between(field: &Field, bounds: &Ends, context: &ParseContext) -> Parsed<Query> {
     let range = WrittenRange {
         field,
-        ends,
+        ends: bounds,
         digits: DigitsAs::YearOrMillis,
-        now_ms: scope.now_ms,
+        now_ms: context.now_ms,
     };
     range.query()
 }
@@ -64,7 +64,7 @@ pub fn between(field: &Field, ends: &Ends, scope: &ParseContext) -> Parsed<Query
 /// Returns `None` if `text` is not a date or names a single instant, or if the field cannot hold dates.
 pub fn period_query(field: &Field, text: &str) -> Option<Query> {
     let has_dates = matches!(field, Field::Path(_) | Field::Timestamp | Field::Date);
-    let (first, last) = date_math::span(text).filter(|_| has_dates)?;
+    let (first, last) = date_math::parse_period(text).filter(|_| has_dates)?;
     (first < last).then(|| Query::Range {
         field: field.clone(),
         lower: Bound::Included(Scalar::Date(first)),
@@ -76,10 +76,10 @@ fn digits_of(format: Option<&str>) -> Parsed<DigitsAs> {
     const SERVED: &str = "strict_date_optional_time, date_optional_time, epoch_millis, yyyy-MM-dd, \
                           strict_date_time";
     let mut names = format.into_iter().flat_map(|format| format.split("||"));
-    match names.find(|name| !lists(SERVED, name)) {
+    match names.find(|name| !list_contains(SERVED, name)) {
         Some(name) => invalid(format!(
             "[range.format] [{}] is not supported; supported are [{SERVED}]",
-            shown(name)
+            shorten_and_escape(name)
         )),
         None if format == Some("epoch_millis") => Ok(DigitsAs::Millis),
         None => Ok(DigitsAs::YearOrMillis),
@@ -97,7 +97,7 @@ struct WrittenRange<'a> {
 impl WrittenRange<'_> {
     fn query(&self) -> Parsed<Query> {
         let is_path = matches!(self.field, Field::Path(_));
-        let mut values = self.ends.iter().filter_map(limit);
+        let mut values = self.ends.iter().filter_map(bound_value);
         let is_date = |value: &Value| value.as_str().is_some_and(date_math::is_date);
         if is_path && values.clone().any(is_date) {
             return self.read(|value, rounding| self.moment(value, rounding));
@@ -146,10 +146,10 @@ impl WrittenRange<'_> {
         match (self.field, value) {
             (Field::Timestamp | Field::Date, _) => self.moment(value, rounding),
             (Field::Path(_), Value::String(text)) => {
-                Ok(text_as_value(text).unwrap_or_else(|| Scalar::Text(text.clone())))
+                Ok(parse_scalar(text).unwrap_or_else(|| Scalar::Text(text.clone())))
             }
             (Field::Path(_), _) => scalar(value),
-            _ => value_of(self.field, value, self.now_ms),
+            _ => parse_value(self.field, value, self.now_ms),
         }
     }
 
@@ -159,11 +159,14 @@ impl WrittenRange<'_> {
             // In a JSON path, four digits are a year. In the other fields, a JSON number is a time
             // in ms.
             (_, Field::Path(_), Some(year)) if year.len() == 4 => {
-                Some(date_math::of_text(&year, self.now_ms, rounding)?)
+                Some(date_math::parse_text(&year, self.now_ms, rounding)?)
             }
             _ => None,
         };
-        let ms = ms.map_or_else(|| date_math::of_value(value, self.now_ms, rounding), Ok);
+        let ms = ms.map_or_else(
+            || date_math::parse_json_date(value, self.now_ms, rounding),
+            Ok,
+        );
         ms.map(Scalar::Date)
     }
 }

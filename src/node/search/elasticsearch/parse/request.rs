@@ -52,7 +52,7 @@ pub struct SearchRequest {
 
 impl SearchRequest {
     /// Returns the limit up to which the search counts its total hits exactly. `None` if counting is turned off.
-    pub fn count_to(&self) -> Option<u64> {
+    pub fn exact_count_limit(&self) -> Option<u64> {
         match self.search_query.count_to {
             0 => None,
             u64::MAX => Some(u64::MAX),
@@ -62,10 +62,9 @@ impl SearchRequest {
     }
 }
 
-/// Parses `line`, the URL query string of a `_search` request. Fails if a parameter is unknown or the string is too
-/// long.
-pub fn search_params(line: &str) -> Parsed<Params> {
-    Params::read(line, &[OPTIONS, HINTS, TOPICS])
+/// Parses the URL query string of a `_search` request. Fails if a parameter is unknown or the string is too long.
+pub fn search_params(query_string: &str) -> Parsed<Params> {
+    Params::parse(query_string, &[OPTIONS, HINTS, TOPICS])
 }
 
 /// Parses a `_search` request. URL parameters override the keys of `body`, which is null if the request has no body.
@@ -86,7 +85,7 @@ pub fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<Sear
         query,
         top: window(from, size)?,
         sort: match (params.get("sort"), object.get("sort")) {
-            (Some(line), _) => sort::line(line)?,
+            (Some(line), _) => sort::parse_sort_param(line)?,
             (None, Some(value)) => sort::sort(value)?,
             (None, None) => Vec::new(),
         },
@@ -108,13 +107,15 @@ pub fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<Sear
 fn check_options(object: RequestObject, params: &Params) -> Parsed<()> {
     for key in ["explain", "version", "profile"] {
         if object.flag(key)? == Some(true) {
-            return Err(ErrorResponse::argument(format!("[{key}] is not supported")));
+            return Err(ErrorResponse::illegal_argument(format!(
+                "[{key}] is not supported"
+            )));
         }
     }
     object.flag("track_scores")?;
     match params.get("search_type") {
         None | Some("query_then_fetch") => Ok(()),
-        Some(_) => Err(ErrorResponse::argument(
+        Some(_) => Err(ErrorResponse::illegal_argument(
             "[search_type] must be [query_then_fetch]",
         )),
     }
@@ -123,7 +124,7 @@ fn check_options(object: RequestObject, params: &Params) -> Parsed<()> {
 fn window(from: usize, size: usize) -> Parsed<usize> {
     match from.saturating_add(size) {
         window if window <= MAX_WINDOW => Ok(window),
-        window => Err(ErrorResponse::argument(format!(
+        window => Err(ErrorResponse::illegal_argument(format!(
             "Result window is too large, from + size must be less than or equal to: [{MAX_WINDOW}] \
              but was [{window}]; use a range on _offset or _timestamp instead"
         ))),
@@ -133,12 +134,12 @@ fn window(from: usize, size: usize) -> Parsed<usize> {
 fn query_of(object: RequestObject, params: &Params, now_ms: i64) -> Parsed<Query> {
     let scope = &mut ParseContext::at(now_ms);
     match (params.get("q"), object.get("query")) {
-        (Some(_), Some(_)) => Err(ErrorResponse::argument(
+        (Some(_), Some(_)) => Err(ErrorResponse::illegal_argument(
             "[q] and [query] cannot both be given",
         )),
         (Some(line), None) => {
             let (field, operator) = (params.get("df"), params.get("default_operator"));
-            lucene::line(line, field, operator, scope)
+            lucene::parse_url_query(line, field, operator, scope)
         }
         (None, Some(value)) => query(value, scope),
         (None, None) => Ok(Query::All),
@@ -181,25 +182,25 @@ fn source(object: RequestObject, params: &Params) -> Parsed<SourceFilter> {
     match params.get("_source") {
         Some("true") => Ok(SourceFilter::All),
         Some("false") => Ok(SourceFilter::Nothing),
-        Some(_) => SourceFilter::paths(params.list("_source"), excludes),
+        Some(_) => SourceFilter::from_patterns(params.list("_source"), excludes),
         None if includes.is_empty() && excludes.is_empty() => object
             .get("_source")
-            .map_or(Ok(SourceFilter::All), SourceFilter::read),
-        None => SourceFilter::paths(includes, excludes),
+            .map_or(Ok(SourceFilter::All), SourceFilter::parse),
+        None => SourceFilter::from_patterns(includes, excludes),
     }
 }
 
 fn deadline(object: RequestObject, params: &Params) -> Parsed<Duration> {
     let timeout = params.get("timeout").or(object.text("timeout")?);
-    let timeout = timeout.map(|text| date_math::length("timeout", text));
+    let timeout = timeout.map(|text| date_math::parse_duration("timeout", text));
     let timeout = timeout.transpose()?.flatten();
     Ok(timeout.map_or(DEADLINE, |timeout| timeout.min(DEADLINE)))
 }
 
-/// Parses `line`, the URL query string of a `_count` request. Fails if it is too long or has an unknown parameter.
-pub fn count_params(line: &str) -> Parsed<Params> {
+/// Parses the URL query string of a `_count` request. Fails if it is too long or has an unknown parameter.
+pub fn count_params(query_string: &str) -> Parsed<Params> {
     let known = "q, df, default_operator, preference, lenient";
-    Params::read(line, &[known, TOPICS])
+    Params::parse(query_string, &[known, TOPICS])
 }
 
 /// Parses a `_count` request. `body` is null if the request has no body. `now_ms` is the value of `now` in date

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Parsed;
 use super::field::field;
-use super::object::{RequestObject, invalid, list, shown, wrong_type};
+use super::object::{RequestObject, as_list, invalid, shorten_and_escape, wrong_type};
 use crate::node::search::{Field, Order, SortCriterion, SortKey};
 
 const MAX_KEYS: usize = 8;
@@ -12,11 +12,11 @@ const MAX_KEYS: usize = 8;
 /// Parses `sort` of the body: a name, `{"name": "desc"}`, `{"name": {"order": "desc"}}`, or a list of these.
 /// Fails on an invalid field or order, or on too many keys.
 pub fn sort(value: &Value) -> Parsed<Vec<SortCriterion>> {
-    checked(list(value).iter().map(one).collect::<Parsed<_>>()?)
+    checked(as_list(value).iter().map(one).collect::<Parsed<_>>()?)
 }
 
 /// Parses `?sort=name:desc,other`. Fails on an invalid field or order, or on too many keys.
-pub fn line(text: &str) -> Parsed<Vec<SortCriterion>> {
+pub fn parse_sort_param(text: &str) -> Parsed<Vec<SortCriterion>> {
     let key = |part: &str| match part.rsplit_once(':') {
         Some((name, order)) => by(name, Some(order)),
         None => by(part, None),
@@ -45,7 +45,7 @@ fn checked(sort: Vec<SortCriterion>) -> Parsed<Vec<SortCriterion>> {
 fn one(value: &Value) -> Parsed<SortCriterion> {
     match value {
         Value::String(name) => by(name, None),
-        Value::Object(_) => match RequestObject::open("sort", value)?.single()? {
+        Value::Object(_) => match RequestObject::with_any_keys("sort", value)?.single()? {
             (name, Value::String(order)) => by(name, Some(order)),
             (name, options) => with_options(name, options),
         },
@@ -63,7 +63,7 @@ fn with_options(name: &str, value: &Value) -> Parsed<SortCriterion> {
         }),
         Some(other) => invalid(format!(
             "[sort.missing] [{}] is not supported: records without the field come last",
-            shown(other)
+            shorten_and_escape(other)
         )),
     }
 }
@@ -74,7 +74,10 @@ fn by(name: &str, order: Option<&str>) -> Parsed<SortCriterion> {
         "_doc" | "_shard_doc" => (SortKey::Place, Order::Asc),
         name => match field(name)? {
             Field::AllText => {
-                return invalid(format!("[sort] [{}] is not a single field", shown(name)));
+                return invalid(format!(
+                    "[sort] [{}] is not a single field",
+                    shorten_and_escape(name)
+                ));
             }
             field => (SortKey::Field(field), Order::Asc),
         },
@@ -84,7 +87,7 @@ fn by(name: &str, order: Option<&str>) -> Parsed<SortCriterion> {
         Some("asc") => Order::Asc,
         Some("desc") => Order::Desc,
         Some(other) => {
-            let other = shown(other);
+            let other = shorten_and_escape(other);
             return invalid(format!(
                 "[sort] order [{other}] is neither [asc] nor [desc]"
             ));

@@ -5,7 +5,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Parsed;
-use super::object::{RequestObject, invalid, texts, wrong_type};
+use super::object::{RequestObject, invalid, string_list, wrong_type};
 
 const MAX_PATTERNS: usize = 100;
 
@@ -24,20 +24,22 @@ pub enum SourceFilter {
 impl SourceFilter {
     /// Parses the `_source` option of a search request, which selects the document fields to return. Fails on a wrong
     /// JSON type, an unknown key or too many field patterns.
-    pub fn read(value: &Value) -> Parsed<Self> {
+    pub fn parse(value: &Value) -> Parsed<Self> {
         match value {
             Value::Bool(true) => Ok(Self::All),
             Value::Bool(false) => Ok(Self::Nothing),
-            Value::String(_) | Value::Array(_) => Self::paths(texts("_source", value)?, Vec::new()),
+            Value::String(_) | Value::Array(_) => {
+                Self::from_patterns(string_list("_source", value)?, Vec::new())
+            }
             Value::Object(_) => {
                 let known = "includes, excludes, include, exclude";
                 let object = RequestObject::new("_source", value, known)?;
                 let patterns = |long: &str, short: &str| {
                     let patterns = object.get(long).or(object.get(short));
-                    patterns.map_or(Ok(Vec::new()), |patterns| texts("_source", patterns))
+                    patterns.map_or(Ok(Vec::new()), |patterns| string_list("_source", patterns))
                 };
                 let includes = patterns("includes", "include")?;
-                Self::paths(includes, patterns("excludes", "exclude")?)
+                Self::from_patterns(includes, patterns("excludes", "exclude")?)
             }
             other => Err(wrong_type(
                 "_source",
@@ -49,7 +51,7 @@ impl SourceFilter {
 
     /// Creates a filter that selects which fields of a hit's `_source` are returned. `includes` and `excludes` are
     /// patterns of field paths; if both are empty, all fields are kept. Fails on more than `MAX_PATTERNS` patterns.
-    pub fn paths(includes: Vec<String>, excludes: Vec<String>) -> Parsed<Self> {
+    pub fn from_patterns(includes: Vec<String>, excludes: Vec<String>) -> Parsed<Self> {
         if includes.len() + excludes.len() > MAX_PATTERNS {
             return invalid(format!("[_source] takes at most {MAX_PATTERNS} patterns"));
         }
@@ -115,17 +117,25 @@ impl RequestedFields<'_> {
             "" => name.to_owned(),
             path => format!("{path}.{name}"),
         };
-        if self.excludes.iter().any(|pattern| fits(pattern, &path)) {
+        if self
+            .excludes
+            .iter()
+            .any(|pattern| matches_wildcard(pattern, &path))
+        {
             return None;
         }
-        let included = included || self.includes.iter().any(|pattern| fits(pattern, &path));
+        let included = included
+            || self
+                .includes
+                .iter()
+                .any(|pattern| matches_wildcard(pattern, &path));
         let value = self.parts(&path, value, included)?;
         Some(format!("{}:{value}", Value::from(name)))
     }
 }
 
 /// Whether `text` matches a pattern in which `*` stands for any characters.
-pub fn fits(pattern: &str, text: &str) -> bool {
+pub fn matches_wildcard(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else {
         return pattern == text;
     };
@@ -155,7 +165,7 @@ mod tests {
             "user": { "name": "ann", "id": 7, "tags": [{ "a": 1, "b": 2 }] },
             "message": "hi",
         });
-        let parts = SourceFilter::read(filter)
+        let parts = SourceFilter::parse(filter)
             .unwrap()
             .apply(source.to_string());
         parts.map(|parts| serde_json::from_str(parts.get()).unwrap())
@@ -166,7 +176,9 @@ mod tests {
         let source = r#"{ "z": -943305.0469559873, "b": { "y": 1.0, "x": 1e400, "w": "\u00fc" },
             "a": [ 123456789012345678901234567890, { "c": 1, "d": 2.50 } ] }"#;
         let kept = |filter: &Value| {
-            let parts = SourceFilter::read(filter).unwrap().apply(source.to_owned());
+            let parts = SourceFilter::parse(filter)
+                .unwrap()
+                .apply(source.to_owned());
             parts.map(|parts| parts.get().to_owned()).unwrap()
         };
         assert_eq!(kept(&json!(true)), source);
@@ -212,10 +224,10 @@ mod tests {
             ("*b*", "abc"),
             ("a**c", "ac"),
         ] {
-            assert!(fits(pattern, text), "{pattern} {text}");
+            assert!(matches_wildcard(pattern, text), "{pattern} {text}");
         }
         for (pattern, text) in [("a", "ab"), ("a*c", "ab"), ("aa*aa", "aaa"), ("*b", "abc")] {
-            assert!(!fits(pattern, text), "{pattern} {text}");
+            assert!(!matches_wildcard(pattern, text), "{pattern} {text}");
         }
     }
 }

@@ -7,7 +7,7 @@ use rand::{Rng, SeedableRng};
 use serde_json::json;
 
 use super::*;
-use crate::node::search::collect::{TruncateAt, conclude, joined};
+use crate::node::search::collect::{TruncateAt, conclude, merge_results};
 use crate::node::search::results::SerializedAggregations;
 
 fn concluded(parts: Vec<SerializedAggregations>, asked: &Value) -> Result<Value, SearchError> {
@@ -61,7 +61,12 @@ impl Talk {
             talk.fixture.push(&values);
             let mut turn = talk.fixture.index.blocking_lock();
             let below = talk.fixture.below();
-            while talk.fixture.index.advance(&mut turn, below).unwrap() {}
+            while talk
+                .fixture
+                .index
+                .index_next_chunk(&mut turn, below)
+                .unwrap()
+            {}
             for word in words {
                 *talk.counts.entry(word).or_default() += 1;
             }
@@ -132,7 +137,7 @@ fn a_terms_aggregation_merged_across_nodes_reports_doc_count_error_upper_bound()
     let asked = json!({ "t": { "terms": terms } });
     let answer = || {
         let whole = part(&talk.fixture, &asked);
-        joined(vec![whole], &asked, TruncateAt::ShardSize)
+        merge_results(vec![whole], &asked, TruncateAt::ShardSize)
             .unwrap()
             .unwrap()
     };
@@ -145,7 +150,7 @@ fn a_terms_aggregation_merged_across_nodes_reports_doc_count_error_upper_bound()
     assert_eq!(buckets(&two), expected);
     // With a single node, only the final result is truncated.
     let whole = part(&talk.fixture, &asked);
-    let alone = joined(vec![whole], &asked, TruncateAt::Size)
+    let alone = merge_results(vec![whole], &asked, TruncateAt::Size)
         .unwrap()
         .unwrap();
     let alone = concluded(vec![alone], &asked).unwrap();
@@ -172,9 +177,9 @@ fn intermediate_aggregation_results_round_trip_through_messagepack() {
     let bytes = rmp_serde::to_vec(&sent).unwrap();
     let got: SerializedAggregations = rmp_serde::from_slice(&bytes).unwrap();
     assert_eq!(got, sent);
-    let opened = got.clone().open().unwrap();
+    let opened = got.clone().decode().unwrap();
     // Hash tables change their order, but not their content.
-    let again = SerializedAggregations::of(&opened).unwrap();
+    let again = SerializedAggregations::encode(&opened).unwrap();
     let answer = concluded(vec![got], &asked).unwrap();
     assert_eq!(concluded(vec![again], &asked).unwrap(), answer);
     let users = answer["c"]["value"].as_f64().unwrap();

@@ -18,7 +18,7 @@ fn on_disk(fixture: &Fixture) -> Vec<PathBuf> {
 fn is_complete(fixture: &Fixture) {
     let (start, end) = (fixture.log.log_start(), fixture.below());
     assert_eq!(fixture.count(Query::All), (end - start) as u64);
-    assert_eq!(fixture.index.indexed_to(end), end);
+    assert_eq!(fixture.index.first_unindexed_offset(end), end);
     for n in [start, start.midpoint(end), end - 1] {
         assert_eq!(fixture.find(term(path("n"), n)), [n]);
     }
@@ -37,7 +37,7 @@ fn the_search_index_writes_to_disk_only_after_enough_records_have_accumulated() 
         .index
         .splits()
         .iter()
-        .map(|split| (split.content().records, split.is_sealed()))
+        .map(|split| (split.metadata().records, split.is_on_disk()))
         .collect();
     assert_eq!(levels, [(3000, true), (20_000, true), (5000, false)]);
     assert_eq!(on_disk(&fixture).len(), 2);
@@ -72,7 +72,7 @@ fn the_search_index_merges_small_index_files_into_larger_ones() {
         .index
         .splits()
         .iter()
-        .map(|split| split.content().records)
+        .map(|split| split.metadata().records)
         .collect();
     assert_eq!(sizes, [160_000, 160_000, 20_000]);
     assert_eq!(on_disk(&fixture).len(), 3);
@@ -101,8 +101,8 @@ fn a_search_finds_only_records_below_the_high_watermark() {
     for below in [1000, 1234] {
         fixture.settle_below(below);
         assert_eq!(fixture.count(Query::All), 1000);
-        assert_eq!(fixture.index.indexed_to(2500), 1000);
-        assert_eq!(fixture.index.missing(2500), 1500);
+        assert_eq!(fixture.index.first_unindexed_offset(2500), 1000);
+        assert_eq!(fixture.index.first_gap_len(2500), 1500);
     }
     fixture.settle();
     is_complete(&fixture);
@@ -119,7 +119,7 @@ fn a_search_does_not_wait_for_a_large_backlog_of_records_to_be_indexed() {
     let stats = fixture.index.stats(below);
     assert_eq!((stats.records, stats.indexed_to, stats.lag), (0, 0, 25_000));
     // The indexing thread builds one split on disk. A search can index the rest.
-    assert!(fixture.index.advance(&mut turn, below).unwrap());
+    assert!(fixture.index.index_next_chunk(&mut turn, below).unwrap());
     assert_eq!(fixture.index.stats(below).lag, 5000);
     let over = Instant::now();
     fixture.index.catch_up(&mut turn, below, over);
@@ -207,7 +207,7 @@ fn a_search_returns_an_error_if_an_index_file_is_truncated() {
             matches!(failed, SearchError::Unreadable(_)),
             "{ending}: {failed}"
         );
-        fixture.index.mark_suspect();
+        fixture.index.request_integrity_check();
         fixture.settle();
         is_complete(&fixture);
     }
@@ -237,7 +237,7 @@ fn reopening_a_search_index_removes_half_written_files_and_those_of_other_partit
         fixture.home().join("other"),
     );
     let mut turn = other.blocking_lock();
-    other.advance(&mut turn, fixture.below()).unwrap();
+    other.index_next_chunk(&mut turn, fixture.below()).unwrap();
     drop(turn);
     let foreign = fs::read_dir(fixture.home().join("other"))
         .unwrap()
@@ -261,7 +261,11 @@ fn a_restart_deletes_index_files_left_over_from_a_merge() {
     let mut fixture = Fixture::new();
     fixture.push_many(160_000);
     let mut turn = fixture.index.blocking_lock();
-    while fixture.index.advance(&mut turn, fixture.below()).unwrap() {}
+    while fixture
+        .index
+        .index_next_chunk(&mut turn, fixture.below())
+        .unwrap()
+    {}
     drop(turn);
     let aside = fixture.directory.path().join("aside");
     let small = on_disk(&fixture);
@@ -273,7 +277,7 @@ fn a_restart_deletes_index_files_left_over_from_a_merge() {
         let file = file.unwrap().path();
         fs::copy(&file, copy.join(file.file_name().unwrap())).unwrap();
     }
-    while fixture.index.tidy().unwrap() {}
+    while fixture.index.merge_splits().unwrap() {}
     fs::rename(&copy, &small[2]).unwrap();
     assert_eq!(on_disk(&fixture).len(), 2);
     fixture.restart();
@@ -353,7 +357,7 @@ fn a_search_does_not_return_records_removed_by_compaction() {
         assert_eq!(fixture.count(Query::All), 3_000 + 15_000);
         assert_eq!(fixture.find(term(path("n"), 10_007)), [0_i64; 0]);
         assert_eq!(fixture.find(term(path("n"), 10_010)), [10_010]);
-        assert_eq!(fixture.index.missing(fixture.below()), 0);
+        assert_eq!(fixture.index.first_gap_len(fixture.below()), 0);
     };
     is_complete(&fixture);
     fixture.restart();
@@ -403,7 +407,7 @@ fn a_deleted_subdirectory_of_the_search_index_is_rebuilt_after_a_restart() {
     fixture.restart();
     let mut turn = fixture.index.blocking_lock();
     fixture.index.prepare(&mut turn, fixture.below());
-    assert_eq!(fixture.index.indexed_to(fixture.below()), 0);
+    assert_eq!(fixture.index.first_unindexed_offset(fixture.below()), 0);
     assert_eq!(fixture.count(Query::All), 40_000);
     drop(turn);
     fixture.settle();

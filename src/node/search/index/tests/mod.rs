@@ -51,7 +51,7 @@ impl Fixture {
         let directory = tempfile::tempdir_in("/dev/shm");
         let directory = directory.unwrap_or_else(|_| tempfile::tempdir().unwrap());
         let (storage, _) = Storage::open(directory.path(), OPTIONS).unwrap();
-        let log = storage.group(group(), LogKind::Records).unwrap();
+        let log = storage.open_log(group(), LogKind::Records).unwrap();
         Self {
             index: index(group(), &log, home(&directory)),
             directory,
@@ -129,8 +129,8 @@ impl Fixture {
 
     fn settle_below(&self, below: i64) {
         let mut turn = self.index.blocking_lock();
-        while self.index.advance(&mut turn, below).unwrap() {}
-        while self.index.tidy().unwrap() {}
+        while self.index.index_next_chunk(&mut turn, below).unwrap() {}
+        while self.index.merge_splits().unwrap() {}
     }
 
     fn ask(&self, question: &SearchQuery) -> Result<PartitionHits, SearchError> {

@@ -93,7 +93,7 @@ fn a_search_does_not_return_records_of_aborted_transactions() {
     aborted.push(1000, Some(b"aborted"), Some(b"x"), &[]);
     let aborted = aborted.build();
     let header = BatchHeader::parse(&aborted).unwrap();
-    producers.note(&BatchKey::of(&header).unwrap(), 0);
+    producers.record_batch(&BatchKey::from_header(&header).unwrap(), 0);
     producers.open_transaction(7, 0);
     producers.end_transaction(&marker, 2);
 
@@ -105,7 +105,7 @@ fn a_search_does_not_return_records_of_aborted_transactions() {
     fixture.settle();
     assert_eq!(fixture.find(term(Field::Key, "aborted")), [0_i64; 0]);
     assert_eq!(fixture.find(Query::Exists { field: Field::Key }), [1]);
-    assert_eq!(fixture.index.missing(fixture.below()), 0);
+    assert_eq!(fixture.index.first_gap_len(fixture.below()), 0);
     let documents = fixture.read(&[0, 1, 2]);
     assert_eq!(documents.len(), 1);
 }
@@ -167,7 +167,7 @@ fn records_are_searchable_with_every_compression_codec() {
         fixture.find(any_of(Field::AllText, "packed")),
         (0..10).collect::<Vec<_>>()
     );
-    assert_eq!(fixture.index.indexed_to(fixture.below()), 11);
+    assert_eq!(fixture.index.first_unindexed_offset(fixture.below()), 11);
     fixture.push(&["after"]);
     fixture.settle();
     assert_eq!(fixture.find(any_of(Field::AllText, "after")), [11]);
@@ -181,17 +181,17 @@ fn the_search_index_skips_a_batch_that_cannot_be_decompressed() {
     let mut bytes = bytes::BytesMut::from(&batch.build()[..]);
     let last = bytes.len() - 12;
     bytes[last] ^= 0xff;
-    crate::protocol::records::seal(&mut bytes);
+    crate::protocol::records::write_checksum(&mut bytes);
     fixture.append(bytes.freeze());
     fixture.push(&["kept"]);
     fixture.settle();
     assert_eq!(fixture.find(Query::All), [1]);
-    assert_eq!(fixture.index.indexed_to(2), 2);
+    assert_eq!(fixture.index.first_unindexed_offset(2), 2);
     let unread: u64 = fixture
         .index
         .splits()
         .iter()
-        .map(|split| split.content().unread)
+        .map(|split| split.metadata().unread)
         .sum();
     assert_eq!(unread, 1);
 }

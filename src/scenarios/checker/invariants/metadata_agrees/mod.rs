@@ -17,12 +17,15 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     impossible_states(facts.history, findings);
     invented_partitions(facts.history, findings);
     let Some(last) = last_responses(facts) else {
-        return findings
-            .missing_evidence(|| String::from("no node was asked for metadata after healing"));
+        return findings.record_missing_evidence(|| {
+            String::from("no node was asked for metadata after healing")
+        });
     };
     for node in &facts.history.header.nodes {
         if !last.contains_key(node) {
-            findings.missing_evidence(|| format!("{node} was not asked for metadata at the end"));
+            findings.record_missing_evidence(|| {
+                format!("{node} was not asked for metadata at the end")
+            });
         }
     }
     invented_epochs(facts.history, findings);
@@ -80,7 +83,7 @@ fn impossible_states(history: &History, findings: &mut ViolationLog<'_>) {
         };
         let mut responses = history.metadata_of(partition);
         if let Some((response, seen)) = responses.find(|(_, seen)| !is_possible(seen)) {
-            findings.broken(ViolationLocation::partition(partition), |name| {
+            findings.record_violation(ViolationLocation::partition(partition), |name| {
                 let (node, at, state) = (response.node, response.at, of_partition(seen));
                 format!("{node} described {name} at {at} in a state that it cannot have: {state}")
             });
@@ -99,7 +102,7 @@ fn invented_partitions(history: &History, findings: &mut ViolationLog<'_>) {
         })
     });
     if let Some((MetadataSeen { node, at, .. }, topic, index)) = invented {
-        findings.broken(ViolationLocation::default(), |_| {
+        findings.record_violation(ViolationLocation::default(), |_| {
             format!("{node} listed {topic}-{index} at {at}, which never existed")
         });
     }
@@ -131,7 +134,7 @@ fn complete(facts: &HistoryIndex<'_>, seen: &MetadataSeen, findings: &mut Violat
             .iter()
             .find(|reported| reported.name == topic.name);
         let Some(reported) = reported.filter(|reported| reported.error == 0) else {
-            findings.broken(ViolationLocation::default(), |_| {
+            findings.record_violation(ViolationLocation::default(), |_| {
                 format!(
                     "{} does not know the topic {} at the end",
                     seen.node, topic.name
@@ -140,7 +143,7 @@ fn complete(facts: &HistoryIndex<'_>, seen: &MetadataSeen, findings: &mut Violat
             continue;
         };
         if reported.partitions.len() != topic.partitions.len() {
-            findings.broken(ViolationLocation::default(), |_| {
+            findings.record_violation(ViolationLocation::default(), |_| {
                 format!(
                     "{} lists {} partitions of {}, which has {}",
                     seen.node,
@@ -154,7 +157,7 @@ fn complete(facts: &HistoryIndex<'_>, seen: &MetadataSeen, findings: &mut Violat
     let listed: BTreeSet<NodeId> = seen.brokers.iter().copied().collect();
     let nodes = facts.history.header.nodes.iter();
     for node in nodes.filter(|node| !listed.contains(node)) {
-        findings.broken(ViolationLocation::default(), |_| {
+        findings.record_violation(ViolationLocation::default(), |_| {
             format!("{} does not list {node} as a broker at the end", seen.node)
         });
     }
@@ -190,7 +193,7 @@ fn usable(history: &History, response: &MetadataSeen, findings: &mut ViolationLo
             None if is_healthy => continue,
             None => String::from("it needs a leader, and all replicas in sync"),
         };
-        findings.broken(ViolationLocation::partition(partition), |name| {
+        findings.record_violation(ViolationLocation::partition(partition), |name| {
             let (node, state) = (response.node, of_partition(seen));
             format!("at the end, {node} describes {name} as {state}, but {but}")
         });
@@ -214,7 +217,7 @@ fn invented_epochs(history: &History, findings: &mut ViolationLog<'_>) {
             .collect();
         let highest = last.into_values().max().unwrap_or_default();
         if let Some((response, seen)) = led.iter().find(|(_, seen)| seen.epoch > highest) {
-            findings.broken(ViolationLocation::partition(partition), |name| {
+            findings.record_violation(ViolationLocation::partition(partition), |name| {
                 let (node, epoch, at) = (response.node, seen.epoch, response.at);
                 format!(
                     "{node} reported epoch {epoch} of {name} at {at}, but the last one is {highest}"
@@ -233,7 +236,7 @@ fn repetitions(history: &History, findings: &mut ViolationLog<'_>) {
             || topics.any(|topic| has_repetition(topic.partitions.iter().map(|one| one.partition)))
     };
     if let Some(seen) = history.metadata.iter().find(repeats) {
-        findings.broken(ViolationLocation::default(), |_| {
+        findings.record_violation(ViolationLocation::default(), |_| {
             format!(
                 "{} listed a broker, a topic or a partition twice at {}",
                 seen.node, seen.at
@@ -249,7 +252,7 @@ fn has_repetition<T: Ord>(all: impl IntoIterator<Item = T>) -> bool {
 
 fn compare(first: &MetadataSeen, other: &MetadataSeen, findings: &mut ViolationLog<'_>) {
     if sorted(&first.brokers) != sorted(&other.brokers) {
-        findings.broken(ViolationLocation::default(), |_| {
+        findings.record_violation(ViolationLocation::default(), |_| {
             format!(
                 "{} and {} list different brokers at the end",
                 first.node, other.node
@@ -273,7 +276,7 @@ fn compare(first: &MetadataSeen, other: &MetadataSeen, findings: &mut ViolationL
             let [one, two] = values;
             if one != two {
                 let (first, other) = (first.node, other.node);
-                findings.broken(ViolationLocation::default(), |_| {
+                findings.record_violation(ViolationLocation::default(), |_| {
                     format!(
                         "the metadata of {key} differs: {first} returned {one}, {other} returned \
                          {two}"

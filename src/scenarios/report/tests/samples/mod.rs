@@ -118,7 +118,8 @@ impl SampleRun {
         Header {
             engine: None,
             limits: Some(
-                catalog::leader_failover::SCENARIO.limits(&Engine::Own, std::time::Duration::ZERO),
+                catalog::leader_failover::SCENARIO
+                    .gap_limits(&Engine::Own, std::time::Duration::ZERO),
             ),
             version: VERSION,
             scenario: self.scenario.to_owned(),
@@ -134,7 +135,7 @@ impl SampleRun {
                 pair("topic", self.topic),
             ],
             skipped: skipped.into(),
-            minimum: MinimumEvidence::faults(1).with_leader_change(),
+            minimum: MinimumEvidence::with_faults(1).with_leader_change(),
         }
     }
 }

@@ -84,11 +84,11 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<()> 
     let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, route.kafka_port)).await?;
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
-    let (mut first, mut unasked) = ([0], [0]);
+    let (mut first, mut from_node) = ([0], [0]);
     tokio::select! {
         peeked = client.peek(&mut first) => peeked?,
         // The node has exited, or has closed the idle connection.
-        closed = node.peek(&mut unasked) => return closed.map(drop),
+        closed = node.peek(&mut from_node) => return closed.map(drop),
     };
     if first == [TLS_HANDSHAKE] {
         route.note_unread();
@@ -151,7 +151,7 @@ impl ClientConnection {
                 bytes.clear();
             } else if let Some((api, frame::Request { head, mut body, .. })) = self.decode(&bytes) {
                 if !requests.stays_open_during(self.hold(api, &body)).await {
-                    drop(self.observer.request(body));
+                    drop(self.observer.record_request(body));
                     break;
                 }
                 let is_limited = rewrite::limit_fetch(&mut body);
@@ -168,7 +168,7 @@ impl ClientConnection {
                     None if is_limited => bytes = self.encode(api, head, &body)?,
                     None => {}
                 }
-                let observed = self.observer.request(body);
+                let observed = self.observer.record_request(body);
                 pending = Some(PendingRequest {
                     api,
                     head,
@@ -188,7 +188,7 @@ impl ClientConnection {
             }
             node.write_all(&bytes).await?;
         }
-        self.observer.closed_by_client();
+        self.observer.record_client_close();
         Ok(())
     }
 
@@ -203,7 +203,7 @@ impl ClientConnection {
     fn refuse_new_api_versions(&self, bytes: &Bytes) -> Option<PendingRequest<'_>> {
         let (head, api) = (frame::peek(&bytes[LENGTH..]).ok()?, ApiKey::ApiVersions);
         let is_too_new =
-            head.api_key == api as i16 && head.api_version > rewrite::last_version(head.api_key);
+            head.api_key == api as i16 && head.api_version > rewrite::max_version(head.api_key);
         is_too_new.then(|| PendingRequest {
             api,
             // The response has version 0 (KIP-511).
@@ -211,7 +211,9 @@ impl ClientConnection {
                 api_version: 0,
                 ..head
             },
-            observed: self.observer.request(ApiVersionsRequest::default().into()),
+            observed: self
+                .observer
+                .record_request(ApiVersionsRequest::default().into()),
             rejection: Some(Rejection::Whole(rewrite::unsupported_api_versions())),
         })
     }
@@ -220,7 +222,7 @@ impl ClientConnection {
         let head = frame::peek(&bytes[LENGTH..]).ok()?;
         let api = rewrite::decoded_api(head.api_key)?;
         let request = frame::decode_request(bytes.slice(LENGTH..)).ok();
-        let request = request.filter(|_| head.api_version <= rewrite::last_version(head.api_key));
+        let request = request.filter(|_| head.api_version <= rewrite::max_version(head.api_key));
         if request.is_none() && !self.has_unread.swap(true, Ordering::Relaxed) {
             self.route.note_unread();
         }
@@ -288,11 +290,11 @@ impl ClientConnection {
             }
         };
         changed |= self.fails(api, &mut response);
-        changed |= rewrite::advertise(&mut response, &self.route.listener);
+        changed |= rewrite::advertise_relays(&mut response, &self.route.listener);
         if self.loses(api, &response) {
             return Err(reset());
         }
-        observed.answered(&response, positions);
+        observed.record_response(&response, positions);
         let is_success = result_codes(&response)
             .iter()
             .any(|result| result.code == 0);
@@ -348,7 +350,7 @@ impl ClientConnection {
                 filter.count == Some(*used)
             });
             used_up
-                .inspect(|used| self.route.recorder.lock().note_used_fault(used.id))
+                .inspect(|used| self.route.recorder.lock().record_exhausted_fault(used.id))
                 .count()
                 > 0
         });
@@ -371,7 +373,7 @@ impl ClientConnection {
             && fault
                 .client
                 .as_ref()
-                .is_none_or(|name| self.observer.is_named(name))
+                .is_none_or(|name| self.observer.matches_name(name))
     }
 
     fn has(&self, effect: &ClientEffect) -> bool {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::Occur;
 use crate::node::search::elasticsearch::error::ErrorResponse;
 use crate::node::search::elasticsearch::parse::Parsed;
-use crate::node::search::elasticsearch::parse::object::{invalid, shown};
+use crate::node::search::elasticsearch::parse::object::{invalid, shorten_and_escape};
 use crate::node::search::elasticsearch::parse::range::Ends;
 
 /// Characters that end a field name, besides whitespace.
@@ -113,7 +113,7 @@ impl<'t> Cursor<'t> {
     pub fn word(&mut self, expected: &str) -> Parsed<Word<'t>> {
         self.rest = self.rest.trim_start();
         match word_length(self.rest, WORD_ENDS) {
-            0 => Err(self.expected(expected)),
+            0 => Err(self.syntax_error(expected)),
             length => Ok(Word(self.advance(length))),
         }
     }
@@ -134,7 +134,7 @@ impl<'t> Cursor<'t> {
     fn delimited(&mut self, delimiter: char) -> Parsed<&'t str> {
         let inside = &self.rest[delimiter.len_utf8()..];
         let Some((end, _)) = unescaped_chars(inside).find(|(_, c)| *c == delimiter) else {
-            return Err(self.expected(&format!("a closing [{delimiter}]")));
+            return Err(self.syntax_error(&format!("a closing [{delimiter}]")));
         };
         self.rest = &inside[end + delimiter.len_utf8()..];
         Ok(&inside[..end])
@@ -158,7 +158,7 @@ impl<'t> Cursor<'t> {
                 self.advance(length);
                 Ok(Some(number))
             }
-            _ => Err(self.expected(&format!("a number ({what})"))),
+            _ => Err(self.syntax_error(&format!("a number ({what})"))),
         }
     }
 
@@ -168,7 +168,7 @@ impl<'t> Cursor<'t> {
         let lower = self.bracket("[", "{")?;
         let from = self.end()?;
         if !self.take_keyword("TO") {
-            return Err(self.expected("TO"));
+            return Err(self.syntax_error("TO"));
         }
         let to = self.end()?;
         let upper = self.bracket("]", "}")?;
@@ -181,7 +181,7 @@ impl<'t> Cursor<'t> {
         } else if self.take(excluded) {
             Ok(Bound::Excluded)
         } else {
-            Err(self.expected(&format!("[{included}] or [{excluded}]")))
+            Err(self.syntax_error(&format!("[{included}] or [{excluded}]")))
         }
     }
 
@@ -191,7 +191,7 @@ impl<'t> Cursor<'t> {
         }
         let ends = |c: char| c.is_whitespace() || matches!(c, ']' | '}');
         match self.rest.find(ends).unwrap_or(self.rest.len()) {
-            0 => Err(self.expected("a value")),
+            0 => Err(self.syntax_error("a value")),
             length => Ok(unescaped(self.advance(length))),
         }
     }
@@ -208,7 +208,7 @@ impl<'t> Cursor<'t> {
         } else {
             Bound::Excluded
         };
-        let limit = end(self.word("a value")?.plain()?, kind);
+        let limit = end(self.word("a value")?.literal_text()?, kind);
         Ok(if is_lower {
             [limit, Bound::Unbounded]
         } else {
@@ -216,19 +216,20 @@ impl<'t> Cursor<'t> {
         })
     }
 
-    /// A syntax error that says that `what` should come next.
-    pub fn expected(&self, what: &str) -> ErrorResponse {
-        let place = match shown(self.rest) {
+    /// Builds a syntax error that says that `expected_text` should come next.
+    pub fn syntax_error(&self, expected_text: &str) -> ErrorResponse {
+        let place = match shorten_and_escape(self.rest) {
             rest if rest.is_empty() => "the end".to_owned(),
             rest => format!("[{rest}]"),
         };
-        let reason = format!("failed to parse the query string: {what} is missing before {place}");
+        let reason =
+            format!("failed to parse the query string: {expected_text} is missing before {place}");
         ErrorResponse::parsing(reason)
     }
 
     /// A syntax error that quotes the unparsed text.
-    pub fn unexpected(&self) -> ErrorResponse {
-        let rest = shown(self.rest);
+    pub fn unexpected_input(&self) -> ErrorResponse {
+        let rest = shorten_and_escape(self.rest);
         ErrorResponse::parsing(format!(
             "failed to parse the query string: unexpected [{rest}] (escape reserved \
              characters with \\)"
@@ -277,7 +278,7 @@ fn unescaped(raw: &str) -> String {
 
 impl Word<'_> {
     /// The word without its escapes; an error if the word is an operator such as `AND`.
-    pub fn plain(&self) -> Parsed<String> {
+    pub fn literal_text(&self) -> Parsed<String> {
         match self.0 {
             "AND" | "OR" | "NOT" | "&&" | "||" => invalid(format!(
                 "failed to parse the query string: [{}] is an operator, a word is expected",
@@ -299,11 +300,11 @@ impl Word<'_> {
     /// The unescaped text before a final `*`. `None` unless that `*` is the word's only wildcard.
     pub fn prefix(&self) -> Option<String> {
         let before = self.0.strip_suffix('*')?;
-        (self.wildcards() == 1 && !before.ends_with('\\')).then(|| unescaped(before))
+        (self.wildcard_count() == 1 && !before.ends_with('\\')).then(|| unescaped(before))
     }
 
     /// The number of `*` and `?` that are not escaped.
-    pub fn wildcards(&self) -> usize {
+    pub fn wildcard_count(&self) -> usize {
         let chars = unescaped_chars(self.0);
         chars.filter(|(_, c)| matches!(c, '*' | '?')).count()
     }

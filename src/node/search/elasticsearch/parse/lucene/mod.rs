@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use self::cursor::{Conjunction, Cursor, Word};
 use super::field::{field, weighted_field};
-use super::leaf::{self, has_field, in_field, phrase_query, words};
-use super::object::{RequestObject, invalid, shown, texts};
-use super::query::{any_of, at_least, boosted, weighted};
+use super::leaf::{self, has_field, parse_operator, phrase_query, words_query};
+use super::object::{RequestObject, invalid, shorten_and_escape, string_list};
+use super::query::{any_of, apply_boost, minimum_should_match, scale_scores};
 use super::range::between;
 use super::{ParseContext, Parsed};
 use crate::node::search::{Field, Operator, Query, Scalar};
@@ -27,7 +27,7 @@ type Fields = [(Field, f32)];
 /// Parses an Elasticsearch `query_string` query (Lucene syntax). `depth` is how deeply it is nested in other queries.
 /// Fails on a syntax error or an invalid field or option, or if the query is too long, is nested too deeply or has too
 /// many clauses.
-pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Parsed<Query> {
+pub fn query_string(body: &Value, context: &mut ParseContext, depth: usize) -> Parsed<Query> {
     const KNOWN: &str = "query, default_field, fields, default_operator, minimum_should_match, \
                          boost, lenient";
     let object = RequestObject::new("query_string", body, KNOWN)?;
@@ -39,36 +39,36 @@ pub fn query_string(body: &Value, scope: &mut ParseContext, depth: usize) -> Par
         }
         (Some(name), None) => vec![weighted_field(name)?],
         (None, Some(names)) => {
-            let names = texts("query_string.fields", names)?;
+            let names = string_list("query_string.fields", names)?;
             let fields = names.iter().map(|name| weighted_field(name));
             fields.collect::<Parsed<_>>()?
         }
         (None, None) => vec![(Field::AllText, 1.0)],
     };
     let reader = QueryStringParser {
-        operator: words(object.text("default_operator")?)?,
+        operator: parse_operator(object.text("default_operator")?)?,
         at_least: object.get("minimum_should_match"),
-        scope,
+        scope: context,
     };
-    boosted(reader.read(text, &fields, depth)?, object)
+    apply_boost(reader.read(text, &fields, depth)?, object)
 }
 
 /// Parses `text`, the Lucene query in the URL parameter `q`. `default_field` and `operator` are the URL parameters `df`
 /// and `default_operator`, if given.
 ///
 /// Fails on a syntax error, or an invalid field or operator. Also fails if the query is too long or too deeply nested,
-/// or if the request has too many clauses, which `scope` counts.
-pub fn line(
+/// or if the request has too many clauses, which `context` counts.
+pub fn parse_url_query(
     text: &str,
     default_field: Option<&str>,
     operator: Option<&str>,
-    scope: &mut ParseContext,
+    context: &mut ParseContext,
 ) -> Parsed<Query> {
     let fields = [default_field.map_or(Ok((Field::AllText, 1.0)), weighted_field)?];
     let reader = QueryStringParser {
-        operator: words(operator)?,
+        operator: parse_operator(operator)?,
         at_least: None,
-        scope,
+        scope: context,
     };
     reader.read(text, &fields, 1)
 }
@@ -96,7 +96,7 @@ impl QueryStringParser<'_, '_> {
         if cursor.is_at_end() {
             Ok(query)
         } else {
-            Err(cursor.unexpected())
+            Err(cursor.unexpected_input())
         }
     }
 
@@ -111,7 +111,7 @@ impl QueryStringParser<'_, '_> {
             let prefix = cursor.occur();
             if matches!(cursor.peek(), None | Some(')')) {
                 if conjunction.is_some() || prefix.is_some() {
-                    return Err(cursor.expected("a word"));
+                    return Err(cursor.syntax_error("a word"));
                 }
                 return self.combined(clauses);
             }
@@ -149,7 +149,8 @@ impl QueryStringParser<'_, '_> {
             // All clauses are exclusions: match every other record.
             must.push(Query::All);
         }
-        let at_least = at_least(self.at_least, should.len(), usize::from(must.is_empty()))?;
+        let at_least =
+            minimum_should_match(self.at_least, should.len(), usize::from(must.is_empty()))?;
         Ok(Query::Bool {
             must,
             filter: Vec::new(),
@@ -164,12 +165,12 @@ impl QueryStringParser<'_, '_> {
         let query = match cursor.field() {
             None => self.value(cursor, fields, depth)?,
             Some(name) if name == "_exists_" => {
-                has_field(field(&cursor.word("a field's name")?.plain()?)?)
+                has_field(field(&cursor.word("a field's name")?.literal_text()?)?)
             }
             Some(name) if name == "*" && cursor.take("*") => Query::All,
             Some(name) => self.value(cursor, &[(field(&name)?, 1.0)], depth)?,
         };
-        Ok(weighted(query, cursor.boost()?.unwrap_or(1.0)))
+        Ok(scale_scores(query, cursor.boost()?.unwrap_or(1.0)))
     }
 
     fn value(&mut self, cursor: &mut Cursor, fields: &Fields, depth: usize) -> Parsed<Query> {
@@ -180,7 +181,7 @@ impl QueryStringParser<'_, '_> {
                 if cursor.take(")") {
                     Ok(query)
                 } else {
-                    Err(cursor.expected("[)]"))
+                    Err(cursor.syntax_error("[)]"))
                 }
             }
             Some('"') => {
@@ -214,7 +215,7 @@ impl QueryStringParser<'_, '_> {
 fn in_each(fields: &Fields, query: impl Fn(&Field) -> Parsed<Query>) -> Parsed<Query> {
     let each = fields
         .iter()
-        .map(|(field, weight)| Ok(weighted(query(field)?, *weight)));
+        .map(|(field, weight)| Ok(scale_scores(query(field)?, *weight)));
     let queries = each.collect::<Parsed<Vec<_>>>()?;
     Ok(match queries.len() {
         0 | 1 => any_of(queries),
@@ -229,17 +230,17 @@ fn word_query(field: &Field, word: &Word) -> Parsed<Query> {
     if let Some(prefix) = word.prefix() {
         return leaf::prefix(field, prefix);
     }
-    if word.wildcards() > 0 {
+    if word.wildcard_count() > 0 {
         return leaf::wildcard(field, word.0.to_owned());
     }
     if word.is_fuzzy() {
-        let word = shown(word.0);
+        let word = shorten_and_escape(word.0);
         return invalid(format!("[{word}]: fuzzy search is not supported"));
     }
-    let text = word.plain()?;
+    let text = word.literal_text()?;
     match field {
         // The word must equal the whole value of the field.
-        Field::Keyword(_) => Ok(leaf::one_term(field, Scalar::Text(text))),
-        _ => in_field(field, text, Operator::Every),
+        Field::Keyword(_) => Ok(leaf::term_query(field, Scalar::Text(text))),
+        _ => words_query(field, text, Operator::Every),
     }
 }

@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::node::search::elasticsearch::parse::date_math::{Rounding, of_text};
+use crate::node::search::elasticsearch::parse::date_math::{Rounding, parse_text};
 
 /// The range between two dates of a field.
 fn moments(field: Field, first: &str, last: &str) -> Query {
-    let ms = |text: &str| match of_text(text, NOW, Rounding::Down) {
+    let ms = |text: &str| match parse_text(text, NOW, Rounding::Down) {
         Ok(ms) => Bound::Included(Scalar::Date(ms)),
         Err(refusal) => panic!("{text}: {refusal:?}"),
     };

@@ -20,7 +20,7 @@ fn nested(depth: usize) -> Value {
 fn line(
     text: &str,
 ) -> Result<crate::node::search::Query, crate::node::search::elasticsearch::error::ErrorResponse> {
-    lucene::line(text, None, None, &mut ParseContext::at(NOW))
+    lucene::parse_url_query(text, None, None, &mut ParseContext::at(NOW))
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn the_parser_rejects_a_query_with_too_many_clauses() {
 fn oversized_query_strings_parameters_and_wildcards_are_rejected() {
     let refused = line(&"a".repeat(17 << 10)).unwrap_err();
     assert!(refused.reason().contains("at most 16384 bytes"));
-    assert!(Params::read(&"a".repeat(65 << 10), &["a"]).is_err());
+    assert!(Params::parse(&"a".repeat(65 << 10), &["a"]).is_err());
     let wide = json!({ "wildcard": { "a": "*".repeat(1001) } });
     assert!(super::refused(&wide).contains("at most 1000 characters"));
 }

@@ -30,7 +30,7 @@ fn refused(value: &Value) -> String {
 }
 
 fn line(text: &str) -> Query {
-    super::lucene::line(text, None, None, &mut ParseContext::at(NOW))
+    super::lucene::parse_url_query(text, None, None, &mut ParseContext::at(NOW))
         .unwrap_or_else(|refusal| panic!("{text}: {refusal:?}"))
 }
 

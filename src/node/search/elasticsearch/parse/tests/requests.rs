@@ -35,7 +35,7 @@ fn an_empty_request_defaults_to_match_all_with_ten_hits() {
         (request.from, request.size, request.search_query.top),
         (0, 10, 10)
     );
-    assert_eq!(request.count_to(), Some(10_000));
+    assert_eq!(request.exact_count_limit(), Some(10_000));
     assert_eq!(request.search_query.count_to, 10_001);
     assert_eq!(request.source, SourceFilter::All);
     assert_eq!(request.deadline, Duration::from_secs(10));
@@ -49,7 +49,7 @@ fn search_options_in_the_url_override_those_in_the_request_body() {
     assert_eq!((quiet.from, quiet.size, quiet.search_query.top), (2, 5, 7));
     assert_eq!(quiet.source, SourceFilter::Nothing);
     assert_eq!(quiet.deadline, Duration::from_secs(10));
-    assert_eq!(quiet.count_to(), None);
+    assert_eq!(quiet.exact_count_limit(), None);
     let line =
         "size=3&from=1&sort=b:desc,_doc&_source=x,y&timeout=20ms&track_total_hits=true&pretty&q=";
     let loud = request(&json!({ "size": 5, "from": 2, "sort": ["a"] }), line);
@@ -65,9 +65,9 @@ fn search_options_in_the_url_override_those_in_the_request_body() {
         [by(field, Order::Desc), by(SortKey::Place, Order::Asc)]
     );
     assert_eq!(loud.deadline, Duration::from_millis(20));
-    assert_eq!(loud.count_to(), Some(u64::MAX));
+    assert_eq!(loud.exact_count_limit(), Some(u64::MAX));
     assert_eq!(
-        request(&Value::Null, "track_total_hits=7").count_to(),
+        request(&Value::Null, "track_total_hits=7").exact_count_limit(),
         Some(7)
     );
 }

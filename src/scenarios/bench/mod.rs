@@ -142,13 +142,13 @@ impl Bench {
         })
     }
 
-    /// Runs the benchmark: produces the planned records and returns the measurements. Calls `progress` with interim
+    /// Runs the benchmark: produces the planned records and returns the measurements. Calls `on_progress` with interim
     /// results. Fails if the warm-up fails, or the producer rejects a record.
     ///
     /// Dropping the future early leaves records in flight, so call only [`Bench::clean_up`] afterward.
     pub async fn run(
         &mut self,
-        mut progress: impl FnMut(Progress),
+        mut on_progress: impl FnMut(Progress),
     ) -> Result<BenchReport, BenchError> {
         let mut load = Load::new(&self.plan);
         self.warm_up(&mut load).await?;
@@ -169,7 +169,7 @@ impl Bench {
                     let partition = run.next_partition(&self.plan, freed.partition);
                     load.push(&mut self.producer, partition, at)?;
                 }
-                run.report_progress(at, &mut progress);
+                run.report_progress(at, &mut on_progress);
             }
         }
         let times = measure_disk(self.plan.disk.clone()).await;
@@ -206,7 +206,7 @@ async fn measure_disk(dir: PathBuf) -> Vec<Duration> {
 }
 
 async fn create(plan: &BenchPlan, topic: &str) -> Result<(), BenchError> {
-    let admin = bootstrap::controller(&plan.bootstrap, ADMIN_TIMEOUT).await?;
+    let admin = bootstrap::connect_to_controller(&plan.bootstrap, ADMIN_TIMEOUT).await?;
     let new = NewTopic {
         name: topic.to_owned(),
         partitions: Some(plan.partitions),
@@ -223,7 +223,7 @@ async fn delete(
     addrs: &[SocketAddr],
     topic: &str,
 ) -> Result<Result<(), CallError>, BootstrapError> {
-    let admin = bootstrap::controller(addrs, ADMIN_TIMEOUT).await?;
+    let admin = bootstrap::connect_to_controller(addrs, ADMIN_TIMEOUT).await?;
     Ok(admin.delete_topic(topic).await)
 }
 
@@ -406,92 +406,4 @@ impl BenchReport {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::*;
-    use crate::client::fake::FakeCluster;
-    use crate::client::producer::ScheduledRecords;
-    use crate::model::NodeId;
-
-    fn plan(
-        in_flight: u32,
-        batching: BatchingMode,
-        bootstrap: &[SocketAddr],
-        disk: &Path,
-    ) -> BenchPlan {
-        BenchPlan {
-            bootstrap: bootstrap.to_vec(),
-            messages: 1000,
-            size: 100,
-            in_flight,
-            acks: Acks::All,
-            partitions: 3,
-            batching,
-            disk: disk.to_owned(),
-        }
-    }
-
-    async fn run(in_flight: u32, batching: BatchingMode) -> (FakeCluster, BenchReport) {
-        let cluster = FakeCluster::start(3).await;
-        let dir = tempfile::tempdir().unwrap();
-        let plan = plan(in_flight, batching, &cluster.addrs(), dir.path());
-        let mut bench = Bench::prepare(plan).await.unwrap();
-        assert_eq!(cluster.topics().len(), 1);
-        let report = bench.run(|_| ()).await.unwrap();
-        bench.clean_up().await.unwrap();
-        assert!(cluster.topics().is_empty());
-        (cluster, report)
-    }
-
-    #[tokio::test]
-    async fn the_benchmark_sends_records_in_batches_and_reports_all_of_them_as_acked() {
-        let (_, report) = run(90, BatchingMode::Together).await;
-        assert_eq!((report.messages, report.bytes), (1000, 100_000));
-        assert_eq!((report.failed_attempts, report.given_up), (0, 0));
-        assert!(report.records_per_batch > 20.0, "{report:?}");
-        assert!(report.latency.unwrap().p50 <= report.latency.unwrap().max);
-        assert!(report.messages_per_second() > 0.0);
-        assert!(report.sync_p50.is_some());
-    }
-
-    #[test]
-    fn latency_percentiles_weight_each_batch_by_its_record_count() {
-        let mut run = BenchRun::start(&plan(1, BatchingMode::Together, &[], Path::new("")));
-        for (records, millis) in [(90, 20), (9, 300), (1, 5000)] {
-            let range = RecordRange {
-                partition: 0,
-                first: 0,
-                records,
-            };
-            run.note_ack(&Acked {
-                range,
-                base_offset: None,
-                broker: NodeId(1),
-                at: run.started + Duration::from_millis(millis),
-                due: vec![ScheduledRecords {
-                    records,
-                    at: run.started,
-                }],
-            });
-        }
-        let found = run.percentiles().unwrap();
-        let rounded = [found.p50, found.p95, found.p99].map(|time| time.as_millis());
-        assert_eq!((rounded, found.max.as_millis()), ([20, 300, 300], 5000));
-    }
-
-    #[tokio::test]
-    async fn the_benchmark_sends_one_record_per_batch_if_only_one_may_be_in_flight() {
-        let (cluster, report) = run(1, BatchingMode::Together).await;
-        assert_eq!(report.messages, 1000);
-        assert!(cluster.batches().iter().all(|records| *records == 1));
-        assert!((report.records_per_batch - 1.0).abs() < f64::EPSILON);
-    }
-
-    #[tokio::test]
-    async fn the_benchmark_sends_single_record_batches_if_set_to_one_record_per_request() {
-        let (cluster, report) = run(90, BatchingMode::OnePerRequest).await;
-        assert_eq!(report.messages, 1000);
-        assert!(cluster.batches().iter().all(|records| *records == 1));
-    }
-}
+mod tests;

@@ -1,0 +1,176 @@
+//! The conditions of a cluster that has started: its nodes know each other and serve clients.
+
+use super::agreement;
+use super::conditions::ANSWER_TIMEOUT;
+use super::scenario_run::ScenarioRun;
+use crate::client::{Connection, http};
+use crate::model::{Invariant, NodeId};
+use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::scenarios::history::TopicPartition;
+use crate::scenarios::workload::{Replica, write_probe};
+
+/// Partition 0 of the topic that [`ScenarioRun::wait_until_usable`] creates. A [`TopicPartition`] contains the
+/// topic's number in the history. This topic is not in the history, so `u32::MAX` stands for it.
+const NOT_RECORDED: TopicPartition = TopicPartition(u32::MAX, 0);
+
+impl ScenarioRun {
+    /// Waits until a new cluster is usable: its nodes list all brokers, agree on the metadata leader, serve metrics,
+    /// and replicate a record in a temporary topic.
+    ///
+    /// If one of these waits times out, records a failed check in the history and continues. Fails on any other error,
+    /// for example if the topic cannot be created.
+    pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
+        self.step("trying the new cluster");
+        self.expect_in_time(self.wait_for_brokers().await)?;
+        self.expect_in_time(self.await_metadata_leader().await)?;
+        let topic = self.create("formation", 1, &[]).await?;
+        self.expect_in_time(self.serves(&topic).await)?;
+        self.expect_in_time(self.wait_for_metrics().await)?;
+        self.expect_in_time(self.delete_topic(&topic).await)
+    }
+
+    async fn serves(&self, topic: &str) -> Result<(), ScenarioError> {
+        let view = self.wait_until_synced(topic, 1).await?;
+        let partition = view.topic(topic).and_then(|topic| topic.partition(0));
+        let partition = partition.expect("it was just seen to be in sync");
+        poll_until(
+            "a write with acks=all is acked",
+            self.progress_timeout(),
+            async || {
+                write_probe(
+                    &self.context,
+                    topic,
+                    partition.leader.ok_or("it has no leader")?,
+                )
+                .await
+            },
+        )
+        .await?;
+        let file = self.plan.engine.file();
+        let is_leader_only = file.is_some_and(|file| {
+            file.not_applicable
+                .contains_key(&Invariant::ReplicasConverge)
+        });
+        let readable = partition
+            .replicas
+            .iter()
+            .filter(|node| !is_leader_only || Some(**node) == partition.leader);
+        poll_until(
+            "replicas return the record",
+            self.progress_timeout(),
+            async || {
+                for node in readable.clone() {
+                    let replica = Replica {
+                        context: &self.context,
+                        node: *node,
+                        topic,
+                        partition: NOT_RECORDED,
+                    };
+                    let read = replica.read(0..1, self.progress_timeout()).await;
+                    let unread = read.unread.map(|why| unmet!("{node}: {why}"));
+                    unread.map_or(Ok(()), Err)?;
+                }
+                Ok(())
+            },
+        )
+        .await
+    }
+
+    /// Waits until all nodes report the same cluster id and advertise reachable broker addresses. Fails on a timeout.
+    pub async fn wait_for_addresses(&self) -> Result<(), ScenarioError> {
+        poll_until(
+            "every node lists the right addresses",
+            self.progress_timeout(),
+            async || {
+                let views = self.fetch_metadata().await?;
+                for (node, addr) in agreement::addresses_to_probe(&views, &self.context.brokers)? {
+                    let connected = Connection::open(addr, self.timeout()).await;
+                    connected.map_err(|error| {
+                        unmet!("{node} lists an address that does not work: {error}")
+                    })?;
+                }
+                Ok(())
+            },
+        )
+        .await
+    }
+
+    /// Waits until every broker lists all brokers in its Metadata response. Fails on a timeout.
+    pub async fn wait_for_brokers(&self) -> Result<(), ScenarioError> {
+        poll_until(
+            "every broker lists all brokers",
+            self.progress_timeout(),
+            async || {
+                let nodes = self.nodes();
+                for (node, view) in self.fetch_metadata().await? {
+                    let listed: Vec<_> = view.brokers.iter().map(|broker| broker.id).collect();
+                    if listed != nodes {
+                        return Err(unmet!("{node} lists {listed:?}"));
+                    }
+                }
+                Ok(())
+            },
+        )
+        .await
+    }
+
+    /// Waits until all nodes report the same leader of the metadata Raft group. Fails on a timeout.
+    ///
+    /// Reads each node's status, because the controller id in a Kafka Metadata response may name any broker (KIP-590).
+    pub async fn await_metadata_leader(&self) -> Result<(), ScenarioError> {
+        poll_until(
+            "the metadata has one leader",
+            self.progress_timeout(),
+            async || self.same_leader().await,
+        )
+        .await
+    }
+
+    /// Returns the leader of the metadata Raft group, as reported by the cluster's first node. Waits until that node
+    /// knows a leader, and fails on a timeout.
+    pub async fn metadata_leader(&self) -> Result<NodeId, ScenarioError> {
+        poll_until(
+            "the metadata has a leader",
+            self.progress_timeout(),
+            async || {
+                let nodes = self.node_statuses().await?;
+                let leader = nodes.first().and_then(|node| node.metadata.leader);
+                leader.ok_or_else(|| unmet!("the first node reports none"))
+            },
+        )
+        .await
+    }
+
+    async fn same_leader(&self) -> Result<(), Unmet> {
+        let nodes = self.node_statuses().await?;
+        let leaders = nodes.iter().map(|node| (node.node, node.metadata.leader));
+        let leaders: Vec<_> = leaders.collect();
+        let first = leaders.first().map(|(_, leader)| *leader);
+        let agree = leaders
+            .iter()
+            .all(|(_, leader)| leader.is_some() && Some(*leader) == first);
+        if agree {
+            return Ok(());
+        }
+        Err(unmet!("the nodes report {leaders:?}"))
+    }
+
+    /// Waits until every node serves `/metrics`. Fails on a timeout.
+    pub async fn wait_for_metrics(&self) -> Result<(), ScenarioError> {
+        poll_until(
+            "every metrics port answers",
+            self.progress_timeout(),
+            async || {
+                for (node, addr) in &self.cluster.metrics {
+                    let answer = http::get(*addr, "/metrics", ANSWER_TIMEOUT).await;
+                    let (code, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
+                    if code != 200 || body.is_empty() {
+                        return Err(unmet!("{node} answers {code} with {} bytes", body.len()));
+                    }
+                }
+                Ok(())
+            },
+        )
+        .await
+    }
+}

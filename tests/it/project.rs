@@ -168,6 +168,21 @@ fn neither_a_test_nor_another_project_resets_the_stored_cluster() {
 }
 
 #[test]
+fn the_reset_command_in_a_project_refuses_a_cluster_without_a_project() {
+    let user = project(ORDERS, 1);
+    user.script(&format!(
+        "CHRONIK_PROJECT=none chronik-dev up -d --nodes 1 --port-base {}",
+        base()
+    ));
+    user.expect(
+        "CHRONIK_CLUSTER=dev chronik-dev reset",
+        5,
+        "was not set up from",
+    );
+    user.script("CHRONIK_PROJECT=none chronik-dev reset --cluster dev");
+}
+
+#[test]
 fn the_reset_command_deletes_nothing_if_the_file_needs_a_setting_that_is_not_in_effect() {
     let user = project(&format!("nodes = 1\n{ORDERS}"), 1);
     user.script("chronik-dev up -d");

@@ -84,7 +84,9 @@ fn project_file(
     if spec.ephemeral {
         return Ok(own);
     }
-    if (own.is_none() || own != here) && !args.cluster.is_given() {
+    // CHRONIK_CLUSTER may be left over from an earlier `env`, so a name alone does not give the cluster to this project.
+    let is_unrelated = own.is_none() && here.is_some();
+    if is_unrelated || (here.is_none() && !args.cluster.is_given()) {
         return Err(Failure::new(
             Exit::Precondition,
             "PRECONDITION",
@@ -94,11 +96,22 @@ fn project_file(
             ),
         )
         .hint(format!(
-            "chronik-dev reset --cluster {} deletes all data of that cluster",
+            "CHRONIK_PROJECT=none chronik-dev reset --cluster {} deletes all data of that cluster",
             cluster.name
         )));
     }
-    Ok(here.or(own))
+    match here.or(own) {
+        Some(file) if !file.exists() => Err(Failure::new(
+            Exit::Precondition,
+            "PRECONDITION",
+            format!("the project file {} does not exist", file.display()),
+        )
+        .hint(format!(
+            "restore it, or remove the cluster with `chronik-dev down --wipe --cluster {}`",
+            cluster.name
+        ))),
+        file => Ok(file),
+    }
 }
 
 /// Includes the defaults, because a setting that was added to the file does not apply before the next start.

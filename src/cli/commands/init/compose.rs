@@ -332,6 +332,7 @@ fn created_by_script(script: &str) -> Vec<NewTopic> {
         .replace("\\\n", " ")
         .lines()
         .filter(|line| !line.trim_start().starts_with('#'))
+        .map(|line| line.split_once(" # ").map_or(line, |(code, _)| code))
         .collect::<Vec<_>>()
         .join("\n");
     let calls = script

@@ -12,7 +12,7 @@ use super::seed::SeedAttempt;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::target::Target;
 use crate::cli::output::outcome::{Exit, Failure};
-use crate::cli::output::render::format_count;
+
 use crate::client::admin::{
     ClusterAdmin, ClusterView, ConfigSource, NewTopic, ProducerIdentity, TopicView,
 };
@@ -25,6 +25,8 @@ use crate::supervisor::{
 
 /// The leader epoch of a new partition. After a higher one, librdkafka ignores the leaders of a topic of the same name.
 const FIRST_EPOCH: i32 = 1;
+/// How often `reset` competes with a running client that auto-creates a topic.
+const REPLACE_ATTEMPTS: usize = 50;
 const TRY_LOCK_EVERY: Duration = Duration::from_millis(10);
 
 /// The exclusive right to set up the topics of a cluster.
@@ -34,6 +36,8 @@ pub struct ProjectSetup<'a> {
     dir: ClusterDir,
     state: ProjectState,
     warnings: Vec<String>,
+    /// Only `reset` may delete topics.
+    may_delete: bool,
     _lock: File,
 }
 
@@ -65,6 +69,7 @@ impl<'a> ProjectSetup<'a> {
             target,
             dir,
             warnings: Vec::new(),
+            may_delete: false,
             _lock: lock,
         })
     }
@@ -87,6 +92,7 @@ impl<'a> ProjectSetup<'a> {
     ///
     /// Returns warnings for the user. Fails if the brokers reject a change or do not respond.
     pub async fn reset(mut self) -> Result<Vec<String>, Failure> {
+        self.may_delete = true;
         let target = &self.target;
         let had_failover = target
             .run_admin("delete the topics", async |admin| {
@@ -159,6 +165,9 @@ impl<'a> ProjectSetup<'a> {
                 admin.create_missing(topics.clone()).await
             })
             .await?;
+        if self.may_delete {
+            self.replace_auto_created(&topics).await?;
+        }
         for topic in topics.iter().filter(|_| !self.target.has_ready_topics) {
             bootstrap::wait_for_topic(&self.target.brokers, &topic.name).await;
         }
@@ -182,6 +191,35 @@ impl<'a> ProjectSetup<'a> {
         Ok(view)
     }
 
+    /// Deletes and creates again each topic that a running client has auto-created with the wrong partitions or replicas.
+    async fn replace_auto_created(&self, topics: &[NewTopic]) -> Result<(), Failure> {
+        let replace = async |admin: &ClusterAdmin| {
+            let mut has_replaced = false;
+            for wanted in topics {
+                if admin
+                    .topic(&wanted.name)
+                    .is_ok_and(|topic| !self.differences(topic).is_empty())
+                {
+                    admin.controller().await?.delete_topic(&wanted.name).await?;
+                    admin.create_missing(vec![wanted.clone()]).await?;
+                    has_replaced = true;
+                }
+            }
+            Ok(has_replaced)
+        };
+        for _ in 0..REPLACE_ATTEMPTS {
+            if !self.target.run_admin("create the topics", &replace).await? {
+                return Ok(());
+            }
+        }
+        Err(Failure::new(
+            Exit::Precondition,
+            "PRECONDITION",
+            "a running client keeps auto-creating a topic of the file",
+        )
+        .hint("close your clients"))
+    }
+
     /// `--nodes` may have made the cluster smaller than the file expects.
     fn replicas(&self, topic: &NewTopic) -> Option<u16> {
         topic
@@ -189,7 +227,8 @@ impl<'a> ProjectSetup<'a> {
             .map(|count| count.min(self.target.brokers.len() as u16))
     }
 
-    fn compare(&mut self, topic: &TopicView) {
+    /// Describes the differences from the file that only a new topic can remove.
+    fn differences(&self, topic: &TopicView) -> Vec<String> {
         let wanted = &self.project.topics[&topic.name];
         let (partitions, replicas) = (
             topic.partitions.len() as u32,
@@ -198,20 +237,20 @@ impl<'a> ProjectSetup<'a> {
                 .first()
                 .map_or(0, |first| first.replicas.len() as u16),
         );
+        let mut differences = Vec::new();
         if let Some(count) = wanted.partitions.filter(|count| *count < partitions) {
-            self.note_difference(
-                &topic.name,
-                &format!(
-                    "has {}, not {count}",
-                    format_count(partitions as u64, "partition")
-                ),
-            );
+            differences.push(format!("has {partitions} partitions, not {count}"));
         }
         if let Some(count) = self.replicas(wanted).filter(|count| *count != replicas) {
-            self.note_difference(
-                &topic.name,
-                &format!("has replication factor {replicas}, not {count}"),
-            );
+            differences.push(format!("has replication factor {replicas}, not {count}"));
+        }
+        differences
+    }
+
+    fn compare(&mut self, topic: &TopicView) {
+        let wanted = &self.project.topics[&topic.name];
+        for difference in self.differences(topic) {
+            self.note_difference(&topic.name, &difference);
         }
         if self.target.has_own_settings {
             self.warnings.extend(

@@ -148,7 +148,7 @@ impl Producer {
         match result {
             Ok(connection) => {
                 self.brokers
-                    .record_connect_result(broker, generation, Some(connection))
+                    .record_connect_result(broker, generation, Some(connection));
             }
             Err(error) => {
                 self.brokers.record_connect_result(broker, generation, None);

@@ -50,12 +50,17 @@ impl ElectionStats {
 pub struct LastCountedLeader(Option<(u64, NodeId)>);
 
 impl LastCountedLeader {
-    /// Counts a leader change in `stats` if `status` names a leader, and that leader or its term differs from the last
+    /// Counts a leader change in `elections` if `status` names a leader, and that leader or its term differs from the last
     /// one counted.
-    pub fn count_change(&mut self, status: RaftStatus, this_node: NodeId, stats: &ElectionStats) {
+    pub fn count_change(
+        &mut self,
+        status: RaftStatus,
+        this_node: NodeId,
+        elections: &ElectionStats,
+    ) {
         let Some(leader) = status.leader else { return };
         if self.0.replace((status.term, leader)) != Some((status.term, leader)) {
-            stats.led_by(leader, this_node);
+            elections.led_by(leader, this_node);
         }
     }
 }

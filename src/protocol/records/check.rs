@@ -1,6 +1,6 @@
 //! Splits bytes into batches, and validates a batch before it is appended.
 //!
-//! Nothing here decompresses or reads records; see [`super::inspect`].
+//! Nothing here decompresses or reads records; see [`super::validate_records`].
 
 use bytes::Bytes;
 

@@ -1,6 +1,6 @@
 //! Parses one record in the decompressed bytes of a batch.
 //!
-//! Records borrow their bytes and nothing is allocated. [`super::inspect`] and [`super::Records`]
+//! Records borrow their bytes and nothing is allocated. [`super::validate_records`] and [`super::Records`]
 //! use the same parser.
 
 use super::RecordError;

@@ -107,7 +107,7 @@ pub fn addresses_to_probe(
             match broker.addr {
                 Some(addr) if addr == *expected_addresses => {}
                 Some(addr) if addr.port() == expected_addresses.port() => {
-                    others.push((*node, addr))
+                    others.push((*node, addr));
                 }
                 _ => {
                     let (id, host, port) = (broker.id, &broker.host, broker.port);

@@ -127,7 +127,7 @@ impl ScenarioRun {
     }
 
     /// The current replicas of each partition of these topics. Fails if a node does not return its metadata
-    /// within [`Self::limit`].
+    /// within [`Self::progress_timeout`].
     pub async fn placements(&self, topics: &[&str]) -> Result<Vec<Placement>, ScenarioError> {
         let views = poll_until(
             "every node reports its metadata",
@@ -163,7 +163,7 @@ impl ScenarioRun {
     }
 
     /// Asks `broker` to reassign partitions to `targets`, and does not wait for the replicas to move. Fails
-    /// if a request is not accepted within [`Self::limit`].
+    /// if a request is not accepted within [`Self::progress_timeout`].
     pub async fn start_moves(
         &self,
         broker: NodeId,
@@ -179,7 +179,7 @@ impl ScenarioRun {
     }
 
     /// Waits until `broker` reports that all reassignments have finished, and that each partition in `targets` has its
-    /// target replicas, all in sync. Fails after the timeout [`Self::limit`].
+    /// target replicas, all in sync. Fails after the timeout [`Self::progress_timeout`].
     pub async fn wait_for_reassignments(
         &self,
         broker: NodeId,
@@ -205,7 +205,7 @@ impl ScenarioRun {
     }
 
     /// Asks `broker` to reassign partitions to the replicas in `targets`, then waits until the new replicas are in
-    /// sync. Fails if either step exceeds the scenario's progress timeout, [`Self::limit`].
+    /// sync. Fails if either step exceeds the scenario's progress timeout, [`Self::progress_timeout`].
     pub async fn move_replicas(
         &self,
         broker: NodeId,

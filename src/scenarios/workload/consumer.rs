@@ -19,7 +19,7 @@ use crate::scenarios::history::{AssignmentId, ClientId, Event, Read, ReadAnswer,
 /// The broker may hold a fetch for [`FetchOptions::wait`]. The client waits this much longer for
 /// the response.
 const GRACE: Duration = Duration::from_millis(400);
-/// The [`Bounds::to`] with which [`read`] returns all fetched records. No offset in a scenario is
+/// The [`Bounds::to`] with which [`decode_records`] returns all fetched records. No offset in a scenario is
 /// this high.
 const NO_END: i64 = 1 << 48;
 /// Under load these values limit a consumer to some tens of fetches a second, so that the history

@@ -34,7 +34,7 @@ pub struct SeedState {
 impl ClusterDir {
     /// Tries to take the lock that lets one command at a time set up the cluster's topics. Dropping the returned file
     /// releases the lock. Returns `None` if another process holds it. Fails on an I/O error.
-    pub fn try_lock_project(&self) -> Result<Option<File>, DirectoryError> {
+    pub fn try_lock_topic_setup(&self) -> Result<Option<File>, DirectoryError> {
         let path = self.path().join(PROJECT);
         let dir = create_private(&path)
             .and_then(|()| File::open(&path))
@@ -59,7 +59,7 @@ impl ClusterDir {
     }
 
     /// Durably and atomically stores `state`: the path of the cluster's project file, and the progress of seeding its
-    /// topics. The caller must hold the lock from [`Self::try_lock_project`]. Fails on an I/O error.
+    /// topics. The caller must hold the lock from [`Self::try_lock_topic_setup`]. Fails on an I/O error.
     pub fn save_project_state(&self, state: &ProjectState) -> Result<(), DirectoryError> {
         if self.project_state().is_ok_and(|stored| stored == *state) {
             return Ok(());

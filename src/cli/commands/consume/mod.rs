@@ -219,7 +219,7 @@ fn report(printer: &Printer, event: &ConsumerEvent) {
     match event {
         ConsumerEvent::Records { .. } => {}
         ConsumerEvent::Trouble(error) => {
-            printer.print_verbose(format!("{error}; looking up the leader"))
+            printer.print_verbose(format!("{error}; looking up the leader"));
         }
         ConsumerEvent::Skipped {
             partition,

@@ -202,13 +202,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             let (ends, mut filter) = requests.parse()?;
             // Otherwise each retry would be lost, too.
             filter.count = filter.count.or(common.lasting.is_none().then_some(1));
-            (
-                Ok(RequestedFault::Clients(
-                    ends,
-                    ClientEffect::LoseResponse(filter),
-                )),
-                common,
-            )
+            let effect = ClientEffect::LoseResponse(filter);
+            (Ok(RequestedFault::Clients(ends, effect)), common)
         }
         NetCommand::Fail {
             requests,
@@ -216,13 +211,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             common,
         } => {
             let (ends, filter) = requests.parse()?;
-            (
-                Ok(RequestedFault::Clients(
-                    ends,
-                    ClientEffect::Fail(filter, *error),
-                )),
-                common,
-            )
+            let effect = ClientEffect::Fail(filter, *error);
+            (Ok(RequestedFault::Clients(ends, effect)), common)
         }
         NetCommand::Heal { cluster } => return heal(printer, cluster),
     };

@@ -170,7 +170,7 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
                 topics.push(json!({ "name": name, "id": null, "created": false }));
             }
             Err(error) => {
-                failures.push(target.request_failure(&format!("create topic {name:?}"), &error))
+                failures.push(target.request_failure(&format!("create topic {name:?}"), &error));
             }
         }
     }

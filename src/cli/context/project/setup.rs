@@ -364,7 +364,7 @@ impl<'a> ProjectSetup<'a> {
 async fn wait_for_lock(dir: &ClusterDir) -> Result<File, DirectoryError> {
     let mut attempts = tokio::time::interval(TRY_LOCK_EVERY);
     loop {
-        if let Some(lock) = dir.try_lock_project()? {
+        if let Some(lock) = dir.try_lock_topic_setup()? {
             return Ok(lock);
         }
         attempts.tick().await;

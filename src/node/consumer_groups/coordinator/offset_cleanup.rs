@@ -120,7 +120,7 @@ impl Coordinator {
         let without_offsets: Vec<String> = self
             .groups
             .iter()
-            .filter(|(_, group)| group.has_only_metadata())
+            .filter(|(_, group)| group.has_no_members_or_offsets())
             .map(|(id, _)| id.clone())
             .collect();
         for id in without_offsets {

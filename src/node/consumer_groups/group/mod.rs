@@ -224,11 +224,11 @@ impl ConsumerGroup {
     /// Whether this consumer group can be dropped from memory. That is the case if it is still in generation 0 and has
     /// no members, pending members or offsets.
     pub fn can_drop(&self) -> bool {
-        self.generation == 0 && self.has_only_metadata()
+        self.generation == 0 && self.has_no_members_or_offsets()
     }
 
     /// Whether the group has neither members nor offsets, so that it can be deleted from `__consumer_offsets`.
-    pub fn has_only_metadata(&self) -> bool {
+    pub fn has_no_members_or_offsets(&self) -> bool {
         self.is_empty() && self.pending.is_empty() && self.offsets.can_drop()
     }
 

@@ -93,21 +93,17 @@ pub enum Command {
 
 impl Command {
     /// Changes the cluster metadata in `image` as this command specifies, for example by creating a topic. Returns the
-    /// result of the change, or why it was rejected. `log_index` is the command's index in the metadata log.
-    pub fn apply(self, image: &mut MetadataImage, log_index: u64) -> MetadataOutcome {
+    /// result of the change, or why it was rejected. `index` is the command's index in the metadata log.
+    pub fn apply(self, image: &mut MetadataImage, index: u64) -> MetadataOutcome {
         match self {
             Self::CreateTopic {
-                mut topic,
+                topic,
                 max_partitions,
-            } => {
-                topic.created_at = log_index;
-                topic.next_producer_id = image.next_producer_id;
-                create(image, topic, max_partitions)
-            }
+            } => create(image, topic, max_partitions, index),
             Self::DeleteTopic { id } => delete(image, id),
-            Self::AlterConfigs { topic, change } => alter_topic(image, topic, change, log_index),
+            Self::AlterConfigs { topic, change } => alter_topic(image, topic, change, index),
             Self::AlterBrokerConfigs { broker, change } => {
-                alter_broker(image, broker, change, log_index)
+                alter_broker(image, broker, change, index)
             }
             Self::CreatePartitions {
                 topic,
@@ -116,7 +112,7 @@ impl Command {
                 max_partitions,
             } => {
                 for partition in &mut partitions {
-                    partition.added_at = log_index;
+                    partition.added_at = index;
                 }
                 create_partitions(image, topic, (first, &partitions), max_partitions)
             }
@@ -133,11 +129,9 @@ impl Command {
                 partition,
                 target,
             } => change_partition(image, topic, partition, |moving| {
-                moving.start_reassignment(&target, log_index);
+                moving.start_reassignment(&target, index);
             }),
-            Self::CancelMove { topic, partition } => {
-                cancel_move(image, topic, partition, log_index)
-            }
+            Self::CancelMove { topic, partition } => cancel_move(image, topic, partition, index),
             Self::EndMove {
                 topic,
                 partition,
@@ -157,7 +151,7 @@ impl Command {
                     extra_voter,
                 };
                 change_partition(image, topic, partition, |moving| {
-                    moving.move_without_member_ids(&target, log_index);
+                    moving.move_without_member_ids(&target, index);
                 })
             }
             Self::EndReassignment {
@@ -217,7 +211,14 @@ fn alter_broker(
     MetadataOutcome::ConfigsAltered { index: at }
 }
 
-fn create(image: &mut MetadataImage, topic: TopicImage, max: usize) -> MetadataOutcome {
+fn create(
+    image: &mut MetadataImage,
+    mut topic: TopicImage,
+    max: usize,
+    log_index: u64,
+) -> MetadataOutcome {
+    topic.created_at = log_index;
+    topic.next_producer_id = image.next_producer_id;
     if let Some(existing) = image.topic(&topic.name) {
         // The same creation was proposed twice, because the result of the first one was unknown.
         return if existing.id == topic.id {

@@ -366,7 +366,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn crash_test_input_records_get_their_record_number_in_the_given_json_id_fields() {
+    fn the_feed_writes_the_record_number_into_each_field_that_a_rule_uses_as_id() {
         assert_eq!(
             numbered(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"], 7),
             r#"{"a":"7","b":{"id":7},"c":1}"#

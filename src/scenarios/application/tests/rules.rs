@@ -272,7 +272,7 @@ fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
                 client: 0,
                 at: Duration::from_secs(1),
                 kind,
-            })
+            });
         })
     };
 

@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_table_columns_have_unique_consecutive_priorities() {
+    fn the_order_in_which_the_node_table_hides_columns_has_no_ties_or_gaps() {
         let mut ranks: Vec<u8> = COLUMNS.iter().map(|column| column.rank).collect();
         ranks.sort_unstable();
         assert_eq!(ranks, (0..COLUMNS.len() as u8).collect::<Vec<_>>());

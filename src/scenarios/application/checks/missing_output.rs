@@ -141,6 +141,11 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
     {
         return Some(Repair::SeekAfterAbort);
     }
+    // A SIGTERM may have been for another instance.
+    let on_stop = traffic
+        .closed
+        .contains_key(&fetch.connection)
+        .then_some(Repair::FlushOnStop);
     // A service may still fetch after its SIGTERM.
     let earlier = traffic
         .faults
@@ -153,13 +158,13 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
             .next()
             .is_some_and(|period| period.fault == Fault::Application(ServiceFault::Exit))
     {
-        return Some(Repair::FlushOnStop);
+        return on_stop;
     }
     if matching.times.rebalance_after(fetch).is_some() {
         return Some(Repair::FlushOnRevoke);
     }
     Some(match matching.times.faults_after(fetch).next()?.fault {
-        Fault::Application(ServiceFault::Stop) => Repair::FlushOnStop,
+        Fault::Application(ServiceFault::Stop) => on_stop?,
         _ => Repair::CommitLast,
     })
 }

@@ -100,10 +100,20 @@ pub fn longest_stall(
         .iter()
         .rfind(|fetch| fetch.partition == *partition)
         .filter(|_| traffic.full_at.is_none())?;
-    let closed = traffic
-        .closed
-        .get(&reader.connection)
-        .unwrap_or(&traffic.now);
+    // Another member of the reader's group may have got the partition, and never fetched it.
+    let has_one_group = traffic.clients[reader.client].groups.len() == 1;
+    let possible_owners = traffic.fetches.iter().filter(|fetch| {
+        has_one_group && fetch.client == reader.client && fetch.partition.topic == partition.topic
+    });
+    let closed = possible_owners
+        .chain([reader])
+        .map(|fetch| {
+            traffic
+                .closed
+                .get(&fetch.connection)
+                .unwrap_or(&traffic.now)
+        })
+        .max()?;
     let until = traffic.clients[reader.client].last_active?.min(*closed);
     let commits: Vec<Duration> = traffic
         .commits

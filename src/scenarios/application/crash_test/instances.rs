@@ -1,4 +1,6 @@
 //! The rounds with two instances of the service. They count only if the second one gets a partition.
+//!
+//! A round has two parts. The service must catch up between them, or the second part could repair what the first broke.
 
 use std::time::Duration;
 
@@ -13,6 +15,12 @@ use crate::supervisor::{ClientEffect, FaultApi, HealScope, ServiceFault};
 /// The default of `heartbeat.interval.ms`: an instance learns within this time that it has lost its partitions.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 
+fn second_exits() -> RoundStatus {
+    RoundStatus::NotApplicable(
+        "a second instance exits: it may have a fixed port or directory".into(),
+    )
+}
+
 impl CrashTest<'_> {
     pub(super) async fn add_instance(&mut self) -> Result<RoundStatus> {
         if self
@@ -25,32 +33,64 @@ impl CrashTest<'_> {
                 "the input has only one partition".into(),
             ));
         }
-        self.claim_members().await?;
-        self.spawn_second().await?;
-
-        let status = self.wait_for_second().await?;
-        self.pass_time(Load::Steady, MOMENT).await?;
-        self.stop_second().await?;
-        if status != RoundStatus::Passed
-            || self.service.instances.len() > 1
-            || self.outputs().is_empty()
-        {
-            return Ok(status);
+        let status = self.scale_out_and_in().await?;
+        match self.confirm(status).await? {
+            RoundStatus::Passed if self.service.instances.len() == 1 => {
+                self.replace_instance().await
+            }
+            other => Ok(other),
         }
-        // Both joins are needed: a hold fills the queue of a worker, but lets a batching service empty its buffer.
-        self.claim_members().await?;
-        self.spawn_second().await?;
-        self.delay_work_during_rebalance().await?;
-        self.wait_for_second().await
     }
 
-    /// Lets the first instance get its partitions back while it has records in hand. It must then catch up alone.
-    async fn stop_second(&mut self) -> Result<()> {
-        let Some(second) = self.service.instances.get(1) else {
+    /// The first instance loses partitions, and gets them back.
+    async fn scale_out_and_in(&mut self) -> Result<RoundStatus> {
+        self.claim_members().await?;
+        self.spawn_second().await?;
+        let status = self.wait_for_second().await?;
+        self.pass_time(Load::Steady, MOMENT).await?;
+        if self.service.has_newest_exited {
+            return Ok(second_exits());
+        }
+        self.stop_instance(1).await?;
+        Ok(status)
+    }
+
+    /// A rolling deployment: the new instance gets some partitions, and then the rest.
+    ///
+    /// Only this join has a hold, which fills the queue of a worker but lets a batching service empty its buffer.
+    async fn replace_instance(&mut self) -> Result<RoundStatus> {
+        self.claim_members().await?;
+        self.spawn_second().await?;
+        if !self.outputs().is_empty() {
+            self.delay_work_during_rebalance().await?;
+        }
+        let status = self.wait_for_second().await?;
+        let status = self.confirm(status).await?;
+        if status == RoundStatus::Passed {
+            self.pass_time(Load::Steady, MOMENT).await?;
+            self.stop_instance(0).await?;
+        }
+        Ok(status)
+    }
+
+    /// Checks the rules if a part of a round has injected its fault.
+    async fn confirm(&mut self, status: RoundStatus) -> Result<RoundStatus> {
+        match status {
+            RoundStatus::Passed => self.catch_up().await,
+            other => Ok(other),
+        }
+    }
+
+    /// Stops one of two instances, so that the other one gets all partitions while it has records in hand.
+    async fn stop_instance(&mut self, index: usize) -> Result<()> {
+        if self.service.instances.len() < 2 {
             return Ok(());
-        };
+        }
         self.note(ServiceFault::Stop).await?;
-        second.command.signal_all(Signal::SIGTERM).await?;
+        self.service.instances[index]
+            .command
+            .signal_all(Signal::SIGTERM)
+            .await?;
         self.wait(Load::Steady, GRACE_PERIOD, |test| {
             test.service.instances.len() == 1
         })
@@ -58,10 +98,31 @@ impl CrashTest<'_> {
         self.pass_time(Load::Steady, HEARTBEAT).await
     }
 
+    /// After the first freeze, the instance continues its write before it notices the loss of its partitions. After the
+    /// second, its heartbeat is overdue, so it notices first. That can only repeat or reorder the records in its buffer.
     pub(super) async fn freeze(&mut self) -> Result<RoundStatus> {
+        let status = self.freeze_at(FaultApi::Produce, MOMENT).await?;
+        if !self
+            .plan
+            .options
+            .rules
+            .iter()
+            .any(|rule| rule.exactly_once || rule.in_order)
+        {
+            return Ok(status);
+        }
+        match self.confirm(status).await? {
+            RoundStatus::Passed if self.service.instances.len() == 1 => {
+                self.freeze_at(FaultApi::Fetch, HEARTBEAT).await
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// Keeps the instance frozen until a second one has had its partitions for `duration`.
+    async fn freeze_at(&mut self, step: FaultApi, duration: Duration) -> Result<RoundStatus> {
         // An instance that waits for an ack has inputs that it has not committed yet.
-        let step = FaultApi::Produce;
-        let is_busy = if self.activity.steps.contains(&step) {
+        let is_busy = if step == FaultApi::Produce && self.activity.steps.contains(&step) {
             self.aim(step, ClientEffect::HoldResponses(step)).await? == RoundStatus::Passed
         } else {
             self.feed_until_fetched().await?
@@ -76,11 +137,11 @@ impl CrashTest<'_> {
         self.remove_members().await?;
         self.spawn_second().await?;
         let status = self.wait_for_second().await?;
-        self.pass_time(Load::Steady, MOMENT).await?;
+        self.pass_time(Load::Steady, duration).await?;
         self.service.signal(Signal::SIGCONT).await?;
         self.note(ServiceFault::Resume).await?;
         self.pass_time(Load::Steady, 2 * MOMENT).await?;
-        self.stop_second().await?;
+        self.stop_instance(1).await?;
         Ok(status)
     }
 
@@ -135,9 +196,7 @@ impl CrashTest<'_> {
             self.claim_members().await?;
             RoundStatus::Passed
         } else if self.service.has_newest_exited {
-            RoundStatus::NotApplicable(
-                "a second instance exits: it may have a fixed port or directory".into(),
-            )
+            second_exits()
         } else if self.unclaimed_members().await?.is_empty() {
             RoundStatus::NotApplicable("a second instance does not join the group".into())
         } else {

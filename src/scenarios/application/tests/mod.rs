@@ -172,6 +172,13 @@ impl Run {
         self.after(1)
     }
 
+    /// Closes the connection of the last fetch.
+    fn disconnected(mut self) -> Self {
+        let connection = self.traffic.fetches.last().unwrap().connection;
+        self.traffic.closed.insert(connection, self.traffic.now);
+        self
+    }
+
     fn fault(mut self, fault: Fault) -> Self {
         let began = self.traffic.now;
         self.traffic.faults.push(FaultPeriod {

@@ -286,7 +286,21 @@ fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
     assert_advice(aborted, "seek back");
     let stopping = run().fault(Fault::Application(ServiceFault::Stop)).after(1);
     assert_advice(
-        lose_one(stopping).fault(Fault::Application(ServiceFault::Exit)),
+        lose_one(stopping)
+            .disconnected()
+            .fault(Fault::Application(ServiceFault::Exit)),
         "on SIGTERM",
     );
+}
+
+#[test]
+fn a_group_is_stuck_if_its_remaining_member_never_fetches_the_partition_of_a_stopped_one() {
+    let behind = || fetched_two("in -> out").acked("a").committed(1);
+    behind().disconnected().alive_for(40).finds(&[Pending]);
+    behind()
+        .fetched(2, 2)
+        .with(|run| run.traffic.fetches[1].connection = 1)
+        .disconnected()
+        .alive_for(40)
+        .finds(&[StuckGroup]);
 }

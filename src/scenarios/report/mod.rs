@@ -2,7 +2,7 @@
 //!
 //! A [`RunReport`] combines a history's header with the checker's result and the metrics. Of the
 //! history itself it keeps only what the charts need, so that a hundred runs fit in memory. A
-//! [`Report`] is rendered as JSON ([`to_json`]), as a printed summary ([`summary()`]), as JUnit
+//! [`Report`] is rendered as JSON ([`json_summary`]), as a printed summary ([`summary()`]), as JUnit
 //! ([`junit()`]), as a web page ([`html()`]), or as a directory with all of them ([`write()`],
 //! [`save_node_files`]). This module checks nothing and prints nothing.
 

@@ -54,7 +54,7 @@ mod disabled {
         )]
         /// Does nothing and returns `Ok`. In builds with disk fault injection, this hook runs before each disk
         /// operation and can make it fail.
-        pub fn before(&self, _: DiskOperation, _: &str) -> io::Result<()> {
+        pub fn inject_before(&self, _: DiskOperation, _: &str) -> io::Result<()> {
             Ok(())
         }
 

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use chronik_dev::protocol::records::{
-    BatchBuilder, Compression, HEADER_LEN, filter, inspect, recompress, records, seal,
-    validate_for_append, verify,
+    BatchBuilder, Compression, HEADER_LEN, filter, recompress, records, validate_for_append,
+    validate_records, verify, write_checksum,
 };
 
 /// Positions in the header of a batch.
@@ -28,7 +28,11 @@ fn with_header(codec: u8, count: i32, body: &[u8]) -> Vec<u8> {
     let mut batch = [&builder.build()[..HEADER_LEN], body].concat();
     batch[CODEC] = codec % 5;
     let length = (batch.len() - LENGTH - 4) as i32;
-    for (at, value) in [(LENGTH, length), (LAST_OFFSET_DELTA, count - 1), (COUNT, count)] {
+    for (at, value) in [
+        (LENGTH, length),
+        (LAST_OFFSET_DELTA, count - 1),
+        (COUNT, count),
+    ] {
         batch[at..at + 4].copy_from_slice(&value.to_be_bytes());
     }
     batch
@@ -36,7 +40,7 @@ fn with_header(codec: u8, count: i32, body: &[u8]) -> Vec<u8> {
 
 fn check(mut batch: Vec<u8>) {
     if batch.len() >= HEADER_LEN {
-        seal(&mut batch);
+        write_checksum(&mut batch);
         // The leader replaces the base offset.
         batch[..LENGTH].fill(0);
     }
@@ -44,14 +48,16 @@ fn check(mut batch: Vec<u8>) {
     let Ok(header) = validate_for_append(&batch, 1 << 20) else {
         return;
     };
-    if inspect(&batch).is_err() {
+    if validate_records(&batch).is_err() {
         return;
     }
     let all = records(&batch).expect("an accepted batch can be read");
     assert_eq!(all.len(), header.count as usize);
     let other = recompress(&batch, Compression::Lz4).expect("it can be compressed");
     assert_eq!(records(&other).as_ref(), Ok(&all));
-    if let Some(kept) = filter(&batch, |record| record.offset % 2 == 0).expect("it can be compacted") {
+    if let Some(kept) =
+        filter(&batch, |record| record.offset % 2 == 0).expect("it can be compacted")
+    {
         verify(&kept).expect("a compacted batch is valid");
         assert!(records(&kept).unwrap().iter().eq(all.iter().step_by(2)));
     }

@@ -122,7 +122,9 @@ impl CrashTest<'_> {
     /// Keeps the instance frozen until a second one has had its partitions for `duration`.
     async fn freeze_at(&mut self, step: FaultApi, duration: Duration) -> Result<RoundStatus> {
         // An instance that waits for an ack has inputs that it has not committed yet.
-        let is_busy = if step == FaultApi::Produce && self.activity.steps.contains(&step) {
+        let is_busy = if step == FaultApi::Fetch {
+            self.feed_one_record().await?
+        } else if self.activity.steps.contains(&step) {
             self.aim(step, ClientEffect::HoldResponses(step)).await? == RoundStatus::Passed
         } else {
             self.feed_until_fetched().await?
@@ -143,6 +145,17 @@ impl CrashTest<'_> {
         self.pass_time(Load::Steady, 2 * MOMENT).await?;
         self.stop_instance(1).await?;
         Ok(status)
+    }
+
+    /// Returns true when the service has fetched the record. More records could fill its batch, and start a write.
+    async fn feed_one_record(&mut self) -> Result<bool> {
+        self.tick(Load::Idle).await?;
+        let before = self.activity.fetched;
+        self.feed.push(1)?;
+        self.wait(Load::Idle, self.step_timeout(), |test| {
+            test.activity.fetched > before
+        })
+        .await
     }
 
     /// Whether the service has used a transactional id or a group instance id again after a restart. Two instances

@@ -183,6 +183,13 @@ fn the_reset_command_in_a_project_refuses_a_cluster_without_a_project() {
 }
 
 #[test]
+fn partitions_with_one_replica_start_in_the_first_leader_epoch() {
+    let user = project("nodes = 1\ntopics.wide.partitions = 20", 1);
+    let printed = user.script("chronik-dev up -d; chronik-dev reset 2>&1");
+    assert!(!printed.contains("leader epochs"), "{printed}");
+}
+
+#[test]
 fn the_reset_command_deletes_nothing_if_the_file_needs_a_setting_that_is_not_in_effect() {
     let user = project(&format!("nodes = 1\n{ORDERS}"), 1);
     user.script("chronik-dev up -d");

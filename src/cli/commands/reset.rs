@@ -95,6 +95,7 @@ fn project_file(
                 cluster.name
             ),
         )
+        .hint("if the project has moved, run `chronik-dev up -d` in it first")
         .hint(format!(
             "CHRONIK_PROJECT=none chronik-dev reset --cluster {} deletes all data of that cluster",
             cluster.name

@@ -78,7 +78,17 @@ impl<'a> ProjectSetup<'a> {
     /// Returns a warning for each remaining difference between the file and the cluster. Fails if the brokers reject a
     /// change or do not answer.
     pub async fn apply(mut self) -> Result<Vec<String>, Failure> {
-        self.state.seeds = self.dir.project_state()?.seeds;
+        let previous = self.dir.project_state()?;
+        if let Some(file) = previous
+            .file
+            .filter(|file| self.state.file.as_ref().is_some_and(|own| own != file))
+        {
+            self.warnings.push(format!(
+                "this project takes over the cluster and the data of {}, which no longer exists",
+                file.display()
+            ));
+        }
+        self.state.seeds = previous.seeds;
         self.dir.save_project_state(&self.state)?;
         let before = self
             .target
@@ -139,6 +149,9 @@ impl<'a> ProjectSetup<'a> {
             let mut attempts = BTreeMap::new();
             for name in self.project.topics.keys() {
                 let topic = view.topic(name).ok_or_else(|| self.target.no_topic(name))?;
+                if self.may_delete && !self.differences(topic).is_empty() {
+                    return Err(auto_created());
+                }
                 self.compare(topic);
                 if let Some(attempt) = self.plan_seed(topic, older_topics, producer).await? {
                     attempts.insert(topic.name.as_str(), Cell::new(attempt));
@@ -212,12 +225,7 @@ impl<'a> ProjectSetup<'a> {
                 return Ok(());
             }
         }
-        Err(Failure::new(
-            Exit::Precondition,
-            "PRECONDITION",
-            "a running client keeps auto-creating a topic of the file",
-        )
-        .hint("close your clients"))
+        Err(auto_created())
     }
 
     /// `--nodes` may have made the cluster smaller than the file expects.
@@ -359,6 +367,15 @@ impl<'a> ProjectSetup<'a> {
             "topic {topic} {what}; `chronik-dev reset` deletes all data and applies the file"
         ));
     }
+}
+
+fn auto_created() -> Failure {
+    Failure::new(
+        Exit::Precondition,
+        "PRECONDITION",
+        "a running client keeps auto-creating a topic of the file",
+    )
+    .hint("close your clients")
 }
 
 async fn wait_for_lock(dir: &ClusterDir) -> Result<File, DirectoryError> {

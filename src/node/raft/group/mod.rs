@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -79,6 +79,8 @@ pub struct RaftGroup {
     may_be_lost: AtomicBool,
     closing: Arc<AtomicBool>,
     elections: Arc<ElectionStats>,
+    /// When this replica started the first election of a new group.
+    initialized_at: OnceLock<Instant>,
     open: AsyncRwLock<AcceptsCalls>,
     links: Links,
     failed_appends: FailedAppends,
@@ -173,6 +175,7 @@ impl RaftGroup {
             tasks: deps.tasks.clone(),
             closing,
             elections: Arc::clone(&deps.signals.elections),
+            initialized_at: OnceLock::new(),
             open: AsyncRwLock::new(AcceptsCalls::Yes),
             links: deps.links.clone(),
             failed_appends,
@@ -233,18 +236,6 @@ impl RaftGroup {
     /// Subscribes to changes of the Raft group's term and leader, as this node sees them.
     pub fn watch_status(&self) -> watch::Receiver<RaftStatus> {
         self.status.clone()
-    }
-
-    /// Bootstraps a new Raft group: stores its initial voters and starts its first election. Call it once, on only one
-    /// of the group's nodes. A failure, for example because the group is already initialized, is only logged.
-    pub async fn initialize(&self) {
-        match self.raft.initialize(self.member_ids()).await {
-            Ok(()) => {
-                self.elections.count_campaign();
-                tracing::info!(group = %self.id, "initialized the group");
-            }
-            Err(error) => tracing::debug!(group = %self.id, %error, "cannot initialize the group"),
-        }
     }
 
     /// Submits `data` as a new Raft log entry, and returns a future that completes when the entry is applied. Entries

@@ -29,9 +29,32 @@ use crate::node::storage::LogPosition;
 pub const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl RaftGroup {
+    /// Bootstraps a new Raft group: stores its initial voters and starts its first election. Call it once, on only one
+    /// of the group's nodes. A failure, for example because the group is already initialized, is only logged.
+    pub async fn initialize(&self) {
+        self.initialized_at.get_or_init(Instant::now);
+        match self.raft.initialize(self.member_ids()).await {
+            Ok(()) => {
+                self.elections.count_campaign();
+                tracing::info!(group = %self.id, "initialized the group");
+            }
+            Err(error) => tracing::debug!(group = %self.id, %error, "cannot initialize the group"),
+        }
+    }
+
     /// Tries to make this replica the Raft leader. It first asks the voters whether they would vote for it (a
     /// pre-vote). It starts an election only if a majority agrees within `timeout`, and otherwise does nothing.
     pub async fn campaign(&self, timeout: Duration) {
+        // The only replica wins its first election once its vote is synced. A second election would raise the first
+        // leader epoch, and librdkafka would ignore the lower epoch of a later topic with the same name.
+        if self.member_ids().len() == 1
+            && self
+                .initialized_at
+                .get()
+                .is_some_and(|at| at.elapsed() < FIRST_COMMIT_TIMEOUT)
+        {
+            return;
+        }
         let before = self.status();
         let supported = self.has_support(timeout).await;
         // This node may have voted for another candidate in the meantime.

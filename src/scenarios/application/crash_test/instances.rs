@@ -7,7 +7,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::faults::MOMENT;
-use super::service::GRACE_PERIOD;
+use super::service::{GRACE_PERIOD, InstanceIds};
 use super::{CrashTest, Load, Result, Round};
 use crate::scenarios::application::round::RoundStatus;
 use crate::supervisor::{ClientEffect, FaultApi, HealScope, ServiceFault};
@@ -140,9 +140,14 @@ impl CrashTest<'_> {
         self.spawn_second().await?;
         let status = self.wait_for_second().await?;
         self.pass_time(Load::Steady, duration).await?;
+        if step == FaultApi::Fetch {
+            // New records would fill its batch before its heartbeat is refused.
+            self.arm(ClientEffect::HoldRequests(step)).await?;
+        }
         self.service.signal(Signal::SIGCONT).await?;
         self.note(ServiceFault::Resume).await?;
         self.pass_time(Load::Steady, 2 * MOMENT).await?;
+        self.handle.heal(HealScope::Network).await?;
         self.stop_instance(1).await?;
         Ok(status)
     }
@@ -173,6 +178,9 @@ impl CrashTest<'_> {
     }
 
     async fn spawn_second(&mut self) -> Result<()> {
+        if self.service.ids == InstanceIds::Unknown && self.has_fixed_id() {
+            self.service.ids = InstanceIds::PossiblyShared;
+        }
         self.note(ServiceFault::SecondInstance).await?;
         self.spawn().await
     }
@@ -205,6 +213,15 @@ impl CrashTest<'_> {
             test.has_started() || test.service.has_newest_exited
         })
         .await?;
+        if self.service.ids == InstanceIds::PossiblyShared {
+            if self.activity.fencing_ids.len() == self.service.before_start.fencing_ids.len() {
+                self.restart().await?;
+                return Ok(RoundStatus::NotApplicable(
+                    "two instances share a transactional.id or group.instance.id".into(),
+                ));
+            }
+            self.service.ids = InstanceIds::Distinct;
+        }
         Ok(if self.has_started() {
             self.claim_members().await?;
             RoundStatus::Passed

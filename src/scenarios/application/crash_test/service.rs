@@ -27,6 +27,17 @@ pub struct Service {
     pub has_survived: bool,
     /// What the relays had seen when the newest instance started.
     pub before_start: Activity,
+    pub ids: InstanceIds,
+}
+
+/// What is known about the transactional ids and group instance ids of two instances.
+#[derive(Default, PartialEq, Eq)]
+pub enum InstanceIds {
+    #[default]
+    Unknown,
+    /// An id has stayed the same after a restart.
+    PossiblyShared,
+    Distinct,
 }
 
 pub struct Instance {

@@ -23,8 +23,11 @@ impl CrashTest<'_> {
                 "a command feeds the service"
             }
             Round::NoOffsets if !self.has_committed() => "the service commits no offsets",
-            Round::SecondInstance | Round::FrozenInstance if self.has_fixed_id() => {
-                "it kept its transactional.id or group.instance.id after a restart, so two instances may share it"
+            Round::SecondInstance | Round::FrozenInstance
+                if self.has_fixed_id() && !self.plan.only.contains(&round) =>
+            {
+                "it kept its transactional.id or group.instance.id after a restart, so two instances may share it; \
+                 if each has its own, run this round with --only"
             }
             _ => return None,
         };

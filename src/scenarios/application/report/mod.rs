@@ -20,8 +20,7 @@ use crate::supervisor::traffic::Traffic;
 
 /// Faults that begin within this time come from one command, such as `kill majority`.
 const AT_ONCE: Duration = Duration::from_millis(1);
-const STUCK_ADVICE: &str =
-    "does the service retry one record for ever, or has an error ended its poll loop?";
+const STUCK_ADVICE: &str = "does the service retry one record for ever, or has an error ended its poll loop? If it only waits, raise --settle";
 
 /// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
 pub const NOT_VISIBLE: [&str; 6] = [

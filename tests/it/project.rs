@@ -72,6 +72,7 @@ async fn an_interrupted_seed_does_not_write_deleted_records_again() {
     let (user, mut up) = begin_seed(&["up", "-d"]).await;
     up.signal(Signal::SIGKILL);
     up.child.wait().unwrap();
+    user.script("CHRONIK_PROJECT=none chronik-dev up -d");
     user.script("chronik-dev topic truncate orders; chronik-dev up -d");
 
     let topic = user.json(&["topic", "describe", "orders"]).1;

@@ -311,8 +311,8 @@ impl<'a> Naive<'a> {
                 .filter(|r| r.partition == read.partition && r.answered < read.sent);
             let Some(now) = reported(read) else {
                 let ends = acks.filter_map(|ack| Some(ack.last_offset()? + 1));
-                let end = ends.chain(earlier.filter_map(reported)).max();
-                return read.answer == ReadAnswer::Error { code: 1 } && end >= Some(read.offset);
+                let end = ends.chain(earlier.filter_map(reported)).fold(0, i64::max);
+                return read.answer == ReadAnswer::Error { code: 1 } && end >= read.offset;
             };
             let is_own = |node, at| {
                 node == read.broker && self.exits(node, at) == self.exits(node, read.sent)

@@ -88,7 +88,7 @@ impl Stage {
         script: &str,
         request: LaunchRequest,
     ) -> (SupervisorExit, Vec<ClusterEvent>) {
-        let (cluster_events, mut heard) = broadcast::channel(1024);
+        let (cluster_events, mut received) = broadcast::channel(1024);
         let spawner = Spawner::for_program(self.program(script));
         let ended = run(
             &self.user_dirs(),
@@ -99,7 +99,7 @@ impl Stage {
         )
         .await;
         let mut events = Vec::new();
-        while let Ok(event) = heard.try_recv() {
+        while let Ok(event) = received.try_recv() {
             events.push(event);
         }
         (ended.unwrap(), events)

@@ -229,8 +229,8 @@ mod tests {
         assert_eq!(shares["b"]["t"], [2]);
         assert_eq!(shares["a"]["u"], [0]);
         assert!(shares["c"].is_empty());
-        let nobody = assign_ranges(&Subscriptions::new(), &counts(&[("t", 3)]));
-        assert!(nobody.is_empty());
+        let without_members = assign_ranges(&Subscriptions::new(), &counts(&[("t", 3)]));
+        assert!(without_members.is_empty());
     }
 
     #[test]

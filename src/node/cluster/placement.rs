@@ -97,8 +97,8 @@ mod tests {
     fn replica_placement_lists_live_nodes_before_down_nodes() {
         let mut three = placer(&[1, 2, 3], &[1, 3]);
         assert_eq!(placed(&mut three, 2, 3), [ids(&[1, 3, 2]), ids(&[3, 1, 2])]);
-        let mut nobody = placer(&[1, 2], &[]);
-        assert_eq!(nobody.next_replicas(2), ids(&[1, 2]));
+        let mut all_down = placer(&[1, 2], &[]);
+        assert_eq!(all_down.next_replicas(2), ids(&[1, 2]));
     }
 
     #[test]

@@ -119,7 +119,7 @@ fn event(ping: Ping) -> PeerEvent {
     PeerEvent::Pinged {
         boot: BootId(ping.boot),
         leaving: ping.leaving,
-        receives_from: ping.heard.into_iter().map(NodeId).collect(),
+        receives_from: ping.ping_senders.into_iter().map(NodeId).collect(),
         reaches: ping.reached.into_iter().map(NodeId).collect(),
         lateness: Duration::from_millis(ping.lateness_ms),
     }

@@ -224,7 +224,7 @@ impl SharedLinks {
         let ping = Ping {
             boot: self.identity.boot.0,
             leaving: self.leaving.load(Ordering::Relaxed),
-            heard: self.and_self(detector.ping_senders()),
+            ping_senders: self.and_self(detector.ping_senders()),
             reached: self.and_self(detector.reachable_peers()),
             lateness_ms: detector.max_timer_delay().as_millis() as u64,
         };

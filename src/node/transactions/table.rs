@@ -45,7 +45,7 @@ pub struct PendingMarkers {
 pub struct TransactionTable {
     by_id: HashMap<String, Transaction>,
     timers: Timers,
-    /// The ids whose transactions are ending, but whose markers nobody writes yet.
+    /// The ids whose transactions are ending, but whose markers no task writes yet.
     unsent: BTreeSet<String>,
     /// Failed writes by transactional id. Each is repeated until it succeeds, because its record may
     /// be stored later: with another change in between, a transaction could get two outcomes.

@@ -175,8 +175,8 @@ impl Detector {
 
     /// The peers whose pings this node receives, in ascending order.
     pub fn ping_senders(&self) -> impl Iterator<Item = NodeId> {
-        let heard = self.peers.iter().filter(|(_, peer)| peer.is_receiving());
-        heard.map(|(id, _)| *id)
+        let ping_senders = self.peers.iter().filter(|(_, peer)| peer.is_receiving());
+        ping_senders.map(|(id, _)| *id)
     }
 
     /// The peers that this node reaches in both directions, in ascending order.

@@ -40,11 +40,11 @@ impl Bench {
         self.detector.handle_event(PEER, self.now, event)
     }
 
-    fn ping(&mut self, heard: &[u64]) -> PeerEventEffects {
+    fn ping(&mut self, ping_senders: &[u64]) -> PeerEventEffects {
         self.on(PeerEvent::Pinged {
             boot: BOOT,
             leaving: false,
-            receives_from: heard.iter().copied().map(NodeId).collect(),
+            receives_from: ping_senders.iter().copied().map(NodeId).collect(),
             reaches: [PEER].into(),
             lateness: self.lateness,
         })
@@ -78,7 +78,7 @@ impl Bench {
         self.detector.table().peers[&PEER].clone()
     }
 
-    fn heard(&self) -> Vec<u64> {
+    fn ping_senders(&self) -> Vec<u64> {
         self.detector.ping_senders().map(|id| id.0).collect()
     }
 }
@@ -88,7 +88,7 @@ fn the_detector_marks_a_peer_down_if_no_ping_arrives_within_the_timeout() {
     let mut bench = Bench::new();
     bench.run(249);
     assert!(bench.state().alive);
-    assert!(bench.heard().is_empty());
+    assert!(bench.ping_senders().is_empty());
     assert!(bench.run(1));
     assert!(!bench.state().alive);
 }
@@ -163,7 +163,7 @@ fn a_handshake_from_a_peer_makes_the_node_connect_back_to_that_peer() {
     let mut bench = Bench::new();
     let effects = bench.on(PeerEvent::Accepted { boot: BOOT });
     assert!(effects.redial && effects.ping);
-    assert_eq!(bench.heard(), [2]);
+    assert_eq!(bench.ping_senders(), [2]);
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn the_failure_detector_marks_a_connected_peer_down_when_pings_stop() {
     assert!(bench.run(1), "the timeout is published in time");
     let state = bench.state();
     assert!(!state.alive && state.linked && state.receives_from.is_empty());
-    assert!(bench.heard().is_empty());
+    assert!(bench.ping_senders().is_empty());
     let effects = bench.ping(&[2]);
     assert!(effects.publish && effects.ping, "it is back");
     assert!(bench.state().alive);
@@ -398,14 +398,15 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let heard = proptest::collection::vec(1..4_u64, 0..3);
+    let ping_senders = proptest::collection::vec(1..4_u64, 0..3);
     let step = prop_oneof![
         Just(Step::Dial),
         Just(Step::Refuse),
         Just(Step::Lose),
         Just(Step::Greet),
         Just(Step::Leave),
-        (any::<bool>(), heard).prop_map(|(leaving, heard)| Step::Ping(leaving, heard)),
+        (any::<bool>(), ping_senders)
+            .prop_map(|(leaving, ping_senders)| Step::Ping(leaving, ping_senders)),
         (0..300_u64).prop_map(Step::Wait),
         (0..2000_u64).prop_map(Step::Stall),
     ];
@@ -451,14 +452,14 @@ proptest! {
         let mut bench = Bench::new();
         for step in steps {
             let before = bench.detector.table();
-            let heard = bench.heard();
+            let ping_senders = bench.ping_senders();
             let published = bench.take(step);
             let after = bench.detector.table();
             prop_assert!(published || before == after);
             let state = bench.state();
             prop_assert!(state.alive || state.receives_from.is_empty());
             prop_assert_eq!(state.linked, state.reason.is_none());
-            prop_assert!(bench.heard() == heard || published);
+            prop_assert!(bench.ping_senders() == ping_senders || published);
             prop_assert!(bench.detector.next_wake <= bench.now.max(bench.detector.ping_at));
         }
     }

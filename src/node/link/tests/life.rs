@@ -85,8 +85,8 @@ async fn a_node_reports_why_it_cannot_connect_to_a_peer() {
 async fn a_node_tracks_the_time_since_the_last_ping_from_a_connected_peer() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
-    let heard = nodes[0].links.peers_and_silence()[0].2.unwrap();
-    assert!(heard < WAIT_TIMEOUT.as_millis() as u64);
+    let silence = nodes[0].links.peers_and_silence()[0].2.unwrap();
+    assert!(silence < WAIT_TIMEOUT.as_millis() as u64);
 }
 
 #[tokio::test]

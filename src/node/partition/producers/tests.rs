@@ -56,13 +56,13 @@ fn the_next_expected_sequence_number_follows_the_last_in_flight_batch() {
 
 #[test]
 fn a_new_producer_must_start_at_sequence_0() {
-    let nobody = ProducerTable::default();
-    assert_eq!(check(&nobody, &key(0, 3)), Ok(SequenceCheck::Fresh));
-    let late = check(&nobody, &key(77, 80));
+    let empty = ProducerTable::default();
+    assert_eq!(check(&empty, &key(0, 3)), Ok(SequenceCheck::Fresh));
+    let late = check(&empty, &key(77, 80));
     assert_eq!(late, Err(ResponseError::OutOfOrderSequenceNumber));
-    let older = nobody.check(&key(77, 80), [].iter(), 8);
+    let older = empty.check(&key(77, 80), [].iter(), 8);
     assert_eq!(older, Ok(SequenceCheck::First));
-    let younger = nobody.check(&key(77, 80), [].iter(), 7);
+    let younger = empty.check(&key(77, 80), [].iter(), 7);
     assert_eq!(younger, Err(ResponseError::OutOfOrderSequenceNumber));
 }
 

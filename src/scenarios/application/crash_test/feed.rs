@@ -10,7 +10,7 @@ use kafka_protocol::messages::TransactionalId;
 use serde_json::{Value, json};
 
 use super::{CrashTestError, CrashTestPlan, Result};
-use crate::client::admin::{CoordinatorOf, ProducerIdentity};
+use crate::client::admin::{Admin, CoordinatorOf, OffsetSpec, ProducerIdentity};
 use crate::client::producer::{
     Acks, NewRecord, Producer, ProducerEvent, ProducerSettings, now_ms, produce_request,
 };
@@ -170,13 +170,27 @@ impl<'a> Feed<'a> {
     }
 
     /// Writes one record to each input topic of the application, each in a transaction that is then aborted. `reader`
-    /// supplies the broker addresses and the timeout. Fails if a record cannot be written and aborted within that
-    /// timeout.
+    /// supplies the broker addresses and the timeout. Returns when the abort markers are in the logs, so that they leave
+    /// a gap before the next records. Fails if that takes longer than the timeout.
     pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
         self.last += 1;
         for topic in &self.topics {
-            poll_until("a transaction is aborted", reader.limit, async || {
+            let offset = poll_until("a transaction is aborted", reader.limit, async || {
                 topic.write_aborted(self.last, reader).await
+            })
+            .await?;
+            // A coordinator responds before it writes the marker.
+            poll_until("the abort marker is written", reader.limit, async || {
+                let index = topic.partition(self.last);
+                let leader = topic.connect_to_leader(index, reader).await?;
+                let end = leader
+                    .list_offset(topic.name, index, OffsetSpec::Latest)
+                    .await?;
+                if end > offset + 1 {
+                    Ok(())
+                } else {
+                    Err(unmet!("{}/{index} ends at {end}", topic.name))
+                }
             })
             .await?;
         }
@@ -236,11 +250,26 @@ impl FedTopic<'_> {
         Ok(())
     }
 
+    async fn connect_to_leader(
+        &self,
+        index: u32,
+        reader: &TopicReader,
+    ) -> std::result::Result<Admin, Unmet> {
+        let partition = Partition {
+            topic: self.name.into(),
+            index: index as i32,
+        };
+        reader
+            .connect_to_leader(&reader.fetch_metadata().await?, &partition)
+            .await
+    }
+
+    /// Returns the offset of the aborted record.
     async fn write_aborted(
         &self,
         number: u64,
         reader: &TopicReader,
-    ) -> std::result::Result<(), Unmet> {
+    ) -> std::result::Result<i64, Unmet> {
         let check = |code| ErrorCode::check(code).map_err(Unmet::observed);
         let coordinator = reader
             .coordinator(CoordinatorOf::TransactionalId, TRANSACTIONAL_ID)
@@ -273,15 +302,7 @@ impl FedTopic<'_> {
             &[],
         );
         let index = self.partition(number);
-        let leader = reader
-            .connect_to_leader(
-                &reader.fetch_metadata().await?,
-                &Partition {
-                    topic: self.name.into(),
-                    index: index as i32,
-                },
-            )
-            .await?;
+        let leader = self.connect_to_leader(index, reader).await?;
         let response = leader
             .call(producer.produce_request(produce_request(
                 self.name,
@@ -290,17 +311,15 @@ impl FedTopic<'_> {
                 reader.timeout,
             )))
             .await?;
-        response
+        let written = response
             .responses
             .iter()
-            .flat_map(|topic| &topic.partition_responses)
-            .try_for_each(|result| check(result.error_code))?;
-        check(
-            coordinator
-                .call(producer.end_request(TransactionResult::Abort))
-                .await?
-                .error_code,
-        )
+            .find_map(|topic| topic.partition_responses.first())
+            .ok_or_else(|| unmet!("the Produce response has no partition"))?;
+        check(written.error_code)?;
+        let abort = producer.end_request(TransactionResult::Abort);
+        check(coordinator.call(abort).await?.error_code)?;
+        Ok(written.base_offset)
     }
 }
 

@@ -174,14 +174,17 @@ fn an_offset_commit_with_a_wrong_generation_or_member_id_is_rejected() {
 #[test]
 fn an_empty_group_accepts_offset_commits_without_a_generation() {
     let mut bench = Bench::new();
-    let mut nobody = CommitIdentity {
+    let mut non_member = CommitIdentity {
         member_id: "",
         instance: None,
         generation: -1,
     };
-    assert_eq!(bench.group.check_commit(nobody, bench.effects.now), Ok(()));
-    nobody.generation = 3;
-    let answer = bench.group.check_commit(nobody, bench.effects.now);
+    assert_eq!(
+        bench.group.check_commit(non_member, bench.effects.now),
+        Ok(())
+    );
+    non_member.generation = 3;
+    let answer = bench.group.check_commit(non_member, bench.effects.now);
     assert_eq!(answer, Err(ResponseError::UnknownMemberId));
 }
 

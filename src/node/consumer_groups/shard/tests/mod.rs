@@ -77,7 +77,7 @@ impl Stage {
             partition,
             value: Some(value),
         };
-        let nobody = CommitIdentity {
+        let non_member = CommitIdentity {
             member_id: "",
             instance: None,
             generation: -1,
@@ -88,7 +88,7 @@ impl Stage {
                 let changes = vec![change];
                 coordinator.commit(
                     "g",
-                    nobody,
+                    non_member,
                     OffsetCommit {
                         request,
                         changes,
@@ -429,11 +429,11 @@ async fn a_closed_group_coordinator_rejects_requests_with_not_coordinator() {
     stage.close().await;
     let left = shard
         .execute(|coordinator, effects| {
-            let nobody = LeavingMember {
+            let non_member = LeavingMember {
                 member_id: "m".into(),
                 instance: None,
             };
-            coordinator.leave("g", &[nobody], effects)
+            coordinator.leave("g", &[non_member], effects)
         })
         .await;
     assert_eq!(left, Err(ResponseError::NotCoordinator));

@@ -109,8 +109,8 @@ function isYoung(cluster) {
 // The state of a node that is not ready.
 function notReady(cluster) {
   if (isYoung(cluster)) return "starting";
-  const heard = cluster.nodes.filter((node) => node.self || (node.alive && node.linked)).length;
-  return 2 * heard <= cluster.nodes.length ? "no majority" : "not ready";
+  const reached = cluster.nodes.filter((node) => node.self || (node.alive && node.linked)).length;
+  return 2 * reached <= cluster.nodes.length ? "no majority" : "not ready";
 }
 
 // Each state has a shape and a word, so that users do not depend on its color.
@@ -147,12 +147,12 @@ function showCluster(cluster) {
 function describeState(cluster) {
   const away = cluster.nodes.filter((node) => !node.self && !(node.alive && node.linked));
   const leaderless = cluster.topics.flatMap((topic) => topic.partitions).filter((one) => one.leader === null).length;
-  const heard = cluster.nodes.length - away.length;
+  const reached = cluster.nodes.length - away.length;
   $("state").textContent = cluster.ready
-    ? `${heard}/${cluster.nodes.length} nodes · term ${cluster.term}` : notReady(cluster);
+    ? `${reached}/${cluster.nodes.length} nodes · term ${cluster.term}` : notReady(cluster);
   const names = away.map((node) => `node-${node.id}`).join(", ");
   if (!cluster.ready && isYoung(cluster)) banner(`Starting: waiting for ${cluster.waiting_for || "the node"}.`, true);
-  else if (2 * heard <= cluster.nodes.length) {
+  else if (2 * reached <= cluster.nodes.length) {
     banner(`node-${cluster.node} cannot reach a majority of the nodes (${names} unreachable). `
       + `Results here lack the partitions of other leaders, and this side acknowledges no new records.`);
   } else if (away.length > 0) {

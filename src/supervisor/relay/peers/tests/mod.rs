@@ -66,9 +66,9 @@ async fn write_text(socket: &mut TcpStream, text: &str) {
 }
 
 async fn expect_text(socket: &mut TcpStream, text: &str) {
-    let mut heard = vec![0; text.len()];
-    soon(socket.read_exact(&mut heard)).await.unwrap();
-    assert_eq!(String::from_utf8_lossy(&heard), text);
+    let mut received = vec![0; text.len()];
+    soon(socket.read_exact(&mut received)).await.unwrap();
+    assert_eq!(String::from_utf8_lossy(&received), text);
 }
 
 async fn is_reset(socket: &mut TcpStream) {
@@ -81,8 +81,8 @@ async fn is_reset(socket: &mut TcpStream) {
 /// test never fails without one.
 async fn is_silent(socket: &mut TcpStream) {
     let mut one = [0];
-    let heard = timeout(Duration::from_millis(30), socket.read(&mut one)).await;
-    assert!(heard.is_err(), "heard {heard:?}");
+    let received = timeout(Duration::from_millis(30), socket.read(&mut one)).await;
+    assert!(received.is_err(), "received {received:?}");
 }
 
 async fn until(condition: impl Fn() -> bool) {
@@ -126,10 +126,10 @@ async fn send(socket: &mut (impl AsyncWriteExt + Unpin), block: &[u8], times: us
 }
 
 async fn receive(socket: &mut (impl AsyncReadExt + Unpin), block: &[u8], times: usize) {
-    let mut heard = vec![0; block.len()];
+    let mut received = vec![0; block.len()];
     for _ in 0..times {
-        socket.read_exact(&mut heard).await.unwrap();
-        assert!(heard == block, "bytes were changed on their way");
+        socket.read_exact(&mut received).await.unwrap();
+        assert!(received == block, "bytes were changed on their way");
     }
 }
 

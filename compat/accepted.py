@@ -88,11 +88,12 @@ ACCEPTED = {
         ),
         Failure(
             "other features are versions of things that chronik-dev does not have",
-            r"here:\nFeature: transaction.version .* FinalizedVersionLevel: 2 .*$",
+            r"here:\nFeature: group.version .*\nFeature: transaction.version .* FinalizedVersionLevel: 2 .*$",
             ["kafka-features describe"],
         ),
     ],
 }
+ACCEPTED["librdkafka's tests with KIP-848"] = ACCEPTED["librdkafka's tests"]
 
 
 def expected_failure(client, version, case):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -16,7 +17,7 @@ SETTINGS += ["num.partitions=3"]
 def program():
     """$CHRONIK_BIN, or a fresh debug build."""
     if "CHRONIK_BIN" in os.environ:
-        return os.environ["CHRONIK_BIN"]
+        return os.path.abspath(shutil.which(os.environ["CHRONIK_BIN"]))
     subprocess.run(["cargo", "build", "--locked", "--quiet"], cwd=HERE.parent, check=True)
     words = ["cargo", "metadata", "--format-version", "1", "--no-deps", "--offline"]
     metadata = subprocess.run(words, cwd=HERE.parent, check=True, capture_output=True).stdout
@@ -26,7 +27,7 @@ def program():
 class Cluster:
     """Nodes of chronik-dev, in a temporary folder, for one client."""
 
-    def __init__(self, binary, nodes=3, settings=(), options=()):
+    def __init__(self, binary, nodes=3, settings=(), options=(), project=None):
         self.options = options
         self.binary = binary
         self.nodes = nodes
@@ -34,10 +35,13 @@ class Cluster:
         self.folder = tempfile.TemporaryDirectory(prefix="compat-")
         self.name = Path(self.folder.name).name
         self.processes = []
+        if project is not None:
+            Path(self.folder.name, "chronik.toml").write_text(project)
 
     def run(self, *words):
         words = [self.binary, *words, "--cluster", self.name, "--json"]
-        result = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
+        streams = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
+        result = subprocess.run(words, cwd=self.folder.name, timeout=120, **streams)
         assert result.returncode == 0, result.stdout + result.stderr
         return json.loads(result.stdout)["data"]
 
@@ -47,6 +51,7 @@ class Cluster:
         started = self.run("up", "-d", "--nodes", str(self.nodes), "--data-dir", data, *settings, *self.options)
         self.bootstrap = started["bootstrap"]
         self.ports = [node["ports"] for node in started["nodes"]]
+        self.variables = {variable["name"]: variable["value"] for variable in self.run("env")}
         return self
 
     def __exit__(self, *_):
@@ -64,7 +69,7 @@ class Cluster:
         search = ",".join(f"http://127.0.0.1:{ports['search']}" for ports in self.ports)
         metrics = ",".join(f"127.0.0.1:{ports['metrics']}" for ports in self.ports)
         own = {"BOOTSTRAP": self.bootstrap, "SEARCH": search, "METRICS": metrics, "WORK": self.folder.name}
-        return {**os.environ, **own, "CLUSTER": self.name, "CHRONIK_BIN": self.binary}
+        return {**os.environ, **self.variables, **own, "CLUSTER": self.name, "CHRONIK_BIN": self.binary}
 
     def read(self, topic):
         """All records of a topic, as "key|value"."""

@@ -4,6 +4,7 @@ To add one, write its program (records.py says what it does) and a row.
 """
 
 from collections import namedtuple
+from functools import partial
 
 from registries import debian, go, librdkafka, maven, npm, pypi, unpacked
 from suites import application, go_tests, kafka, librdkafka_tests, sarama_servers, whole
@@ -54,6 +55,13 @@ MATRIX = [
         cluster=(5, ["auto.create.topics.enable=false"]),
     ),
     Client("librdkafka's tests", ["3.6.1"], librdkafka, librdkafka_tests, cluster=(3, ["num.partitions=4"])),
+    Client(
+        "librdkafka's tests with KIP-848",
+        ["3.6.1"],
+        librdkafka,
+        partial(librdkafka_tests, protocol="consumer"),
+        cluster=(3, ["num.partitions=4"]),
+    ),
     Client("Kafka's tools", ["4.1.1"], maven("kafka_2.13", "kafka-tools"), tools),
     Client(
         "elasticsearch",

@@ -38,7 +38,7 @@ MISTAKES = [
     Mistake("ignored-errors", "kill-before-produce|leader-outage"),
     Mistake("latest", "no-offsets"),
     Mistake("at-least-once", "kill-(before|after)-produce", "repeated-output", ONCE),
-    Mistake("offsets-outside", "kill-before-offset-commit", "repeated-output", ONCE),
+    Mistake("offsets-outside", "kill-before-(txn-)?offset-commit", "repeated-output", ONCE),
     Mistake(
         "repeated-write", "kill-before-offset-commit", "repeated-output", "orders => exec:ls invoices | cut -d. -f1"
     ),

@@ -6,6 +6,8 @@ A program of programs/ gets the servers, then one of these commands:
     produce TOPIC CODEC           the lines of stdin, "key|value"; ends when all are acknowledged
     consume TOPIC GROUP COUNT     prints "partition|offset|key|value"; only committed records
     copy SOURCE TARGET GROUP      in transactions, until it is terminated
+    share TOPIC GROUP LOCKS       prints values until stdin has a line; it has a directory in LOCKS for each of its
+                                  partitions, and fails if that exists already
 """
 
 import os

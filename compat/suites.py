@@ -93,12 +93,13 @@ def sarama_servers(command, cluster):
     return {"TOXIPROXY_ADDR": "http://localhost:8474", "KAFKA_VERSION": "4.1.1", "PATH": path}
 
 
-def librdkafka_tests(command, cluster):
+def librdkafka_tests(command, cluster, protocol="classic"):
     """It skips those that need no broker, and slow ones."""
     report, configuration = (Path(cluster.folder.name) / name for name in ("report.json", "test.conf"))
     configuration.write_text(f"metadata.broker.list={cluster.bootstrap}\ntest.timeout.multiplier=2\n")
     own = {"TEST_REPORT": report, "RDKAFKA_TEST_CONF": configuration, "BROKERS": cluster.bootstrap}
     variables = {**cluster.environment(), **own, "TEST_KAFKA_VERSION": "4.1.1"}
+    variables["TEST_CONSUMER_GROUP_PROTOCOL"] = protocol
     options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "errors": "replace"}
     result = subprocess.run([*command("test-runner"), "-L", "-Q", "-E", "-p5"], env=variables, timeout=1800, **options)
     for name, test in json.loads(report.read_text())["tests"].items():

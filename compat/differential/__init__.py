@@ -1,7 +1,7 @@
 """Sends the same operations to one of our nodes and to Apache Kafka, and compares what clients observe.
 
 client.py       one connection, and the state of the producers and members behind it
-topics.py, records.py, producers.py, groups.py   the operations
+topics.py, records.py, producers.py, groups.py, server_assigned.py, users.py   the operations
 comparison.py   runs a sequence on both brokers
 search.py       draws sequences with Hypothesis, and shrinks those that differ
 deliberate.py   the differences that stay
@@ -20,7 +20,7 @@ from registries import INSTALLED, pypi
 
 QUICK = "^stored"
 SEQUENCES = Path(__file__).parent / "sequences"
-PACKAGES = ["hypothesis==6.179.0", "kafka-python==3.0.13", "crc32c==2.7.1", *PYTHON_CODECS]
+PACKAGES = ["hypothesis==6.179.0", "kafka-python==3.0.13", "kio==0.6.5", "crc32c==2.7.1", *PYTHON_CODECS]
 # Records expire only when an operation asks for it, and then at once.
 SETTINGS = ["auto.create.topics.enable=false", "log.retention.ms=-1", "log.retention.check.interval.ms=100"]
 KAFKA_SETTINGS = [
@@ -42,7 +42,7 @@ def accepts(binary, setting):
 
 
 def cases(binary):
-    folder = INSTALLED / "differential"
+    folder = INSTALLED / "differential-clients"
     pypi(*PACKAGES)(folder, None)
     sys.path.append(str(folder))
     from . import comparison, search

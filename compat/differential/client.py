@@ -111,7 +111,7 @@ class Client:
         self.prefix = prefix
         # The timestamps of records are relative to this time.
         self.epoch_ms = epoch_ms
-        self.producers, self.members = {}, {}
+        self.producers, self.members, self.member_epochs = {}, {}, {}
         self.records_sent = 0
         # When each topic was last created.
         self.created_at = {}

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from hypothesis import strategies as st
 
-from . import groups, topics  # These import all other operations, too.
+from . import groups, server_assigned, topics, users  # noqa: F401 - these import all other operations, too.
 from .client import OPERATIONS, Client, operation, until
 from .deliberate import DELIBERATE
 

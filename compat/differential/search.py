@@ -41,6 +41,11 @@ THEMES = [
         **dict.fromkeys(["delete_group", "delete_offset", "commit_offset_in_transaction", "end_transaction"], 1),
         **dict.fromkeys(["create_topic_again", "delete_topic", "restart"], 1),
     },
+    {
+        **dict.fromkeys(["join_assigned_group", "consumer_heartbeat"], 5),
+        **dict.fromkeys(["commit_with_member_epoch", "describe_assigned_group", "alter_credential"], 3),
+        **dict.fromkeys(["create_topic_again", "restart"], 1),
+    },
 ]
 
 

@@ -1,8 +1,11 @@
 import java.io.BufferedReader;
+import java.io.File;
+import java.io.FileReader;
 import java.io.InputStreamReader;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
@@ -11,6 +14,7 @@ import java.util.Properties;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -36,7 +40,10 @@ public final class Java {
             SETTINGS.put(side + ".serializer", "org.apache.kafka.common.serialization.StringSerializer");
             SETTINGS.put(side + ".deserializer", "org.apache.kafka.common.serialization.StringDeserializer");
         }
+        SETTINGS.put("group.protocol", System.getenv().getOrDefault("GROUP_PROTOCOL", "classic"));
+        SETTINGS.load(new FileReader(System.getenv().getOrDefault("KAFKA_JAVA_CONFIG", "/dev/null")));
         switch (words[1]) {
+            case "share": share(words[2], words[3], words[4]); break;
             case "create": create(Arrays.asList(words).subList(2, words.length)); break;
             case "produce": produce(words[2], words[3]); break;
             case "consume": consume(words[2], words[3], Long.parseLong(words[4])); break;
@@ -78,6 +85,27 @@ public final class Java {
                 System.out.print(read);
             }
             consumer.commitSync();
+        }
+    }
+
+    private static void share(String topic, String group, String locks) throws Exception {
+        SETTINGS.put("group.id", group);
+        SETTINGS.put("enable.auto.commit", "true");
+        try (KafkaConsumer<String, String> consumer = new KafkaConsumer<>(SETTINGS)) {
+            consumer.subscribe(List.of(topic), new ConsumerRebalanceListener() {
+                public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
+                    for (TopicPartition one : partitions) {
+                        if (!new File(locks, "" + one.partition()).mkdir()) throw new IllegalStateException(one + " has an owner");
+                    }
+                }
+
+                public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+                    for (TopicPartition one : partitions) new File(locks, "" + one.partition()).delete();
+                }
+            });
+            while (System.in.available() == 0) {
+                consumer.poll(Duration.ofMillis(100)).forEach(record -> System.out.println(record.value()));
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 """confluent-kafka: librdkafka for Python."""
 
+import os
+import select
 import sys
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
@@ -7,6 +9,10 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 SERVERS = {"bootstrap.servers": sys.argv[1], "log_level": 0}
 READ = {"auto.offset.reset": "earliest", "enable.auto.commit": False, "isolation.level": "read_committed"}
+if "GROUP_PROTOCOL" in os.environ:
+    READ["group.protocol"] = os.environ["GROUP_PROTOCOL"]
+with open(os.environ.get("KAFKA_LIBRDKAFKA_CONFIG", os.devnull)) as properties:
+    SERVERS.update(line.rstrip("\n").split("=", 1) for line in properties)
 
 
 def create(*topics):
@@ -44,6 +50,19 @@ def consume(topic, group, count):
             message.partition(), message.offset(), message.key().decode(), message.value().decode(), sep="|", flush=True
         )
     consumer.commit(asynchronous=False)
+    consumer.close()
+
+
+def share(topic, group, locks):
+    consumer = Consumer({**SERVERS, **READ, "group.id": group, "enable.auto.commit": True})
+    consumer.subscribe(
+        [topic],
+        on_assign=lambda _, partitions: [os.mkdir(f"{locks}/{one.partition}") for one in partitions],
+        on_revoke=lambda _, partitions: [os.rmdir(f"{locks}/{one.partition}") for one in partitions],
+    )
+    while not select.select([sys.stdin], [], [], 0)[0]:
+        if (message := consumer.poll(0.1)) is not None and not message.error():
+            print(message.value().decode(), flush=True)
     consumer.close()
 
 

@@ -1,9 +1,15 @@
 // kafkajs: uses the old, non-flexible encodings, and supports only gzip without extra packages.
+const fs = require('node:fs');
 const readline = require('node:readline');
 const { Kafka, CompressionTypes, logLevel } = require('kafkajs');
 
 const [servers, command, ...words] = process.argv.slice(2);
-const kafka = new Kafka({ brokers: servers.split(','), logLevel: logLevel.NOTHING, retry: { retries: 30 } });
+const { KAFKA_SASL_MECHANISM: mechanism, KAFKA_SASL_USERNAME: username, KAFKA_SASL_PASSWORD: password } = process.env;
+const [ca, cert, key] = ['CA', 'CERTIFICATE', 'KEY']
+  .map((name) => process.env[`KAFKA_SSL_${name}_LOCATION`])
+  .map((path) => path && fs.readFileSync(path));
+const security = { sasl: mechanism && { mechanism, username, password }, ssl: ca && { ca, cert, key } };
+const kafka = new Kafka({ brokers: servers.split(','), ...security, logLevel: logLevel.NOTHING, retry: { retries: 30 } });
 
 async function create(...topics) {
   const admin = kafka.admin();

@@ -8,6 +8,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::Request;
@@ -17,6 +18,9 @@ use hyper::http::request::Builder;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+
+use super::profiles::BrokerProfile;
+use crate::model::security::OWN_MECHANISM;
 
 /// Maximum size of a response body, far above any `/metrics` page of a node.
 pub const MAX_BODY: usize = 16 << 20;
@@ -64,16 +68,33 @@ pub async fn post(
     json: Bytes,
     timeout: Duration,
 ) -> Result<(u16, Bytes), HttpError> {
-    let builder = Request::post(path).header("content-type", "application/json");
+    send(addr, ("POST", path), json, timeout).await
+}
+
+/// Like [`post`], with any method.
+pub async fn send(
+    addr: SocketAddr,
+    (method, path): (&str, &str),
+    json: Bytes,
+    timeout: Duration,
+) -> Result<(u16, Bytes), HttpError> {
+    let builder = Request::builder()
+        .method(method)
+        .uri(path)
+        .header("content-type", "application/json");
     let request = request((builder, path), addr, ("close", json))?;
     within(addr, timeout, exchange(addr, request)).await
 }
 
 fn request(
-    (builder, path): (Builder, &str),
+    (mut builder, path): (Builder, &str),
     addr: SocketAddr,
     (connection, body): (&str, Bytes),
 ) -> Result<Request<Full<Bytes>>, HttpError> {
+    if let Some(token) = BrokerProfile::of(addr).token {
+        let credentials = BASE64_STANDARD.encode(format!("{OWN_MECHANISM}:{}", token.0));
+        builder = builder.header("authorization", format!("Basic {credentials}"));
+    }
     builder
         .header("host", addr.to_string())
         .header("connection", connection)

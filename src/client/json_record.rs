@@ -28,6 +28,23 @@ pub fn to_json(partition: u32, record: &Record) -> Value {
     object
 }
 
+/// Like [`to_json`] for a record that was decoded with its schemas. The `_base64` fields have the original bytes.
+pub fn decoded_to_json(partition: u32, decoded: &Record, original: &Record) -> Value {
+    let mut object = to_json(partition, decoded);
+    for (name, shown, bytes) in [
+        ("key_base64", &decoded.key, &original.key),
+        ("value_base64", &decoded.value, &original.value),
+    ] {
+        if shown != bytes {
+            object[name] = bytes
+                .as_ref()
+                .map(|bytes| BASE64_STANDARD.encode(bytes))
+                .into();
+        }
+    }
+    object
+}
+
 fn key_and_value(key: Option<&[u8]>, value: Option<&[u8]>) -> Value {
     let mut object = json!({});
     for (name, bytes) in [("key", key), ("value", value)] {

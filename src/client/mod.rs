@@ -19,7 +19,9 @@ pub mod json_record;
 pub mod partitioner;
 pub mod producer;
 pub mod profiles;
+pub mod registry;
 pub mod status;
+pub mod tls;
 pub mod transactions;
 
 pub use admin::{LeaderlessPartition, leaderless_partitions};

@@ -1,4 +1,4 @@
-//! The expected identity, the API version limits and the observers of the brokers at some addresses.
+//! The expected identity, the credentials, the API version limits and the observers of the brokers at some addresses.
 //!
 //! The table is global, because every client connects again by itself, also to addresses that it has
 //! learned from Metadata. Each new connection looks here, so none can skip the check of identity.
@@ -11,6 +11,8 @@ use futures::future::BoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 
 use super::ClientError;
+use super::tls::Transport;
+use crate::model::security::{Secret, Security};
 
 static PROFILES: RwLock<BTreeMap<SocketAddr, BrokerProfile>> = RwLock::new(BTreeMap::new());
 static OBSERVERS: RwLock<BTreeMap<SocketAddr, Arc<dyn ResponseObserver>>> =
@@ -24,9 +26,21 @@ pub struct BrokerProfile {
     /// By API key: the highest version that works, if the broker offers higher ones.
     pub max_versions: BTreeMap<i16, i16>,
     pub identity: Option<IdentityCheck>,
+    pub transport: Transport,
+    /// Our clients send this token by SASL or HTTP Basic.
+    pub token: Option<Secret>,
 }
 
 impl BrokerProfile {
+    /// The profile of a cluster's Kafka ports, without limits and without a check of identity.
+    pub fn secured_by(security: &Security) -> Self {
+        Self {
+            transport: Transport::of(security),
+            token: security.options.has_sasl().then(|| security.token.clone()),
+            ..Self::default()
+        }
+    }
+
     /// Applies this profile to all new connections from this process to the broker at `addr`. A profile can cap the API
     /// versions that a connection uses, and verify that it has reached the expected broker.
     pub fn register(self, addr: SocketAddr) {

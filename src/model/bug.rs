@@ -54,6 +54,8 @@ pub enum Bug {
     GroupTakesNoNewMember,
     /// In a group with three members, Heartbeat does not report a rebalance.
     HeartbeatHidesRebalance,
+    /// A member of a KIP-848 group gets its partitions before their owners have released them.
+    AssignBeforeRelease,
     /// In a group with three members, Heartbeat always reports a rebalance.
     RebalanceNeverEnds,
     /// While a node is down, Metadata lists no broker.

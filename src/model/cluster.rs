@@ -1,10 +1,11 @@
 //! The description of a cluster that is stored in its directory: identity, ports and settings.
 
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use super::security::Security;
 use super::{ClusterId, Engine, NodeId, Settings};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -19,10 +20,12 @@ pub enum Service {
     Replication,
     /// The admin API of another engine.
     Admin,
+    /// The Schema Registry. The supervisor serves it, and the plan lists its port with the first node.
+    Registry,
 }
 
 impl Service {
-    /// All services, in the order of a node's ports.
+    /// The services of a node, in the order of a node's ports.
     pub const ALL: [Self; 6] = [
         Self::Kafka,
         Self::Raft,
@@ -40,6 +43,7 @@ impl Service {
             Self::Search => "search",
             Self::Replication => "replication",
             Self::Admin => "admin",
+            Self::Registry => "registry",
         }
     }
 }
@@ -64,9 +68,16 @@ pub struct NodePorts {
     pub replication: Option<u16>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registry: Option<u16>,
 }
 
 impl NodePorts {
+    /// The address of the Schema Registry; `None` if it is off, or if this is not the first node.
+    pub fn registry_address(&self) -> Option<SocketAddr> {
+        Some((Ipv4Addr::LOCALHOST, self.registry?).into())
+    }
+
     /// The port of a service; `None` if the node does not run it.
     pub fn of(&self, service: Service) -> Option<u16> {
         match service {
@@ -76,12 +87,13 @@ impl NodePorts {
             Service::Search => self.search,
             Service::Replication => self.replication,
             Service::Admin => self.admin,
+            Service::Registry => self.registry,
         }
     }
 
     /// Each service of this node with its port.
     pub fn services(&self) -> impl Iterator<Item = (Service, u16)> {
-        let all = Service::ALL.into_iter();
+        let all = Service::ALL.into_iter().chain([Service::Registry]);
         all.filter_map(|service| Some((service, self.of(service)?)))
     }
 }
@@ -131,6 +143,8 @@ pub struct ClusterSpec {
     /// The relays for clients in containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub containers: Option<ClientListener>,
+    #[serde(default, skip_serializing_if = "Security::is_off")]
+    pub security: Security,
 }
 
 /// One relay in front of the Kafka port of each node.
@@ -170,6 +184,17 @@ impl ClientListener {
 }
 
 impl ClusterSpec {
+    /// The environment variables for SASL, TLS and the Schema Registry, as far as these are on.
+    pub fn feature_variables(&self) -> Vec<(&'static str, String)> {
+        let registry = self.ports.0[0]
+            .registry_address()
+            .map(|address| ("SCHEMA_REGISTRY_URL", format!("http://{address}")));
+        registry
+            .into_iter()
+            .chain(self.security.variables())
+            .collect()
+    }
+
     /// Returns the `bootstrap.servers` value for clients. It lists the fault-injecting relays in front of the nodes if
     /// the cluster has them, and otherwise the nodes themselves.
     pub fn bootstrap(&self) -> String {

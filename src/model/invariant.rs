@@ -46,6 +46,8 @@ pub enum Invariant {
     LastStableOffset,
     /// In each generation of a group, one member reads and commits a partition.
     OneOwnerPerGeneration,
+    /// No partition is assigned before its previous owner has released it or was removed.
+    ReleaseBeforeAssignment,
     /// Each kind of client is served in each partition, without long gaps and to the end.
     Progress,
     /// No node process exits unexpectedly.
@@ -57,7 +59,7 @@ pub enum Invariant {
 
 impl Invariant {
     /// All invariants, in the order in which reports list them.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::AckedIsDurable,
         Self::OneOffsetOneValue,
         Self::NoDuplicate,
@@ -75,6 +77,7 @@ impl Invariant {
         Self::ExactlyOnce,
         Self::LastStableOffset,
         Self::OneOwnerPerGeneration,
+        Self::ReleaseBeforeAssignment,
         Self::Progress,
         Self::NoNodeDies,
         Self::Expectations,
@@ -100,6 +103,7 @@ impl Invariant {
             Self::ExactlyOnce => "exactly-once",
             Self::LastStableOffset => "last-stable-offset",
             Self::OneOwnerPerGeneration => "one-owner-per-generation",
+            Self::ReleaseBeforeAssignment => "release-before-assignment",
             Self::Progress => "progress",
             Self::NoNodeDies => "no-node-dies",
             Self::Expectations => "promises",
@@ -126,6 +130,7 @@ impl Invariant {
             Self::ExactlyOnce => "records are processed exactly once",
             Self::LastStableOffset => "last stable offset",
             Self::OneOwnerPerGeneration => "one owner per generation",
+            Self::ReleaseBeforeAssignment => "release before assignment",
             Self::Progress => "clients are served",
             Self::NoNodeDies => "no node exits unexpectedly",
             Self::Expectations => "the scenario's expectations",

@@ -15,6 +15,7 @@ mod metadata_outcome;
 mod node;
 mod report;
 mod seal;
+pub mod security;
 mod settings;
 mod spelling;
 mod status;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::security::Security;
 use super::{ClusterId, NodeId, NodePorts, Settings};
 
 /// Another node of the same cluster, and how this node reaches it.
@@ -43,6 +44,8 @@ pub struct NodeSpec {
     /// An absolute path.
     pub data_dir: PathBuf,
     pub settings: Settings,
+    #[serde(default, skip_serializing_if = "Security::is_off")]
+    pub security: Security,
 }
 
 impl NodeSpec {

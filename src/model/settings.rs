@@ -154,7 +154,7 @@ impl Settings {
             .unwrap_or(default)
     }
 
-    fn at_most(&self, key: &str, limit: usize) -> usize {
+    pub(super) fn at_most(&self, key: &str, limit: usize) -> usize {
         self.number(key, limit).min(limit)
     }
 

@@ -209,6 +209,7 @@ mod tests {
             cluster_name: "test".to_owned(),
             cluster_id,
             secret: String::new(),
+            security: crate::model::security::Security::default(),
             node: NodeId(node),
             parent_pid: None,
             advertised_port: None,

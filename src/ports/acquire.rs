@@ -73,7 +73,7 @@ fn first_free(
     let mut tried = 0;
     for base in bases {
         let plan = match plan(nodes, base, layout) {
-            Err(PlanError::Twice(port)) if layout.kafka.contains(&port) => continue,
+            Err(PlanError::Twice(port)) if layout.is_chosen(port) => continue,
             planned => planned?,
         };
         if layout.has_avoided_port(&plan) {

@@ -72,7 +72,11 @@ pub fn families() -> &'static [Family] {
 pub fn families_of(service: Service, available: &[Family]) -> &[Family] {
     match service {
         Service::Raft | Service::Replication => &[Family::V4],
-        Service::Kafka | Service::Metrics | Service::Search | Service::Admin => available,
+        Service::Kafka
+        | Service::Metrics
+        | Service::Search
+        | Service::Admin
+        | Service::Registry => available,
     }
 }
 

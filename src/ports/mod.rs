@@ -16,6 +16,7 @@
 
 mod acquire;
 mod holder;
+pub mod http_guard;
 mod lease;
 mod locks;
 mod loopback;
@@ -30,4 +31,4 @@ pub use locks::{LockError, PortLocks, create_private_dir};
 pub use loopback::{
     ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,
 };
-pub use plan::{PortLayout, SearchPortUse, plan};
+pub use plan::{PortLayout, RegistryPort, SearchPortUse, plan};

@@ -45,6 +45,36 @@ pub enum PlanError {
     },
 }
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RegistryPort {
+    #[default]
+    Off,
+    /// It moves with the base port.
+    Planned,
+    Fixed(u16),
+}
+
+impl RegistryPort {
+    /// The choice that has led to these ports of the first node.
+    pub fn of(first: &NodePorts) -> Self {
+        if first.registry == Self::Planned.resolve(first) {
+            Self::Planned
+        } else {
+            first.registry.map_or(Self::Off, Self::Fixed)
+        }
+    }
+
+    /// The port of the Schema Registry in a plan with these ports of the first node.
+    pub fn resolve(self, first: &NodePorts) -> Option<u16> {
+        match self {
+            Self::Off => None,
+            Self::Planned => Some(first.raft - Service::Raft as u16 + Service::Registry as u16),
+            Self::Fixed(port) => Some(port),
+        }
+    }
+}
+
 /// Which ports the nodes of a cluster have.
 #[derive(Debug, Clone)]
 pub struct PortLayout {
@@ -54,6 +84,7 @@ pub struct PortLayout {
     pub avoided: HashSet<u16>,
     /// The Kafka ports of the first nodes, if the user has chosen them one by one.
     pub kafka: Vec<u16>,
+    pub registry: RegistryPort,
 }
 
 impl From<SearchPortUse> for PortLayout {
@@ -63,6 +94,7 @@ impl From<SearchPortUse> for PortLayout {
             engine: Engine::Own,
             avoided: HashSet::new(),
             kafka: Vec::new(),
+            registry: RegistryPort::Off,
         }
     }
 }
@@ -86,7 +118,12 @@ impl PortLayout {
     /// Whether this `port` of `service` changes with the base port (`--port-base`). False for a port that is configured
     /// explicitly.
     pub fn moves_with_base(&self, service: Service, port: u16) -> bool {
-        self.fixed_base_port(service).is_none() && !self.kafka.contains(&port)
+        self.fixed_base_port(service).is_none() && !self.is_chosen(port)
+    }
+
+    /// Whether the user has asked for just this port.
+    pub fn is_chosen(&self, port: u16) -> bool {
+        self.kafka.contains(&port) || self.registry == RegistryPort::Fixed(port)
     }
 
     fn has(&self, service: Service) -> bool {
@@ -104,7 +141,7 @@ impl PortLayout {
             None => base + position * PORT_STRIDE + service as u16,
         };
         let optional = |service| self.has(service).then(|| port(service));
-        NodePorts {
+        let ports = NodePorts {
             kafka: self
                 .kafka
                 .get(usize::from(position))
@@ -115,6 +152,11 @@ impl PortLayout {
             search: optional(Service::Search),
             replication: optional(Service::Replication),
             admin: optional(Service::Admin),
+            registry: None,
+        };
+        NodePorts {
+            registry: self.registry.resolve(&ports).filter(|_| position == 0),
+            ..ports
         }
     }
 }

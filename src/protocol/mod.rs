@@ -7,6 +7,8 @@
 //! broker decodes requests and encodes responses; the client does the reverse.
 
 pub mod api;
+pub mod assign;
 pub mod frame;
 pub mod records;
+pub mod schema;
 pub mod topic;

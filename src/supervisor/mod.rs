@@ -20,6 +20,7 @@ mod engine;
 mod handle;
 mod probe;
 mod process;
+mod registry;
 mod relay;
 mod run;
 mod startup;
@@ -31,7 +32,7 @@ pub use actor::SupervisorExit;
 pub use api::{
     ActionResult, ActiveFault, AwaitedNodes, ClientEffect, ClientFault, ClusterEvent, ClusterName,
     ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
-    DiskFault, Fault, FaultApi, FaultId, FileClass, HealScope, InjectedFault, LastErrors,
+    DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope, InjectedFault, LastErrors,
     LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats, NodeState, NodeView,
     Problem, ProcessExit, ProcessFault, RequestFilter, Selector, ServiceFault, StartPhase, escape,
     is_error, last_line, traffic,

@@ -3,7 +3,7 @@
 //! 1. Claim the directory.
 //! 2. Bind the control socket.
 //! 3. Lease the ports.
-//! 4. Start the relays.
+//! 4. Start the relays and the Schema Registry.
 //! 5. Run the actor until no node is running.
 //! 6. Remove an ephemeral cluster, and release the ports.
 
@@ -22,6 +22,7 @@ use super::control::server::ControlSocket;
 use super::handle::profile::register_profiles;
 use super::process::spawn::{Spawner, assert_main_thread};
 use super::process::termination_signals::TerminationSignals;
+use super::registry;
 use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::error::StartError;
@@ -102,6 +103,7 @@ pub async fn run(
         (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));
     let relays = relays.transpose().map_err(system("start the relays"))?;
     let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
+    let registry = registry::start(&prepared.spec).map_err(system("start the Schema Registry"))?;
     let supervisor = Supervisor::new(
         prepared,
         (relays, clients),
@@ -110,7 +112,7 @@ pub async fn run(
         cluster_events.clone(),
     );
     let context = supervisor.context();
-    let mut helpers = JoinSet::new();
+    let mut helpers = JoinSet::from_iter(registry);
     helpers.spawn(forward(termination_signals, context.events.clone()));
     helpers.spawn(send_after(
         launcher_exit,

@@ -34,7 +34,7 @@ const ORDERS: [(&str, &str); 4] = [
     ),
     (
         "supervisor",
-        "run handle control actor startup engine relay probe process state_dir api",
+        "run handle control actor startup engine registry relay probe process state_dir api",
     ),
     (
         "node",

@@ -38,6 +38,7 @@ mod planted_bugs;
 mod power;
 mod preconditions;
 mod produce;
+mod production;
 mod project;
 mod readme;
 mod ready;

@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 66] = [
+const TABLE: [Row; 67] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 6),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -51,6 +51,7 @@ const TABLE: [Row; 66] = [
     Row("new-group-has-offsets", "metadata-persistence", Invariant::Expectations, 1),
     Row("offset-has-future-epoch", "leader-failover", Invariant::Expectations, 1),
     Row("group-takes-no-new-member", "leader-failover", Invariant::Expectations, 1),
+    Row("assign-before-release", "chaos", Invariant::ReleaseBeforeAssignment, 1),
     Row("heartbeat-hides-rebalance", "leader-failover", Invariant::Expectations, 1),
     Row("rebalance-never-ends", "leader-failover", Invariant::Expectations, 1),
     Row("brokers-vanish", "leader-failover", Invariant::Progress, 1),

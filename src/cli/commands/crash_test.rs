@@ -233,6 +233,7 @@ impl Args {
             .has(Capability::OwnSettings)
             .then_some(defaults::LIKE_KAFKA);
         Ok(LaunchRequest {
+            features: options.features(&engine)?,
             settings: options.settings(&engine, slow_failover)?,
 
             client_links: true,
@@ -350,6 +351,7 @@ fn failure(error: CrashTestError, output: &[String]) -> Failure {
         CrashTestError::Cluster(_) | CrashTestError::Check(_) => {
             return Failure::new(Exit::Inconclusive, "INCONCLUSIVE", error.to_string());
         }
+        CrashTestError::Feed(_) => "give JSON samples that fit the schema: --feed TOPIC=FILE",
         CrashTestError::OldOutputs(_) => "delete the outputs of earlier runs, and print no heading",
         CrashTestError::Spawn(_) => "give the program and its arguments as separate words after --",
         CrashTestError::Exited(_) => {
@@ -359,7 +361,7 @@ fn failure(error: CrashTestError, output: &[String]) -> Failure {
             "let it connect to $KAFKA_BOOTSTRAP_SERVERS, or use --port-base 9092 for a fixed address"
         }
         CrashTestError::NotFetching => {
-            "does it subscribe to the topic of --feed, without TLS or SASL? --topic creates other topics that it needs"
+            "does it subscribe to the topic of --feed, with the security protocol of the cluster? --topic creates other topics that it needs"
         }
     };
     let last = &output[output.len().saturating_sub(OUTPUT_LINES)..];

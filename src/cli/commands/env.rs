@@ -91,6 +91,7 @@ pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         .extend(containers.map(|listener| ("CONTAINER_BOOTSTRAP_SERVERS", listener.bootstrap())));
     variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
     variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
+    variables.extend(spec.feature_variables());
     variables
 }
 
@@ -99,11 +100,19 @@ type Variable = (&'static str, Option<String>);
 
 fn script(shell: Shell, variables: &[Variable]) -> String {
     let line = |(name, value): &Variable| match (shell, value) {
-        (Shell::Bash, Some(value)) => format!("export {name}='{value}'"),
+        (Shell::Bash, Some(value)) => format!("export {name}='{}'", value.replace('\'', r"'\''")),
         (Shell::Bash, None) => format!("unset {name}"),
-        (Shell::Fish, Some(value)) => format!("set -gx {name} '{value}'"),
+        (Shell::Fish, Some(value)) => format!(
+            "set -gx {name} '{}'",
+            value.replace('\\', r"\\").replace('\'', r"\'")
+        ),
         (Shell::Fish, None) => format!("set -e {name}"),
-        (Shell::Dotenv, Some(value)) => format!("{name}=\"{value}\""),
+        (Shell::Dotenv, Some(value))
+            if value.contains(['$', '"', '\\']) && !value.contains('\'') =>
+        {
+            format!("{name}='{value}'")
+        }
+        (Shell::Dotenv, Some(value)) => format!("{name}={}", json!(value)).replace('$', r"\$"),
         (Shell::Dotenv, None) => format!("{name}="),
         (Shell::Json, value) => format!("{}:{}", json!(name), json!(value)),
     };

@@ -139,6 +139,7 @@ impl Args {
         self.check_faults(&engine, nodes)?;
         let like = self.like.and_then(|like| like.setting(printer, &engine));
         Ok(LaunchRequest {
+            features: options.features(&engine)?,
             settings: options.settings(&engine, like)?,
 
             client_links: !self.faults.is_empty() || self.verdict.any_given(),

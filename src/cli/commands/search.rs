@@ -16,6 +16,7 @@ use crate::cli::output::render::hits::{self, SearchResponse};
 use crate::client::http;
 use crate::model::Capability;
 use crate::supervisor::escape;
+use crate::supervisor::register_profiles;
 
 /// Timeout of the check whether a node answers.
 const ALIVE: Duration = Duration::from_secs(1);
@@ -128,6 +129,7 @@ async fn is_ready(metrics: SocketAddr) -> bool {
 /// The search port of each node, with its metrics port, which also serves the health check.
 fn search_ports(cluster: &Cluster) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
     let spec = cluster.load_spec_requiring(Capability::Search, "search")?;
+    register_profiles(&spec, None);
     let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     let ports = spec.ports.0.iter();
     let ports: Vec<(SocketAddr, SocketAddr)> = ports

@@ -25,7 +25,7 @@ pub struct ClientArgs {
         help_heading = "Clients"
     )]
     pub like: Option<Timing>,
-    /// Also listen on the container bridge, or on this IPv4 address, without authentication
+    /// Also listen on the container bridge, or on this IPv4 address; only --sasl adds authentication
     #[arg(long, env = "CHRONIK_LISTEN_CONTAINERS", value_name = "ADDRESS", num_args = 0..=1, require_equals = true, default_missing_value = "bridge", value_parser = address, help_heading = "Clients")]
     listen_containers: Option<ContainerAddress>,
     /// The host that Metadata names there [default: ADDRESS, host.docker.internal, or for 0.0.0.0 localhost]

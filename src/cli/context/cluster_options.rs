@@ -2,13 +2,16 @@
 
 use std::num::NonZeroU16;
 
+use clap::builder::FalseyValueParser;
+
 use super::engine::EngineArgs;
 use super::project::Project;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::Failure;
+use crate::model::security::Mechanism;
 use crate::model::{Capability, ClusterSpec, Engine, Settings, defaults};
-use crate::ports::PlanPolicy;
-use crate::supervisor::{ClusterName, LaunchRequest};
+use crate::ports::{PlanPolicy, RegistryPort};
+use crate::supervisor::{ClusterName, Features, LaunchRequest};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterOptions {
@@ -27,6 +30,15 @@ pub struct ClusterOptions {
         value_delimiter = ','
     )]
     pub set: Vec<String>,
+    /// Serve a Schema Registry, on this port if one is given
+    #[arg(long, env = "CHRONIK_SCHEMA_REGISTRY", value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = registry_port)]
+    schema_registry: Option<RegistryPort>,
+    /// Require a password by SASL; `env` prints one
+    #[arg(long, env = "CHRONIK_SASL", value_parser = FalseyValueParser::new())]
+    sasl: bool,
+    /// Encrypt the connections of clients
+    #[arg(long, env = "CHRONIK_TLS", value_parser = FalseyValueParser::new())]
+    tls: bool,
     #[command(flatten)]
     pub engine: EngineArgs,
     /// From the project file.
@@ -34,6 +46,19 @@ pub struct ClusterOptions {
     pub kafka_ports: Vec<u16>,
     #[arg(skip)]
     file_settings: Vec<String>,
+    #[arg(skip)]
+    file_features: Features,
+}
+
+fn registry_port(text: &str) -> Result<RegistryPort, &'static str> {
+    match text {
+        "true" | "1" => Ok(RegistryPort::Planned),
+        "false" | "0" => Ok(RegistryPort::Off),
+        port => port
+            .parse()
+            .map(|port: NonZeroU16| RegistryPort::Fixed(port.get()))
+            .map_err(|_| "expected a port, true or false"),
+    }
 }
 
 impl ClusterOptions {
@@ -67,6 +92,7 @@ impl ClusterOptions {
     pub fn or_from(&self, project: &Project) -> Self {
         let mut options = self.clone();
         options.nodes = self.nodes.or(project.nodes);
+        options.file_features = project.features.clone();
         options.file_settings.clone_from(&project.settings);
         if self.port_base.is_none() {
             (options.port_base, options.kafka_ports) = (project.port_base, project.ports.clone());
@@ -77,6 +103,52 @@ impl ClusterOptions {
             paths.engine_home = paths.engine_home.take().or(project.engine_home.clone());
         }
         options
+    }
+
+    /// `--sasl` and `--tls` for a command line, as far as they are given.
+    pub fn security_flags(&self) -> String {
+        [self.sasl.then_some(" --sasl"), self.tls.then_some(" --tls")]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    /// Drops the ports that the project file fixes.
+    pub fn ignore_file_ports(&mut self, given: &Self) {
+        (self.port_base, self.kafka_ports) = (given.port_base, Vec::new());
+        if let Some(port @ RegistryPort::Fixed(_)) = &mut self.file_features.registry {
+            *port = RegistryPort::Planned;
+        }
+    }
+
+    /// The Schema Registry, SASL and TLS, from the options and the project file. Fails if the engine lacks one of them.
+    pub fn features(&self, engine: &Engine) -> Result<Features, Failure> {
+        let Features {
+            mut security,
+            registry,
+        } = self.file_features.clone();
+        if self.sasl || self.tls {
+            let options = security.get_or_insert_default();
+            options.tls |= self.tls;
+            if self.sasl && !options.has_sasl() {
+                options.mechanisms = Mechanism::ALL.into();
+            }
+        }
+        if security
+            .as_ref()
+            .is_some_and(|options| !options.is_plaintext())
+            && !engine.has(Capability::Security)
+        {
+            return Err(Failure::usage(format!(
+                "engine {} cannot be started with SASL or TLS",
+                engine.name()
+            ))
+            .hint("leave out --engine, or --sasl, --tls and [security]"));
+        }
+        Ok(Features {
+            security,
+            registry: self.schema_registry.or(registry),
+        })
     }
 
     /// How to choose ports: from `--port-base` if it is given, otherwise by `default`.
@@ -128,12 +200,16 @@ impl ClusterOptions {
             self.nodes.map(usize::from),
             self.port_base.map(NonZeroU16::get),
         );
+        let features = self.features(&Engine::Own)?;
         let option = if nodes.is_some() && nodes != spec.map(ClusterSpec::node_count) {
             "--nodes or CHRONIK_NODES"
         } else if base.is_some() && base != spec.map(|spec| spec.ports.0[0].kafka) {
             "--port-base or CHRONIK_PORT_BASE"
         } else if !self.set.is_empty() && !spec.is_some_and(has_settings) {
             "--set or CHRONIK_SET"
+        } else if features != Features::default() && !spec.is_some_and(|spec| features.are_in(spec))
+        {
+            "--schema-registry, --sasl or --tls"
         } else {
             return Ok(());
         };

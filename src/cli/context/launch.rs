@@ -9,6 +9,7 @@ use crate::cli::output::outcome::{Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render;
 use crate::cli::output::render::progress::StartProgress;
+use crate::client::registry::RegistryClient;
 use crate::supervisor::{
     ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, Spawner,
     SupervisorProcess, launch,
@@ -91,6 +92,12 @@ impl ReadyCluster {
     /// respond.
     pub async fn set_up(mut status: ClusterStatus, project: &Project) -> Result<Self, Failure> {
         let mut warnings = Vec::new();
+        if let Some(registry) =
+            RegistryClient::of(&[status.nodes[0].ports]).filter(|_| has_majority(&status))
+        {
+            // The first request creates or reads the topic of the schemas.
+            registry.get::<serde_json::Value>("/").await?;
+        }
         if project.path.is_some() && has_majority(&status) {
             let (began, name) = (
                 Instant::now(),

@@ -11,6 +11,7 @@ use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
 use crate::client::admin::{BrokerAddresses, ClusterAdmin};
 use crate::client::bootstrap::{self, BootstrapError};
+use crate::client::registry::{RegistryCallError, RegistryClient};
 use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless_partitions};
 use crate::model::{Capability, ClusterSpec, NodeId, closest_match};
 use crate::supervisor::{find, register_profiles};
@@ -45,6 +46,7 @@ pub struct Target {
     pub has_ready_topics: bool,
     /// See [`Capability::OwnSettings`]. False with `--bootstrap`.
     pub has_own_settings: bool,
+    pub registry: Option<RegistryClient>,
     /// `None` with `--bootstrap`.
     cluster: Option<Cluster>,
 }
@@ -79,6 +81,7 @@ impl TargetArgs {
             searchless: false,
             has_ready_topics: false,
             has_own_settings: false,
+            registry: None,
             cluster: None,
         })
     }
@@ -116,6 +119,7 @@ impl Target {
             searchless: spec.ports.0.iter().all(|ports| ports.search.is_none()),
             has_ready_topics: spec.engine.has(Capability::ReadyTopics),
             has_own_settings: spec.engine.has(Capability::OwnSettings),
+            registry: RegistryClient::of(&spec.ports.0),
             cluster: Some(cluster),
         })
     }
@@ -313,4 +317,16 @@ pub fn no_leader_message(partitions: &[LeaderlessPartition]) -> String {
 fn with_facts(failure: Failure, reasons: &[CallError]) -> Failure {
     let reasons = reasons.iter().map(ToString::to_string);
     reasons.fold(failure, Failure::fact)
+}
+
+impl From<RegistryCallError> for Failure {
+    fn from(error: RegistryCallError) -> Self {
+        Self::new(
+            Exit::Precondition,
+            "REFUSED",
+            "a request to the Schema Registry failed",
+        )
+        .fact(format!("caused by: {error}"))
+        .hint("`chronik-dev status` shows whether a majority of the nodes runs")
+    }
 }

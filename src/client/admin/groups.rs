@@ -1,16 +1,38 @@
 //! Requests about a consumer group. Each fails unless the broker is the group's coordinator.
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::{
-    DescribeGroupsRequest, LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    ApiKey, ApiVersionsRequest, ConsumerGroupDescribeRequest, DescribeGroupsRequest,
+    LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
+use serde::Serialize;
 
 use super::offsets::group_id;
 use super::{Admin, topic_name};
 use crate::client::CallError;
+use crate::protocol::assign::{MemberAssignment, decode_assignment};
+
+/// The state of a group that does not exist, up to version 5 of DescribeGroups.
+const DEAD: &str = "Dead";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct GroupMember {
+    pub id: String,
+    pub client_id: String,
+    pub host: String,
+    pub assignment: MemberAssignment,
+}
+
+#[derive(Debug)]
+pub struct GroupMembers {
+    /// Kafka's name, such as `Stable` or `Empty`.
+    pub state: String,
+    pub members: Vec<GroupMember>,
+}
 
 #[derive(Debug)]
 pub struct GroupOffset {
@@ -23,14 +45,83 @@ impl Admin {
     /// Returns the member ids of the consumer group `group`. Fails if no valid response arrives or the broker returns
     /// an error code, as it does if it is not the group's coordinator.
     pub async fn member_ids(&self, group: &str) -> Result<Vec<String>, CallError> {
+        let members = self
+            .group_members(group)
+            .await?
+            .into_iter()
+            .flat_map(|group| group.members);
+        Ok(members.map(|member| member.id).collect())
+    }
+
+    /// Describes a group of either protocol; `None` if it does not exist. Fails as [`Self::member_ids`] does.
+    pub async fn group_members(&self, group: &str) -> Result<Option<GroupMembers>, CallError> {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
         let described = self.only(self.call(request).await?.groups)?;
         self.check(described.error_code, None)?;
-        Ok(described
+        if described.group_state.as_str() == DEAD {
+            return self.server_assigned_members(group).await;
+        }
+        let members = described
             .members
             .iter()
-            .map(|member| member.member_id.to_string())
-            .collect())
+            .map(|member| classic_member(member, &described.protocol_type));
+        Ok(Some(GroupMembers {
+            state: described.group_state.to_string(),
+            members: members.collect(),
+        }))
+    }
+
+    async fn server_assigned_members(
+        &self,
+        group: &str,
+    ) -> Result<Option<GroupMembers>, CallError> {
+        let apis = self
+            .call(
+                ApiVersionsRequest::default()
+                    .with_client_software_name("chronik-dev".into())
+                    .with_client_software_version(env!("CARGO_PKG_VERSION").into()),
+            )
+            .await?
+            .api_keys;
+        if apis
+            .iter()
+            .all(|api| api.api_key != ApiKey::ConsumerGroupDescribe as i16)
+        {
+            return Ok(None);
+        }
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
+        let described = self.only(self.call(request).await?.groups)?;
+        if let Some(
+            ResponseError::GroupIdNotFound
+            | ResponseError::InvalidGroupId
+            | ResponseError::UnsupportedVersion,
+        ) = ResponseError::try_from_code(described.error_code)
+        {
+            return Ok(None);
+        }
+        self.check(described.error_code, None)?;
+        let members = described.members.into_iter().map(|member| {
+            let topics = member.assignment.topic_partitions.into_iter().map(|topic| {
+                (
+                    topic.topic_name.to_string(),
+                    topic
+                        .partitions
+                        .into_iter()
+                        .map(i32::cast_unsigned)
+                        .collect(),
+                )
+            });
+            GroupMember {
+                id: member.member_id.to_string(),
+                client_id: member.client_id.to_string(),
+                host: member.client_host.to_string(),
+                assignment: topics.collect(),
+            }
+        });
+        Ok(Some(GroupMembers {
+            state: described.group_state.to_string(),
+            members: members.collect(),
+        }))
     }
 
     /// Removes `member` from the consumer group `group`. Also succeeds if the member has already left. Fails if no
@@ -85,5 +176,18 @@ impl Admin {
                 .error_code,
             None,
         )
+    }
+}
+
+fn classic_member(described: &DescribedGroupMember, protocol_type: &str) -> GroupMember {
+    // The groups of Kafka Connect have assignments of another format.
+    let assignment = decode_assignment(described.member_assignment.clone())
+        .ok()
+        .filter(|_| protocol_type == "consumer");
+    GroupMember {
+        id: described.member_id.to_string(),
+        client_id: described.client_id.to_string(),
+        host: described.client_host.to_string(),
+        assignment: assignment.unwrap_or_default(),
     }
 }

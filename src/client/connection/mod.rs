@@ -18,8 +18,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures::TryFutureExt;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
-use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, RequestKind, ResponseKind};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, MetadataRequest, RequestKind, ResponseKind, SaslAuthenticateRequest,
+    SaslHandshakeRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::net::TcpStream;
@@ -29,7 +33,9 @@ use tokio::task::JoinSet;
 use super::api::{Api, InVersion};
 use super::error::ClientError;
 use super::profiles::{self, BrokerProfile, ResponseObserver};
+use super::tls::Stream;
 use crate::model::defaults::MAX_FRAME_BYTES;
+use crate::model::security::{OWN_MECHANISM, Secret};
 use crate::protocol::frame;
 
 const CLIENT_ID: &str = "chronik-dev";
@@ -75,15 +81,29 @@ impl Connection {
     /// Connects without negotiating API versions: requests use the highest version that this client supports. Fails
     /// if the connection is refused or times out.
     pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
+        let profile = BrokerProfile::of(addr);
         let connecting = async {
-            let stream = TcpStream::connect(addr).await;
-            let stream = stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream));
-            stream.map_err(|source| ClientError::connect_failed(addr, source))
+            let stream = TcpStream::connect(addr).await?;
+            stream.set_nodelay(true)?;
+            profile.transport.connect(stream).await
         };
-        Ok(Self::over(
-            addr,
-            with_timeout(addr, timeout, connecting).await?,
-        ))
+        let connecting = connecting.map_err(|source| ClientError::connect_failed(addr, source));
+        let connection = Self::over(addr, with_timeout(addr, timeout, connecting).await?);
+        if let Some(token) = profile.token {
+            Box::pin(connection.authenticate(token, timeout)).await?;
+        }
+        Ok(connection)
+    }
+
+    async fn authenticate(&self, token: Secret, timeout: Duration) -> Result<(), ClientError> {
+        let handshake = SaslHandshakeRequest::default().with_mechanism(OWN_MECHANISM.into());
+        let proof = SaslAuthenticateRequest::default().with_auth_bytes(token.0.into());
+        if self.call(handshake, timeout).await?.error_code == 0
+            && self.call(proof, timeout).await?.error_code == 0
+        {
+            return Ok(());
+        }
+        Err(other_cluster(self.addr))
     }
 
     /// Connects to a broker and negotiates the API versions (KIP-35). Fails if the broker is unreachable, or if
@@ -105,8 +125,7 @@ impl Connection {
             let request = MetadataRequest::default().with_topics(Some(Vec::new()));
             let id = connection.call(request, timeout).await?.cluster_id;
             if !is_expected(id.map(|id| id.to_string())).await {
-                let other = std::io::Error::other("a broker of another cluster has this port");
-                return Err(ClientError::connect_failed(addr, other));
+                return Err(other_cluster(addr));
             }
         }
         connection.observer = profiles::observer(addr);
@@ -128,7 +147,7 @@ impl Connection {
         }
     }
 
-    fn over(addr: SocketAddr, stream: TcpStream) -> Self {
+    fn over(addr: SocketAddr, stream: Stream<'static>) -> Self {
         let (queue, outgoing) = mpsc::channel(QUEUE);
         let end = CloseReason::default();
         let mut task = JoinSet::new();
@@ -262,6 +281,13 @@ fn greeting() -> ApiVersionsRequest {
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
+fn other_cluster(addr: SocketAddr) -> ClientError {
+    ClientError::connect_failed(
+        addr,
+        std::io::Error::other("a broker of another cluster has this port"),
+    )
+}
+
 fn with_cause(error: &dyn std::error::Error) -> String {
     match error.source() {
         Some(cause) => format!("{error}: {cause}"),
@@ -326,12 +352,12 @@ impl<R: Api> Future for PendingResponse<R> {
 /// returns it.
 async fn carry(
     addr: SocketAddr,
-    mut stream: TcpStream,
+    stream: Stream<'static>,
     mut queue: mpsc::Receiver<Outgoing>,
     end: CloseReason,
 ) {
     let (awaiting, mut awaited) = mpsc::channel(QUEUE);
-    let (read, write) = stream.split();
+    let (read, write) = tokio::io::split(stream);
     let mut writing = pin!(write_loop(addr, write, &mut queue, awaiting));
     let mut reading = pin!(read_loop(addr, read, &mut awaited));
     let why = tokio::select! {

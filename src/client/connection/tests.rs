@@ -211,7 +211,7 @@ async fn the_client_uses_the_brokers_highest_api_version_up_to_a_configured_cap(
     assert_eq!(negotiated(BrokerProfile::default()).await, 3);
     let capped = BrokerProfile {
         max_versions: [(ApiKey::DeleteTopics as i16, 2)].into(),
-        identity: None,
+        ..BrokerProfile::default()
     };
     assert_eq!(negotiated(capped).await, 2);
 }

@@ -318,7 +318,7 @@ impl ActiveGeneration {
             tokio::select! {
                 biased;
                 _ = self.beat.tick() => {
-                    let beaten = self.member.heartbeat().await;
+                    let beaten = self.member.heartbeat(topic).await;
                     if !matches!(beaten, Err(MembershipError::Seek(_))) {
                         // Commits also if a rebalance has begun: the generation is valid until the
                         // member rejoins.

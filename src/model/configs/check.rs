@@ -1,6 +1,6 @@
 //! Decides whether a value of a config is applied, accepted without effect, or refused.
 
-use super::unapplied_table::{UNAPPLIED_BROKER, UNAPPLIED_TOPIC, UnappliedConfigs};
+use super::unapplied_table::{SECURITY_TABLE, UNAPPLIED_BROKER, UNAPPLIED_TOPIC, UnappliedConfigs};
 use super::{ConfigKey, TOPIC, broker_key, broker_keys};
 use crate::model::closest_match;
 
@@ -110,7 +110,7 @@ impl ConfigTable {
             Some(row) => Err(ConfigError::Unsupported {
                 name: name.to_owned(),
                 reason: match row.accepted {
-                    super::AllowedValues::Plaintext => "SASL and TLS are not supported",
+                    super::AllowedValues::Plaintext => SECURITY_TABLE,
                     _ => row.reason,
                 },
             }),

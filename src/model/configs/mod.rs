@@ -6,6 +6,7 @@
 
 mod broker_table;
 mod check;
+mod group_table;
 mod topic_configs;
 mod topic_table;
 mod unapplied_table;
@@ -18,6 +19,7 @@ pub use broker_table::BROKER;
 pub use check::{
     ConfigEffect, ConfigError, check_broker_config, check_setting, check_topic_config,
 };
+pub use group_table::{GROUP, GroupConfigs, check_group_config};
 pub use topic_configs::TopicConfigs;
 pub use topic_table::TOPIC;
 
@@ -57,6 +59,7 @@ pub enum ConfigSource {
     /// Set with `--set` when the cluster was created.
     Static = 4,
     Default = 5,
+    Group = 8,
 }
 
 impl ConfigSource {
@@ -282,7 +285,9 @@ pub fn topic_key(name: &str) -> Option<&'static ConfigKey> {
 /// All broker configs: the defaults of topic configs, and those that only brokers have.
 pub fn broker_keys() -> impl Iterator<Item = ConfigKey> {
     let defaults = TOPIC.iter().filter_map(ConfigKey::of_brokers);
-    defaults.chain(BROKER.iter().copied())
+    defaults
+        .chain(BROKER.iter().copied())
+        .chain(group_table::broker_keys())
 }
 
 /// The definition of a broker config; `None` for an unknown name.
@@ -327,7 +332,7 @@ pub struct ConfigValue {
 /// The places where configs are set, highest priority first.
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigLayers<'a> {
-    /// The topic's own configs; `None` for broker configs.
+    /// The own configs of the topic or group; `None` for broker configs.
     pub topic: Option<&'a BTreeMap<String, String>>,
     pub dynamic: DynamicConfigs<'a>,
     pub scope: DefaultValueInputs<'a>,
@@ -348,7 +353,11 @@ impl ConfigLayers<'_> {
             } else {
                 value.clone()
             },
-            source: ConfigSource::Topic,
+            source: if topic_key(key.name).is_some() {
+                ConfigSource::Topic
+            } else {
+                ConfigSource::Group
+            },
         });
         let dynamic = broker_name.into_iter().flat_map(|name| {
             let values = self.dynamic.values(name);

@@ -183,7 +183,7 @@ fn a_setting_is_applied_capped_ignored_or_refused() {
     let error = |name| check_setting(name, "secret").unwrap_err().to_string();
     assert_eq!(
         error("ssl.key.password"),
-        "cannot set ssl.key.password: TLS is not supported"
+        "cannot set ssl.key.password: SASL and TLS are set by --sasl, --tls, or [security] in chronik.toml"
     );
     assert!(error("num.io.thread").ends_with("did you mean num.io.threads?"));
 }

@@ -1,6 +1,6 @@
 //! The configs of Kafka 4.x and of its ZooKeeper era that the broker neither applies nor describes.
 
-use super::AllowedValues::{self, Anything, Between, ListOf, OneOf};
+use super::AllowedValues::{self, Anything, Between, OneOf};
 
 #[derive(Debug)]
 pub struct UnappliedConfigs {
@@ -23,6 +23,9 @@ impl UnappliedConfigs {
     }
 }
 
+pub const SECURITY_TABLE: &str =
+    "SASL and TLS are set by --sasl, --tls, or [security] in chronik.toml";
+
 /// The first row that contains a name applies.
 pub const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
     UnappliedConfigs {
@@ -38,27 +41,37 @@ pub const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
     UnappliedConfigs {
         names: "ssl.client.auth ssl.endpoint.identification.algorithm",
         accepted: OneOf(&["", "https", "HTTPS", "none"]),
-        reason: "TLS is not supported",
+        reason: SECURITY_TABLE,
     },
     UnappliedConfigs {
         names: "ssl.*",
         accepted: OneOf(&[""]),
-        reason: "TLS is not supported",
+        reason: SECURITY_TABLE,
     },
     UnappliedConfigs {
-        names: "delegation.token.* sasl.*",
+        names: "delegation.token.* sasl.kerberos.* sasl.oauthbearer.*",
         accepted: OneOf(&[""]),
-        reason: "SASL is not supported",
+        reason: "delegation tokens, Kerberos and OAuth are not supported",
+    },
+    UnappliedConfigs {
+        names: "sasl.*",
+        accepted: OneOf(&[""]),
+        reason: SECURITY_TABLE,
     },
     UnappliedConfigs {
         names: "listener.name.*",
         accepted: OneOf(&[""]),
-        reason: "SASL and TLS are not supported",
+        reason: SECURITY_TABLE,
     },
     UnappliedConfigs {
-        names: "group.coordinator.rebalance.protocols",
-        accepted: ListOf(&["classic"]),
-        reason: "the consumer group protocol of KIP-848, share groups and streams groups are not supported",
+        names: "group.consumer.migration.policy",
+        accepted: OneOf(&["bidirectional", "BIDIRECTIONAL"]),
+        reason: "a group may always change its protocol",
+    },
+    UnappliedConfigs {
+        names: "group.consumer.* group.coordinator.new.enable",
+        accepted: Anything,
+        reason: "the coordinator assigns at once, and a group may set any timeout",
     },
     UnappliedConfigs {
         names: "group.share.enable",
@@ -66,10 +79,10 @@ pub const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
         reason: "share groups are not supported",
     },
     UnappliedConfigs {
-        names: "errors.deadletterqueue.* group.consumer.* group.coordinator.new.enable group.share.* group.streams.* \
+        names: "errors.deadletterqueue.* group.share.* group.streams.* \
             share.coordinator.* share.fetch.purgatory.purge.interval.requests",
         accepted: Anything,
-        reason: "there are only classic consumer groups",
+        reason: "there are no share groups and streams groups",
     },
     UnappliedConfigs {
         names: "remote.log.storage.system.enable",

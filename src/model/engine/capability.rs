@@ -27,6 +27,9 @@ pub enum Capability {
     Metrics,
     #[serde(skip)]
     Search,
+    /// SASL and TLS with the users and certificates that the supervisor provides.
+    #[serde(skip)]
+    Security,
     /// The data directory that disk faults and `repair` change.
     #[serde(skip)]
     Storage,

@@ -9,26 +9,30 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestKind, ResponseKind};
+use tokio::net::TcpStream;
 
 use super::append_order::AppendOrder;
+use super::authentication;
 use super::connection::{CloseReason, FrameHandler, Pipelining, Reply};
 use super::handlers::produce::{self, PendingProduce};
 use super::handlers::{
     HandlerContext, acls, alter_configs, alter_partition_reassignments, api_versions,
     create_partitions, create_topics, delete_records, delete_topics, describe_client_quotas,
     describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
-    describe_topic_partitions, describe_user_scram_credentials, elect_leaders, fetch,
-    find_coordinator, incremental_alter_configs, init_producer_id, list_config_resources,
-    list_offsets, list_partition_reassignments, metadata, offset_for_leader_epoch, telemetry,
-    transactional_offsets, write_txn_markers,
+    describe_topic_partitions, elect_leaders, fetch, find_coordinator, incremental_alter_configs,
+    init_producer_id, list_config_resources, list_offsets, list_partition_reassignments, metadata,
+    offset_for_leader_epoch, scram_credentials, telemetry, transactional_offsets,
+    write_txn_markers,
 };
 use super::limits::MemoryPermit;
 use super::response_queue::EncodedResponse;
+use crate::client::tls::{Stream, Transport};
 use crate::node::consumer_groups::GroupCoordinators;
 use crate::protocol::api::supported_api;
 use crate::protocol::frame::{self, FrameError, Request, RequestHead};
 
 pub struct Dispatcher {
+    transport: Transport,
     context: Arc<HandlerContext>,
     groups: GroupCoordinators,
 }
@@ -38,11 +42,35 @@ impl Dispatcher {
     /// handlers share, and `groups` serves the consumer group requests.
     pub fn new(context: HandlerContext, groups: GroupCoordinators) -> Self {
         let context = Arc::new(context);
-        Self { context, groups }
+        Self {
+            transport: Transport::of(&context.cluster.spec().security),
+            context,
+            groups,
+        }
     }
 }
 
 impl FrameHandler for Dispatcher {
+    fn admit<'a>(
+        &'a self,
+        socket: &'a mut TcpStream,
+    ) -> BoxFuture<'a, Result<Stream<'a>, CloseReason>> {
+        Box::pin(async {
+            let mut stream =
+                self.transport
+                    .accept(socket)
+                    .await
+                    .map_err(|error| match error.kind() {
+                        std::io::ErrorKind::InvalidData => {
+                            CloseReason::Rejected(format!("the TLS handshake failed: {error}"))
+                        }
+                        _ => error.into(),
+                    })?;
+            authentication::authenticate(&mut stream, &self.context.cluster).await?;
+            Ok(stream)
+        })
+    }
+
     fn is_request(&self, [key, low, version, rest]: [u8; 4]) -> bool {
         let (key, version) = (
             i16::from_be_bytes([key, low]),
@@ -217,6 +245,8 @@ impl RequestTask {
             | RequestKind::ListTransactions(_) => cx.transactions.handle(version, request).await?,
             RequestKind::JoinGroup(_)
             | RequestKind::SyncGroup(_)
+            | RequestKind::ConsumerGroupHeartbeat(_)
+            | RequestKind::ConsumerGroupDescribe(_)
             | RequestKind::Heartbeat(_)
             | RequestKind::LeaveGroup(_)
             | RequestKind::OffsetCommit(_)
@@ -308,7 +338,13 @@ async fn administer(
             list_partition_reassignments::handle(cx, &it).await.into()
         }
         RequestKind::DescribeUserScramCredentials(it) => {
-            describe_user_scram_credentials::handle(&it).into()
+            scram_credentials::describe(&cx.cluster, &it).await.into()
+        }
+        RequestKind::AlterUserScramCredentials(it) => {
+            scram_credentials::alter(&cx.cluster, &it).await.into()
+        }
+        RequestKind::SaslHandshake(_) | RequestKind::SaslAuthenticate(_) => {
+            authentication::out_of_turn(&request)
         }
         RequestKind::DescribeAcls(_) => acls::describe().into(),
         RequestKind::CreateAcls(request) => acls::create(&request).into(),

@@ -97,7 +97,11 @@ impl FrameBuffer {
     /// read loses no data. Fails if the connection is broken.
     pub async fn fill(&mut self, reader: &mut (impl AsyncRead + Unpin)) -> std::io::Result<usize> {
         self.make_room();
-        reader.read_buf(&mut self.buffer).await
+        match reader.read_buf(&mut self.buffer).await {
+            // Many clients close their socket without the last message of TLS.
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(0),
+            read => read,
+        }
     }
 
     /// If the buffer is full, doubles it, but not far beyond the end of the current frame.

@@ -10,6 +10,7 @@
 //! if a request changes something, and for DescribeConfigs.
 
 mod append_order;
+mod authentication;
 mod connection;
 mod dispatch;
 mod frame_buffer;

@@ -32,6 +32,8 @@ impl EncodedResponse {
 pub struct ResponseQueue {
     responses: VecDeque<EncodedResponse>,
     bytes: usize,
+    /// Whether TLS may still buffer a part of the last response.
+    needs_flush: bool,
 }
 
 impl ResponseQueue {
@@ -50,7 +52,7 @@ impl ResponseQueue {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.responses.is_empty()
+        self.responses.is_empty() && !self.needs_flush
     }
 
     /// The memory that is reserved for the unsent responses.
@@ -62,6 +64,18 @@ impl ResponseQueue {
     /// Sends queued responses with a single write to `writer`; bytes that it does not accept stay queued. Canceling the
     /// future neither loses nor repeats data. Fails if the connection is broken.
     pub async fn write_to(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+        if !self.responses.is_empty() {
+            self.write_some(writer).await?;
+            self.needs_flush = true;
+        }
+        if self.responses.is_empty() {
+            writer.flush().await?;
+            self.needs_flush = false;
+        }
+        Ok(())
+    }
+
+    async fn write_some(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let used = self.responses.len().min(SLICES);
         for (slice, response) in slices.iter_mut().zip(&self.responses) {

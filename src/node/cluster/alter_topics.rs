@@ -56,15 +56,10 @@ impl Cluster {
         }
     }
 
-    /// Changes the configs of `broker`, or of all brokers if it is `ALL_BROKERS`. Other nodes may apply the change
+    /// Commits a command that cannot be rejected, such as a change of a broker's configs. Other nodes may apply it
     /// after this call returns. Fails if no metadata leader responds in time.
-    pub async fn alter_broker_configs(
-        &self,
-        broker: NodeId,
-        change: ConfigChange,
-    ) -> Result<(), ApiError> {
+    pub async fn commit_command(&self, command: Command) -> Result<(), ApiError> {
         let deadline = Instant::now() + ALTER_TIMEOUT;
-        let command = Command::AlterBrokerConfigs { broker, change };
         let altered = self.propose(&command, deadline).await;
         altered.map(drop).map_err(leader_timeout_error)
     }

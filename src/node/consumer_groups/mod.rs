@@ -1,4 +1,4 @@
-//! The classic consumer group coordinator, as in Apache Kafka.
+//! The consumer group coordinator, for the classic protocol and that of KIP-848.
 //!
 //! The leader of a partition of `__consumer_offsets` coordinates the groups of that partition. All
 //! their state (committed offsets, members, assignments) is in that log, in Kafka's formats, so a
@@ -14,7 +14,7 @@
 //! committed in the log. It applies offsets in log order, so a failover never reverts an
 //! acknowledged offset. A member gets its assignment only after the assignment is committed in the
 //! log. Offsets that a producer commits in a transaction become visible when the log has the marker
-//! that ends it. The new consumer groups (KIP-848) are not supported.
+//! that ends it.
 
 mod api;
 mod coordinator;

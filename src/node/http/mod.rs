@@ -1,6 +1,5 @@
 //! HTTP endpoints on the metrics port: health, status and metrics. Loopback only, read only.
 
-mod guard;
 mod metrics;
 mod serve;
 mod status;
@@ -16,10 +15,10 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-pub use self::guard::{LOCAL_ONLY, is_local};
 pub use self::serve::serve_router;
 use super::broker::BrokerStats;
 use super::cluster::{Cluster, Readiness};
+use crate::ports::http_guard;
 use metrics::Format;
 pub use metrics::{SearchLag, SearchLagReader};
 
@@ -46,7 +45,7 @@ fn router(sources: StatusSources) -> Router {
         .route("/health/ready", get(ready))
         .route("/status", get(status))
         .route("/metrics", get(metrics))
-        .layer(axum::middleware::from_fn(guard::local_only))
+        .layer(axum::middleware::from_fn(http_guard::local_only))
         .with_state(sources)
 }
 

@@ -7,7 +7,8 @@ use std::time::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::Reassignment;
-use crate::model::configs::{DynamicConfigs, TopicConfigs};
+use super::scram::ScramChanges;
+use crate::model::configs::{DynamicConfigs, GroupConfigs, TopicConfigs};
 use crate::model::{GroupId, NodeId, Settings, TopicId, defaults};
 
 /// Stands for all brokers in [`MetadataImage::broker_configs`]. No node has this id.
@@ -121,6 +122,12 @@ pub struct MetadataImage {
     /// Configs that were set for brokers while they run.
     #[serde(default)]
     pub broker_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
+    /// By user name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scram_users: BTreeMap<String, ScramChanges>,
+    /// Configs that were set for consumer groups, by group id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
     /// The topics whose deletion this node has applied within the last [`defaults::FENCING_TIMEOUT`], and perhaps
     /// older ones. Other nodes may not know of these deletions yet.
     #[serde(skip)]
@@ -137,6 +144,14 @@ pub struct DeletedTopic {
 }
 
 impl MetadataImage {
+    /// The configs that apply to a consumer group: its own, or else the cluster's settings.
+    pub fn configs_of_group<'a>(&'a self, group: &str, settings: &'a Settings) -> GroupConfigs<'a> {
+        GroupConfigs {
+            own: self.group_configs.get(group),
+            settings,
+        }
+    }
+
     /// Adds the topics that were deleted since `previous_image` to [`Self::recently_deleted`]. They stay listed until
     /// `now + FENCING_TIMEOUT`, because a node that missed the deletion may commit records to them until then.
     pub fn record_deletions(&mut self, previous_image: &Self, now: Instant) {

@@ -8,6 +8,7 @@ mod command;
 mod config_change;
 mod image;
 mod reassignment;
+pub mod scram;
 
 pub use applier::MetadataApplier;
 pub use command::{Command, PRODUCER_ID_BLOCK};

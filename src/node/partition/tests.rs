@@ -52,6 +52,7 @@ fn spec(directory: &Path) -> NodeSpec {
         cluster_name: "test".to_owned(),
         cluster_id: ClusterId::random(),
         secret: "00".repeat(32),
+        security: crate::model::security::Security::default(),
         node: ME,
         parent_pid: None,
         advertised_port: None,

@@ -276,6 +276,11 @@ pub fn is_group_full(member_count: usize) -> bool {
     planted(Bug::GroupTakesNoNewMember) && member_count >= 2
 }
 
+/// Whether the planted bug `assign-before-release` is enabled.
+pub fn assigns_before_release() -> bool {
+    planted(Bug::AssignBeforeRelease)
+}
+
 /// Whether Heartbeat responses should hide an ongoing rebalance. True only if the planted bug
 /// `heartbeat-hides-rebalance` is enabled and the group has at least 3 members.
 pub fn hides_rebalance(member_count: usize) -> bool {

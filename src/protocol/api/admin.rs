@@ -17,6 +17,23 @@ pub const ADMIN_APIS: &[SupportedApi] = &[
                 client_host:string member_metadata:bytes member_assignment:bytes}
               authorized_operations(3+):int32}",
         ),
+    row(ApiKey::ConsumerGroupDescribe, 0, 1)
+        .request("group_ids:[]string include_authorized_operations:bool")
+        .response(
+            "throttle_time_ms:int32
+            groups:[]{
+              error_code:int16 error_message?:string group_id:string group_state:string
+              group_epoch:int32 assignment_epoch:int32 assignor_name:string
+              members:[]{
+                member_id:string instance_id?:string rack_id?:string member_epoch:int32
+                client_id:string client_host:string subscribed_topic_names:[]string
+                subscribed_topic_regex?:string
+                assignment:{topic_partitions:[]{topic_id:uuid topic_name:string partitions:[]int32}}
+                target_assignment:{
+                  topic_partitions:[]{topic_id:uuid topic_name:string partitions:[]int32}}
+                member_type(1+):int8}
+              authorized_operations:int32}",
+        ),
     row(ApiKey::ListGroups, 0, 5)
         .request("states_filter(4+):[]string types_filter(5+):[]string")
         .response(
@@ -226,6 +243,16 @@ pub const ADMIN_APIS: &[SupportedApi] = &[
             results:[]{
               user:string error_code:int16 error_message?:string
               credential_infos:[]{mechanism:int8 iterations:int32}}",
+        ),
+    row(ApiKey::AlterUserScramCredentials, 0, 0)
+        .request(
+            "deletions:[]{name:string mechanism:int8}
+            upsertions:[]{
+              name:string mechanism:int8 iterations:int32 salt:bytes salted_password:bytes}",
+        )
+        .response(
+            "throttle_time_ms:int32
+            results:[]{user:string error_code:int16 error_message?:string}",
         ),
     row(ApiKey::DescribeQuorum, 0, 2)
         .request("topics:[]{topic_name:string partitions:[]{partition_index:int32}}")

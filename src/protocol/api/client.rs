@@ -157,6 +157,27 @@ pub const CLIENT_APIS: &[SupportedApi] = &[
             "throttle_time_ms(1+):int32 error_code:int16 protocol_type?(5+):string
             protocol_name?(5+):string assignment:bytes",
         ),
+    row(ApiKey::ConsumerGroupHeartbeat, 0, 1)
+        .request(
+            "group_id:string member_id:string member_epoch:int32 instance_id?:string rack_id?:string
+            rebalance_timeout_ms:int32 subscribed_topic_names?:[]string
+            subscribed_topic_regex?(1+):string server_assignor?:string
+            topic_partitions?:[]{topic_id:uuid partitions:[]int32}",
+        )
+        .response(
+            "throttle_time_ms:int32 error_code:int16 error_message?:string member_id?:string
+            member_epoch:int32 heartbeat_interval_ms:int32
+            assignment?:{topic_partitions:[]{topic_id:uuid partitions:[]int32}}",
+        ),
+    row(ApiKey::SaslHandshake, 0, 1)
+        .request("mechanism:string")
+        .response("error_code:int16 mechanisms:[]string"),
+    row(ApiKey::SaslAuthenticate, 0, 2)
+        .request("auth_bytes:bytes")
+        .response(
+            "error_code:int16 error_message?:string auth_bytes:bytes
+            session_lifetime_ms(1+):int64",
+        ),
     row(ApiKey::ApiVersions, 0, 4)
         .request("client_software_name(3+):string client_software_version(3+):string")
         .response(

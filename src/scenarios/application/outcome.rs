@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::rule::{Side, key_text};
+use crate::client::registry::Decoder;
 use crate::protocol::records::{
     BatchHeader, Marker, Record, RecordError, TransactionResult, records,
 };
@@ -97,7 +98,12 @@ impl PartitionLog {
     ///
     /// Fetch the batches with `read_uncommitted`: with `read_committed`, an open transaction would hide later committed
     /// ones.
-    pub fn add_batch(&mut self, topic: &str, batch: &Bytes) -> Result<(), RecordError> {
+    pub fn add_batch(
+        &mut self,
+        topic: &str,
+        batch: &Bytes,
+        decoder: &Decoder,
+    ) -> Result<(), RecordError> {
         let header = BatchHeader::parse(batch)?;
         if let Some(marker) = Marker::parse(batch)? {
             for index in self.open.remove(&marker.producer_id).unwrap_or_default() {
@@ -107,7 +113,7 @@ impl PartitionLog {
                 };
             }
         } else if !header.is_control() {
-            let mut stored = self.summarize_batch(topic, &records(batch)?);
+            let mut stored = self.summarize_batch(topic, &records(batch)?, decoder);
             (stored.offset, stored.timestamp_ms) = (header.base_offset, header.base_timestamp);
             if header.is_transactional() {
                 stored.state = BatchState::Open;
@@ -124,18 +130,25 @@ impl PartitionLog {
     }
 
     /// Summarizes `records` as a committed batch that starts at this log's end offset. Does not append the batch.
-    pub fn summarize_batch(&self, topic: &str, records: &[Record]) -> StoredBatch {
+    pub fn summarize_batch(
+        &self,
+        topic: &str,
+        records: &[Record],
+        decoder: &Decoder,
+    ) -> StoredBatch {
         let wanted = records.iter().filter(|_| !self.sides.is_empty());
-        let stored = wanted.map(|record| StoredRecord {
-            offset: record.offset,
-            key: record.key.as_deref().map(key_text),
-            is_tombstone: record.value.is_none(),
-            ids: self
-                .sides
-                .iter()
-                .map(|side| side.id_of(topic, record))
-                .collect(),
-        });
+        let stored = wanted
+            .map(|record| decoder.decode(record))
+            .map(|record| StoredRecord {
+                offset: record.offset,
+                key: record.key.as_deref().map(key_text),
+                is_tombstone: record.value.is_none(),
+                ids: self
+                    .sides
+                    .iter()
+                    .map(|side| side.id_of(topic, &record))
+                    .collect(),
+            });
         StoredBatch {
             offset: self.end,
             timestamp_ms: 0,

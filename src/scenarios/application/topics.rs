@@ -12,9 +12,10 @@ use super::outcome::{PartitionLog, Topics};
 use super::rule::{Rule, Side};
 use crate::client::admin::{self, Admin, ClusterView, CoordinatorOf, OffsetSpec};
 use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use crate::client::registry::{Decoder, RegistryClient};
 use crate::client::{ErrorCode, bootstrap};
 use crate::model::ClusterSpec;
-use crate::protocol::records::Batches;
+use crate::protocol::records::{Batches, records};
 use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
 use crate::scenarios::workload::partition_data;
 use crate::supervisor::shell_output;
@@ -33,6 +34,7 @@ pub struct TopicReader {
     /// Node 1 first.
     pub brokers: Vec<SocketAddr>,
     pub limit: Duration,
+    pub registry: Option<RegistryClient>,
     pub timeout: Duration,
     /// For the commands of rules and feeds.
     pub variables: Vec<(&'static str, String)>,
@@ -92,7 +94,13 @@ impl TopicReader {
             .map(|name| (name, spec.ports.bootstrap()));
         Self {
             brokers: brokers.collect(),
-            variables: [&servers[..], &[("CHRONIK_CLUSTER", spec.name.clone())]].concat(),
+            registry: RegistryClient::of(&spec.ports.0),
+            variables: [
+                &servers[..],
+                &[("CHRONIK_CLUSTER", spec.name.clone())],
+                &spec.feature_variables(),
+            ]
+            .concat(),
             limit: spec.engine.max_stall() + spec.settings.election_delay(),
             timeout: spec.engine.request_timeout(ANSWER_TIMEOUT),
         }
@@ -255,6 +263,7 @@ impl TopicReader {
         if log.end < start {
             (log.end, log.is_complete) = (start, false);
         }
+        let mut decoder = Decoder::new(self.registry);
         while log.end < end {
             let offset = log.end;
             let request = fetch_request(
@@ -269,8 +278,14 @@ impl TopicReader {
             let data = partition_data(leader.call(request).await?, topic, index)
                 .map_err(|code| Unmet::observed(ErrorCode(code)))?;
             for batch in Batches::new(data.records.unwrap_or_default()) {
-                batch
-                    .and_then(|batch| log.add_batch(topic, &batch))
+                let batch = batch.map_err(Unmet::observed)?;
+                if self.registry.is_some() {
+                    decoder
+                        .prepare(&records(&batch).map_err(Unmet::observed)?)
+                        .await
+                        .map_err(Unmet::observed)?;
+                }
+                log.add_batch(topic, &batch, &decoder)
                     .map_err(Unmet::observed)?;
             }
             if log.end <= offset {

@@ -67,7 +67,12 @@ fn check(invariant: Invariant, facts: &HistoryIndex<'_>) -> InvariantReport {
         invariants::check(invariant, facts, &mut findings);
     }
     let report = findings.into_report();
-    let skipped = header.skipped.iter().find(|one| one.invariant == invariant);
+    // These two need the same evidence, and older histories know only the second.
+    let listed = match invariant {
+        Invariant::ReleaseBeforeAssignment => Invariant::OneOwnerPerGeneration,
+        other => other,
+    };
+    let skipped = header.skipped.iter().find(|one| one.invariant == listed);
     match excepted.or(skipped.map(|skipped| skipped.why.as_str())) {
         Some(why) if report.result != InvariantResult::Failed => InvariantReport {
             result: InvariantResult::NotApplicable,

@@ -45,8 +45,8 @@ use super::workload::{
 use crate::client::producer::Acks;
 use crate::model::{Capability, Engine, Invariant, NodeId, Settings, defaults};
 use crate::platform;
-use crate::ports::PlanPolicy;
-use crate::supervisor::{ControlError, ControlErrorCode, NodeAction, Selector, UserDirs};
+use crate::ports::{PlanPolicy, RegistryPort};
+use crate::supervisor::{ControlError, ControlErrorCode, Features, NodeAction, Selector, UserDirs};
 use expectations::missed_deadline;
 use target::TargetCluster;
 
@@ -78,6 +78,7 @@ pub struct RunPlan {
     pub client_links: bool,
     /// The `--set` values for a fresh cluster.
     pub settings: Settings,
+    pub features: Features,
     /// Number of records to send. Scenarios with continuous load wait for this many acks in each
     /// phase.
     pub messages: u64,
@@ -110,6 +111,7 @@ impl RunPlan {
             user_dirs,
             acks: Acks::All,
             settings: Settings::default(),
+            features: Features::default(),
             messages: defaults::SCENARIO_MESSAGES,
             size: defaults::SCENARIO_SIZE as usize,
             seed: u64::from(rand::random::<u32>()),
@@ -328,6 +330,9 @@ async fn keep_files(
 fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
     let mut plan = plan.clone();
     plan.client_links |= scenario.faults.contains(&FaultKind::Client);
+    if scenario.needs.contains(&Need::SchemaRegistry) {
+        plan.features.registry = Some(RegistryPort::Planned);
+    }
     let uses_all_nodes = scenario.needs.contains(&Need::ReplicasOnAllNodes);
     let replicas = match plan.target {
         Target::Fresh(nodes @ 5..) if uses_all_nodes && plan.engine.has(Capability::RaftGroups) => {

@@ -50,6 +50,8 @@ pub enum Need {
     /// A new cluster gets this replication factor, because with three replicas a minority of five nodes
     /// may have the majority of a partition.
     ReplicasOnAllNodes,
+    /// A new cluster gets one.
+    SchemaRegistry,
     Engine(Capability),
 }
 

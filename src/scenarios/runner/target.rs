@@ -106,7 +106,7 @@ impl RunPlan {
             Target::Foreign(addrs, _) => {
                 let profile = BrokerProfile {
                     max_versions: self.engine.max_versions(),
-                    identity: None,
+                    ..BrokerProfile::default()
                 };
                 let register = |addr: &SocketAddr| profile.clone().register(*addr);
                 addrs.iter().for_each(register);
@@ -169,6 +169,7 @@ impl TargetCluster {
             client_links: plan.client_links,
             timeout: plan.engine.ready_timeout(),
             settings: plan.settings.clone(),
+            features: plan.features.clone(),
             engine: Some(plan.engine.clone()),
             ..LaunchRequest::ephemeral(name.clone())
         };

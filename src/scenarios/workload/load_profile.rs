@@ -13,6 +13,8 @@ pub enum LoadProfile {
     Idempotent,
     /// The producers of [`Self::Idempotent`] at the rate of [`Self::ReducedLoad`].
     ReducedIdempotent,
+    /// An idempotent producer and a consumer group, with just enough records that members commit at each heartbeat.
+    GroupOnly,
     /// Idempotent producers and consumers, for this number of records in total.
     Exactly(u64),
     /// Plain producers with a timeout that is longer than any fault, so that they receive the
@@ -21,4 +23,20 @@ pub enum LoadProfile {
     /// For each broker, an idempotent producer with an id from that broker. They send few records, beside
     /// another load.
     NewProducers,
+}
+
+impl LoadProfile {
+    /// The records a second for each partition, of all producers together.
+    pub(super) fn rate(self, nodes: usize, record_bytes: usize) -> f64 {
+        let full = super::pace::max_produce_rate(record_bytes);
+        // All replicas share one machine, so more nodes get fewer records.
+        let reduced = full.min(750.0 / nodes.max(3) as f64);
+        match self {
+            Self::ReducedLoad => reduced,
+            // Each of these records is written once more, and larger, by a transaction.
+            Self::ReducedIdempotent => reduced / 2.0,
+            Self::GroupOnly => full.min(20.0),
+            _ => full,
+        }
+    }
 }

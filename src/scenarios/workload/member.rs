@@ -60,6 +60,20 @@ pub enum GroupKind {
     Eager,
     Static,
     Cooperative,
+    /// The protocol of KIP-848.
+    ServerAssigned,
+}
+
+impl GroupKind {
+    /// The kind of the member that is started after `earlier` others. Some members of a server-assigned group are
+    /// classic ones, as during a rolling deployment.
+    #[must_use]
+    pub fn of_member(self, earlier: usize) -> Self {
+        match self {
+            Self::ServerAssigned if earlier.is_multiple_of(3) => Self::Eager,
+            kind => kind,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -128,6 +142,9 @@ impl Member {
         let client = context.recorder.next_client();
         let kind = match kind {
             GroupKind::Eager => MemberKind::Eager,
+            GroupKind::ServerAssigned => MemberKind::ServerAssigned {
+                owned: BTreeMap::new(),
+            },
             GroupKind::Static => MemberKind::Static {
                 instance_id: client.to_string(),
             },
@@ -335,7 +352,7 @@ impl Member {
         cursors: &[Cursor],
         committed: &mut BTreeMap<u32, i64>,
     ) -> Result<(), NextAction> {
-        let heartbeat = member.heartbeat().await;
+        let heartbeat = member.heartbeat(&self.topic.name).await;
         match heartbeat {
             Ok(()) => {
                 self.settled_in
@@ -389,9 +406,9 @@ fn positions(cursors: &[Cursor]) -> BTreeMap<u32, i64> {
 }
 
 /// Errors that mean that nothing was committed: ILLEGAL_GENERATION, INVALID_GROUP_ID,
-/// UNKNOWN_MEMBER_ID, REBALANCE_IN_PROGRESS, INVALID_COMMIT_OFFSET_SIZE and
-/// GROUP_AUTHORIZATION_FAILED.
-const NOT_COMMITTED: [i16; 6] = [22, 24, 25, 27, 28, 30];
+/// UNKNOWN_MEMBER_ID, REBALANCE_IN_PROGRESS, INVALID_COMMIT_OFFSET_SIZE,
+/// GROUP_AUTHORIZATION_FAILED and STALE_MEMBER_EPOCH.
+const NOT_COMMITTED: [i16; 7] = [22, 24, 25, 27, 28, 30, 113];
 
 fn commit_outcome(
     answer: &Result<OffsetCommitResponse, ClientError>,

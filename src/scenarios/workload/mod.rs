@@ -234,17 +234,7 @@ impl Workload {
             identity: new_producer_id(context, context.brokers.values()).await?,
             ..plain
         };
-        // All replicas share one machine, so more nodes get fewer records.
-        let reduced = 750.0 / context.brokers.len().max(3) as f64;
-        let most = match profile {
-            LoadProfile::ReducedLoad => reduced,
-            // Each of these records is written once more, and larger, by a transaction.
-            LoadProfile::ReducedIdempotent => {
-                pace::max_produce_rate(record_size).min(reduced) / 2.0
-            }
-            _ => f64::MAX,
-        };
-        let rate = pace::max_produce_rate(record_size).min(most);
+        let rate = profile.rate(context.brokers.len(), record_size);
         workload.per_second = rate;
         let endless = |share| move |_partition| pace(rate * share, u64::MAX);
         match profile {
@@ -257,6 +247,10 @@ impl Workload {
             }
             LoadProfile::Idempotent | LoadProfile::ReducedIdempotent => {
                 workload.add_producer(context, topic, idempotent, endless(1.0));
+            }
+            LoadProfile::GroupOnly => {
+                workload.add_producer(context, topic, idempotent, endless(1.0));
+                workload.add_group(context, topic);
             }
             LoadProfile::NewProducers => {
                 workload.add_for_each_broker(context, topic, plain).await?;
@@ -367,7 +361,8 @@ impl Workload {
     }
 
     fn add_member(&mut self, context: &RunContext, topic: &LoadTopic) {
-        let member = Member::new(context, topic, self.group_kind, self.stop.subscribe());
+        let kind = self.group_kind.of_member(self.generations.len());
+        let member = Member::new(context, topic, kind, self.stop.subscribe());
         self.generations.push(member.settled_in.subscribe());
         self.members.spawn(member.run());
     }

@@ -73,7 +73,7 @@ impl NewGroup {
             self.expect_offsets("a new group has no offsets", &found, None);
         }
         let started = *self.started.get_or_insert(self.recorder.now());
-        member.heartbeat().await?;
+        member.heartbeat(topic).await?;
         let offsets = all
             .iter()
             .map(|partition| (*partition, COMMITTED))

@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
 
 use super::{Brokers, Recorder};
 use crate::client::ClientError;
-use crate::client::group::assign;
 use crate::client::profiles::{ResponseObserver, set_observer};
+use crate::protocol::assign;
 
 /// The topic and index of each partition of a message, sorted. The generated types of the protocol have
 /// no common trait, so the arguments name the fields.

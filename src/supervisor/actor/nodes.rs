@@ -174,6 +174,7 @@ impl Supervisor {
             peers: peers.map(peer).collect(),
             data_dir: self.claimed.dir().node_data(node),
             settings: self.spec.settings.clone(),
+            security: self.spec.security.clone(),
         }
     }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_name::ClusterName;
-use crate::model::{ClientListener, Engine, Settings, defaults};
-use crate::ports::{PlanPolicy, PortLayout, SearchPortUse};
+use crate::model::security::SecurityOptions;
+use crate::model::{ClientListener, ClusterSpec, Engine, Settings, defaults};
+use crate::ports::{PlanPolicy, PortLayout, RegistryPort, SearchPortUse};
 
 /// Where the directory of a cluster is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,10 +54,31 @@ pub struct LaunchRequest {
     pub containers: Option<ClientListener>,
     /// The `--set` values. They override the stored settings of the cluster, and are stored too.
     pub settings: Settings,
+    pub features: Features,
     /// Which nodes must be ready before the cluster is READY.
     pub wait: AwaitedNodes,
     /// How long the cluster may take to become ready.
     pub timeout: Duration,
+}
+
+/// Optional features of a cluster. `None` keeps the choice of a stored cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Features {
+    pub security: Option<SecurityOptions>,
+    pub registry: Option<RegistryPort>,
+}
+
+impl Features {
+    /// Whether a cluster has these features.
+    pub fn are_in(&self, spec: &ClusterSpec) -> bool {
+        let first = &spec.ports.0[0];
+        self.security
+            .as_ref()
+            .is_none_or(|asked| *asked == spec.security.options)
+            && self
+                .registry
+                .is_none_or(|asked| asked.resolve(first) == first.registry)
+    }
 }
 
 impl LaunchRequest {
@@ -75,6 +97,7 @@ impl LaunchRequest {
             search: SearchPortUse::On,
             links: LinkMode::Relayed,
             settings: Settings::default(),
+            features: Features::default(),
             wait: AwaitedNodes::All,
             timeout: defaults::READY_TIMEOUT,
         }
@@ -86,6 +109,7 @@ impl LaunchRequest {
         PortLayout {
             engine: self.engine.clone().unwrap_or_default(),
             kafka: self.kafka_ports.clone(),
+            registry: self.features.registry.unwrap_or_default(),
             ..self.search.into()
         }
     }

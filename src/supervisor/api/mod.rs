@@ -20,7 +20,7 @@ pub use fault::{
     ClientEffect, ClientFault, DiskFault, Fault, FaultApi, FaultError, FaultId, FileClass,
     HealScope, InjectedFault, LinkEffect, LinkFault, ProcessFault, RequestFilter, ServiceFault,
 };
-pub use launch_request::{AwaitedNodes, DataLocation, LaunchRequest, LinkMode};
+pub use launch_request::{AwaitedNodes, DataLocation, Features, LaunchRequest, LinkMode};
 pub use log_tail::{escape, is_error, last_line};
 pub use request::{ActionRequest, ActionResult, Command, NodeAction, Request, Response};
 pub use selector::{Selector, SelectorContext};

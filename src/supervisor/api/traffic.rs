@@ -134,6 +134,8 @@ pub struct FaultPeriod {
 /// A summary that is cheap to poll.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Activity {
+    /// The interval in the latest ConsumerGroupHeartbeat response (KIP-848).
+    pub heartbeat_interval: Option<Duration>,
     /// Records that were produced or fetched so far.
     pub records: u64,
     /// The partition of the latest of them.
@@ -153,8 +155,8 @@ pub struct Activity {
     pub commits: u64,
     /// The APIs that have had a successful response.
     pub steps: BTreeSet<FaultApi>,
-    /// How often clients have registered with each transactional id and group instance id.
-    pub fencing_ids: BTreeMap<String, u64>,
+    /// How often clients have registered with each transactional id and group instance id, by the step that does so.
+    pub fencing_ids: BTreeMap<FaultApi, BTreeMap<String, u64>>,
 }
 
 /// Hashes a record's key and value. Leaves out the timestamp and the headers, because a client may change them when it

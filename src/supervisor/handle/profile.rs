@@ -12,10 +12,24 @@ use crate::supervisor::probe::loopback;
 /// Configures this process's Kafka clients with the highest API versions that they may use with each broker. If
 /// `supervisor` is given, each new connection also verifies that the broker's port still belongs to this cluster.
 pub fn register_profiles(spec: &ClusterSpec, supervisor: Option<&ClusterHandle>) {
+    let secured = BrokerProfile::secured_by(&spec.security);
     for node in spec.node_ids() {
+        if let Some(port) = spec.ports.ports_of(node).search {
+            let token = spec
+                .security
+                .options
+                .has_authentication()
+                .then(|| spec.security.token.clone());
+            BrokerProfile {
+                token,
+                ..BrokerProfile::default()
+            }
+            .register(loopback(port));
+        }
         let profile = BrokerProfile {
             max_versions: spec.engine.max_versions(),
             identity: supervisor.map(|handle| identity(spec, handle.clone(), node)),
+            ..secured.clone()
         };
         profile
             .clone()

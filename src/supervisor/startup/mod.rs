@@ -5,3 +5,4 @@ pub mod conditions;
 pub mod dry_run;
 pub mod error;
 pub mod prepare;
+mod security;

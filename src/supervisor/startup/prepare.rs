@@ -10,16 +10,19 @@ use std::path::Path;
 use tokio::time::{Instant, sleep};
 
 use super::error::{PortConflict, StartError};
+use super::security;
 use crate::model::defaults::{
     FIRST_WAL_BYTES, LOW_DISK_SPACE, MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT,
     ORPHAN_RETRY_PAUSE, PORT_STRIDE, WAL_BYTES,
 };
+use crate::model::security::Security;
 use crate::model::{
     Capability, ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service,
     Settings,
 };
 use crate::ports::{
-    self, AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, SearchPortUse,
+    self, AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, RegistryPort,
+    SearchPortUse,
 };
 use crate::supervisor::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
 use crate::supervisor::state_dir::user_dirs::UserDirs;
@@ -153,10 +156,13 @@ async fn spec_with_ports(
             .map(|low| low.to_string()),
     );
     notices.extend(dir.data_loss_warning());
-    let plan = next_ports(&spec, request)?;
+    let mut plan = next_ports(&spec, request)?;
     if plan != spec.ports {
         let (from, to) = (spec.ports.0[0].kafka, plan.0[0].kafka);
         notices.push(format!("the cluster moves from port {from} to port {to}"));
+    }
+    if let Some(registry) = request.features.registry {
+        plan.0[0].registry = registry.resolve(&plan.0[0]);
     }
     let lease = lease_again(&locks, &plan).await;
     let lease = lease.map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
@@ -177,6 +183,7 @@ pub(super) fn next_ports(
     let layout = PortLayout {
         engine: spec.engine.clone(),
         kafka: request.kafka_ports.clone(),
+        registry: RegistryPort::of(&spec.ports.0[0]),
         ..search.into()
     };
     let plan = |base| ports::plan(spec.node_count(), base, &layout);
@@ -245,6 +252,11 @@ async fn prepare_spec(
             .map(|listener| format!("containers connect to {}", listener.bootstrap()))
             .chain(open_ports(&spec)),
     );
+    notices.extend(security::apply(
+        &mut spec,
+        request.features.security.as_ref(),
+        dir,
+    )?);
     if dir.load_spec()?.as_ref() != Some(&spec) {
         dir.save_spec(&spec)?;
     }
@@ -369,6 +381,7 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         direct: false,
         client_links: None,
         containers: None,
+        security: Security::default(),
         engine: request.engine.clone().unwrap_or_default(),
         ephemeral: request.home == DataLocation::Ephemeral,
     }

@@ -157,7 +157,7 @@ fn is_state_file(entry: &Path) -> bool {
         ["", ".new", ".copy", ".copy.new"].contains(&suffix)
             || suffix.trim_end_matches(char::is_numeric) == ".bad"
     });
-    is_spec || [FORMED, CONTROL, KEEP_LOGS, super::PROJECT].contains(&&*name)
+    is_spec || [FORMED, CONTROL, KEEP_LOGS, super::PROJECT, super::SECURITY].contains(&&*name)
 }
 
 fn remove(path: &Path) -> io::Result<()> {

@@ -39,6 +39,7 @@ const SPEC: &str = "cluster.json";
 const NODE_SPEC: &str = "node.json";
 const FORMED: &str = "formed";
 const PROJECT: &str = "chronik-project";
+const SECURITY: &str = "chronik-security";
 const CONTROL: &str = "control";
 const KEEP_LOGS: &str = "keep-logs";
 const NODE_LOG: &str = "node.log";
@@ -327,6 +328,21 @@ impl ClusterDir {
         let path = self.node(node).join(name);
         let written = create_file(&path).and_then(|mut file| file.write_all(text.as_bytes()));
         written.map_err(io_error("write", &path))
+    }
+
+    /// The directory of the certificates and the properties files for clients.
+    pub fn security(&self) -> PathBuf {
+        self.path().join(SECURITY)
+    }
+
+    /// Writes files that only this user can read to [`Self::security`]. Fails on an I/O error.
+    pub fn write_security_files(&self, files: &[(&str, String)]) -> Result<(), DirectoryError> {
+        let dir = self.security();
+        create_private(&dir).map_err(io_error("create", &dir))?;
+        files
+            .iter()
+            .try_for_each(|(name, text)| create_file(&dir.join(name))?.write_all(text.as_bytes()))
+            .map_err(io_error("write to", &dir))
     }
 
     /// Opens a node's log for appending, or creates it. Fails if the node's directory is missing, or on an I/O error.

@@ -24,6 +24,7 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         name: "dev".into(),
         id: ClusterId::random(),
         secret: "s".into(),
+        security: crate::model::security::Security::default(),
         ports: PortPlan(vec![NodePorts {
             kafka: 1,
             raft: 2,

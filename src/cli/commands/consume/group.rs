@@ -28,7 +28,7 @@ pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) 
         printer,
         target,
         group,
-        sink: Sink::new(printer, args),
+        sink: Sink::new(printer, args, target),
         positions: BTreeMap::new(),
         seeking: false,
     };
@@ -81,7 +81,7 @@ impl GroupPrinter<'_> {
                 } => self.report_assignment(generation, &partitions),
                 GroupEvent::MembershipLost(error) => self.report_error(&error),
                 GroupEvent::Consumed(ConsumerEvent::Records { partition, records }) => {
-                    if let Some(next) = self.sink.add_records(partition, &records)? {
+                    if let Some(next) = self.sink.add_records(partition, &records).await? {
                         consumer.mark_processed(partition, next);
                         self.positions.insert(partition, next);
                     }

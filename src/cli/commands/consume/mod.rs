@@ -60,6 +60,9 @@ pub struct Args {
     /// Output format of a record
     #[arg(long, value_name = "FORMAT", default_value = "{value}")]
     format: String,
+    /// Do not decode records with the Schema Registry
+    #[arg(long)]
+    raw: bool,
     #[command(flatten)]
     target: TargetArgs,
 }
@@ -116,7 +119,7 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
     let mut reading = TopicPrinter {
         printer,
         target,
-        sink: Sink::new(printer, args),
+        sink: Sink::new(printer, args, target),
         cut: BTreeMap::new(),
     };
     let interrupted = tokio::select! {
@@ -201,7 +204,7 @@ impl TopicPrinter<'_> {
             let next = consumer.next().await;
             match next.map_err(|error| failure(self.target, topic, error))? {
                 Some(ConsumerEvent::Records { partition, records }) => {
-                    let next = self.sink.add_records(partition, &records)?;
+                    let next = self.sink.add_records(partition, &records).await?;
                     let last = records.last().map(|record| record.offset + 1);
                     self.cut
                         .extend(next.filter(|_| next != last).map(|next| (partition, next)));

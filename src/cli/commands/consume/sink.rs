@@ -7,10 +7,11 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use super::Args;
+use super::{Args, Target};
 use crate::cli::output::outcome::{Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
-use crate::client::json_record::to_json;
+use crate::client::json_record::decoded_to_json;
+use crate::client::registry::Decoder;
 use crate::protocol::records::Record;
 
 /// Default of `--max` with `--json`, which keeps all records in memory until the end.
@@ -25,6 +26,7 @@ pub struct Sink<'a> {
     /// reached, the command prints a warning.
     limited: bool,
     read: u64,
+    decoder: Decoder,
 }
 
 enum Style<'a> {
@@ -36,7 +38,7 @@ enum Style<'a> {
 impl<'a> Sink<'a> {
     /// Creates the output of the `consume` command, with the record format and record limit from `args`. If `printer`
     /// is in `--json` mode, the records are collected for a single JSON result.
-    pub fn new(printer: &Printer, args: &'a Args) -> Self {
+    pub fn new(printer: &Printer, args: &'a Args, target: &Target) -> Self {
         let format = match (printer.format, args.format.as_str()) {
             (Format::Json, _) => Style::Envelope(Vec::new()),
             (Format::Text, "json") => Style::JsonLines,
@@ -50,6 +52,7 @@ impl<'a> Sink<'a> {
             left: args.max.unwrap_or(all),
             limited: envelope && args.max.is_none(),
             read: 0,
+            decoder: Decoder::new(target.registry.filter(|_| !args.raw)),
         }
     }
 
@@ -60,25 +63,31 @@ impl<'a> Sink<'a> {
 
     /// Adds `records` to the output of the `consume` command, up to the command's record limit. They are printed at
     /// once or, with `--json`, kept for the final JSON document. Returns the offset after the last record added, or
-    /// `None` if none was added. Fails if stdout cannot be written.
-    pub fn add_records(
+    /// `None` if none was added. Fails if stdout cannot be written, or the Schema Registry does not answer.
+    pub async fn add_records(
         &mut self,
         partition: u32,
         records: &[Record],
     ) -> Result<Option<i64>, Failure> {
         let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
         let records = &records[..records.len().min(wanted)];
+        self.decoder.prepare(records).await?;
         self.left -= records.len() as u64;
         self.read += records.len() as u64;
         let mut out = Vec::new();
-        for record in records {
+        for original in records {
+            let record = &self.decoder.decode(original);
             match &mut self.format {
                 Style::Template(template) => {
                     fill(&mut out, template, self.topic, partition, record);
                 }
-                Style::JsonLines => out.extend(to_json(partition, record).to_string().into_bytes()),
+                Style::JsonLines => out.extend(
+                    decoded_to_json(partition, record, original)
+                        .to_string()
+                        .into_bytes(),
+                ),
                 Style::Envelope(all) => {
-                    all.push(to_json(partition, record));
+                    all.push(decoded_to_json(partition, record, original));
                     continue;
                 }
             }

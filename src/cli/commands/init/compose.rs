@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::import::{BrokerProperties, ImportedSetup};
 use crate::cli::output::environment;
 use crate::client::admin::NewTopic;
+use crate::ports::RegistryPort;
 
 /// Without the registry, the owner and the tag.
 const BROKER_IMAGES: [&str; 6] = [
@@ -32,8 +33,7 @@ const BROKER_KEYS: [&str; 5] = [
     "process.roles",
     "offsets.topic.replication.factor",
 ];
-/// The bitnami image's own variables for SASL and TLS.
-const IMAGE_SECURITY: [&str; 4] = ["client.user", "client.password", "certificate.", "tls."];
+
 /// Compose allows defaults within defaults, but real files nest them once or twice.
 const NESTED_DEFAULTS: usize = 4;
 
@@ -129,26 +129,26 @@ impl ComposeReader<'_> {
             let ports: BTreeMap<_, _> = items(&service.ports)
                 .filter_map(|port| self.published(port))
                 .collect();
-            for name in properties
-                .extract_if(.., |name, _| {
-                    IMAGE_SECURITY.iter().any(|prefix| name.starts_with(prefix))
-                })
-                .map(|(name, _)| name)
-            {
-                self.setup
-                    .not_supported
-                    .add(&name, "SASL and TLS are not supported");
-            }
+            self.add_users(service, &script);
             self.setup
                 .add_broker(&properties, |port| ports.get(&port).copied());
         } else if !topics.is_empty() {
             self.setup.not_needed.add(label, "`up` creates the topics");
         } else if image.contains("zookeeper") || script.contains("zookeeper-server-start") {
             self.setup.not_needed.add(label, "there is no ZooKeeper");
-        } else if image.contains("schema-registry") {
-            self.setup
-                .not_supported
-                .add(label, "there is no Schema Registry");
+        } else if image.ends_with("schema-registry") {
+            for name in variables
+                .keys()
+                .filter(|name| name.ends_with("COMPATIBILITY_LEVEL"))
+            {
+                self.setup
+                    .not_supported
+                    .add(name, "set `compatibility` in [schemas.SUBJECT]");
+            }
+            let port = items(&service.ports).find_map(|port| self.published(port));
+            self.setup.registry = port.map_or(RegistryPort::Planned, |(_, on_host)| {
+                RegistryPort::Fixed(on_host)
+            });
         } else {
             self.setup.not_supported.add(label, "not a broker");
         }
@@ -174,6 +174,21 @@ impl ComposeReader<'_> {
         all
     }
 
+    /// Takes the users from a broker's script, and from the JAAS files that it mounts.
+    fn add_users(&mut self, service: &ComposeService, script: &str) {
+        self.setup.security.add_users(script);
+        for volume in items(&service.volumes) {
+            if let Some((source, _)) = self
+                .text(volume)
+                .split_once(':')
+                .filter(|(source, _)| source.contains("jaas"))
+            {
+                let text = self.read_beside(source, |path| std::fs::read_to_string(path));
+                self.setup.security.add_users(&text);
+            }
+        }
+    }
+
     fn mounted_properties(&mut self, service: &ComposeService) -> BrokerProperties {
         let volume = items(&service.volumes)
             .map(|volume| self.text(volume))
@@ -192,12 +207,12 @@ impl ComposeReader<'_> {
             .unwrap_or_default()
     }
 
-    fn read_beside(&mut self, name: &str, read: fn(&Path) -> io::Result<Variables>) -> Variables {
+    fn read_beside<T: Default>(&mut self, name: &str, read: fn(&Path) -> io::Result<T>) -> T {
         read(&self.directory.join(name)).unwrap_or_else(|error| {
             self.setup
                 .warnings
                 .insert(format!("cannot read {name}: {error}"));
-            Variables::new()
+            T::default()
         })
     }
 

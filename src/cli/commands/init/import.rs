@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::security::{ImportedSecurity, is_replaced};
 use crate::client::admin::NewTopic;
 use crate::model::configs::{
     AllowedValues, ConfigEffect, ConfigError, check_setting, check_topic_config,
 };
 use crate::model::defaults;
+use crate::ports::RegistryPort;
 use crate::protocol::topic::check_name;
 
 /// A name that is further from every setting belongs to the image or to a plugin.
@@ -23,6 +25,8 @@ pub struct ImportedSetup {
     /// The Kafka ports of those nodes that have one on the host.
     ports: Vec<u16>,
     broker_ids: BTreeSet<String>,
+    pub security: ImportedSecurity,
+    pub registry: RegistryPort,
     settings: BrokerProperties,
     topics: BTreeMap<String, NewTopic>,
     pub not_needed: NamesByReason,
@@ -96,8 +100,20 @@ impl ImportedSetup {
         self.ports.extend(port.filter(|port| {
             (1..=defaults::MAX_KAFKA_PORT).contains(port) && !self.ports.contains(port)
         }));
+        self.security
+            .add_broker(properties, &mut self.not_supported);
         for (name, value) in properties {
-            let value = value.trim();
+            if is_replaced(name) {
+                self.not_needed
+                    .add(name, "[security] replaces it, with generated certificates");
+                continue;
+            }
+            // `client_port` has read the protocols of the listeners.
+            let value = if name.ends_with("listeners") || name == "security.inter.broker.protocol" {
+                ""
+            } else {
+                value.trim()
+            };
             if self.is_applied(name, check_setting(name, value))
                 && self
                     .settings
@@ -138,6 +154,7 @@ impl ImportedSetup {
                     .iter()
                     .map(|(name, value)| format!("{name} = {value}")),
             )
+            .chain(self.security.summary())
             .chain(topics)
             .collect()
     }
@@ -150,6 +167,7 @@ impl ImportedSetup {
             .map(str::to_owned)
             .chain(self.cluster_keys())
             .collect();
+        lines.extend(self.security.toml_lines());
         lines.push("\n[settings]".into());
         lines.extend(self.settings.iter().map(|(name, value)| entry(name, value)));
         for (name, topic) in &self.topics {
@@ -193,6 +211,11 @@ impl ImportedSetup {
             .then(|| format!("nodes = {}", self.nodes))
             .into_iter()
             .chain(ports)
+            .chain(match self.registry {
+                RegistryPort::Off => None,
+                RegistryPort::Planned => Some("schema_registry = true".to_owned()),
+                RegistryPort::Fixed(port) => Some(format!("schema_registry = {port}")),
+            })
     }
 
     fn is_applied(&mut self, name: &str, checked: Result<ConfigEffect, ConfigError>) -> bool {
@@ -218,7 +241,7 @@ impl ImportedSetup {
         false
     }
 
-    /// The port at which programs on the host reach the broker. Reports listeners with SASL or TLS.
+    /// The port at which programs on the host reach the broker. Notes the protocol of a listener with SASL or TLS.
     fn client_port(
         &mut self,
         properties: &BrokerProperties,
@@ -244,25 +267,27 @@ impl ImportedSetup {
             }
             let protocol = protocols.get(listener.name).unwrap_or(&listener.name);
             let is_secured = !AllowedValues::Plaintext.accepts(protocol);
-            if is_secured {
-                self.not_supported.add(
-                    &format!("listener {}", listener.name),
-                    "SASL and TLS are not supported",
-                );
-            }
+
             let local = ["localhost", "127.0.0.1"]
                 .contains(&listener.host)
                 .then_some(listener.port);
             candidates.extend(
                 local
                     .or(on_host(listener.port))
-                    .map(|port| ((is_secured, local.is_none()), port)),
+                    .map(|port| ((local.is_none(), is_secured), port, *protocol)),
             );
         }
-        let best = candidates
-            .into_iter()
-            .min_by_key(|(rank, _)| *rank)
-            .map(|(_, port)| port);
+        candidates.sort_by_key(|(rank, ..)| *rank);
+        if let Some(index) = candidates
+            .iter()
+            .position(|((_, is_secured), ..)| *is_secured)
+            && self.security.protocol.is_empty()
+        {
+            (self.security.protocol, self.security.is_optional) =
+                (candidates[index].2.to_owned(), index > 0);
+            self.warnings.extend((index > 0).then(|| "a node has one listener, and the plaintext one is taken; [security] is in the file as a comment".into()));
+        }
+        let best = candidates.first().map(|(_, port, _)| *port);
         best.or_else(|| {
             on_host(
                 list("port")

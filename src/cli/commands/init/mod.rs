@@ -2,9 +2,11 @@
 
 mod compose;
 mod import;
+mod security;
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
@@ -37,12 +39,17 @@ pub struct Args {
 /// Writes chronik.toml in the working directory. Fails if it exists, or if the file of `--from` is unusable.
 pub fn run(args: &Args) -> CommandResult {
     let imported = args.from.as_deref().map(import).transpose()?;
-    write_new(
-        &imported
-            .as_ref()
-            .map_or_else(|| TEMPLATE.to_owned(), ImportedSetup::to_toml),
-    )?;
-    let setup = imported.unwrap_or_default();
+    let has_passwords = imported
+        .as_ref()
+        .is_some_and(|setup| !setup.security.users.is_empty());
+    let text = imported
+        .as_ref()
+        .map_or_else(|| TEMPLATE.to_owned(), ImportedSetup::to_toml);
+    write_new(&text, if has_passwords { 0o600 } else { 0o666 })?;
+    let mut setup = imported.unwrap_or_default();
+    setup.warnings.extend(has_passwords.then(|| {
+        format!("{PROJECT_FILE} has the passwords of the users; check them before you commit it")
+    }));
     let (mut data, mut lines) = (json!({ "file": PROJECT_FILE }), Vec::new());
     for (key, entries) in [
         ("taken_over", setup.summary_lines()),
@@ -100,11 +107,16 @@ fn import(path: &Path) -> Result<ImportedSetup, Failure> {
     Ok(setup)
 }
 
-fn write_new(text: &str) -> Result<(), Failure> {
-    let written = File::create_new(PROJECT_FILE).and_then(|mut file| {
-        file.write_all(text.as_bytes())
-            .inspect_err(|_| drop(fs::remove_file(PROJECT_FILE)))
-    });
+fn write_new(text: &str, mode: u32) -> Result<(), Failure> {
+    let written = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(PROJECT_FILE)
+        .and_then(|mut file| {
+            file.write_all(text.as_bytes())
+                .inspect_err(|_| drop(fs::remove_file(PROJECT_FILE)))
+        });
     written.map_err(|source| match source.kind() {
         ErrorKind::AlreadyExists => Failure::new(
             Exit::Precondition,

@@ -22,6 +22,7 @@ use crate::client::producer::{
     Acked, Acks, AttemptError, Failed, Idempotence, OpenError, Producer, ProducerEvent,
     ProducerSettings, PushError,
 };
+use crate::client::registry::Encoder;
 use crate::client::{CallError, ClientError, ErrorCode, LeaderlessPartition, bootstrap};
 use input::{Line, MAX_LINE, Source};
 
@@ -82,7 +83,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 async fn send(printer: &Printer, args: &Args, target: &Target) -> CommandResult {
     let producer = open(printer, args, target).await?;
-    let sending = ProduceRun::new(args, producer);
+    let registry = target.registry.filter(|_| !args.record.raw);
+    let encoder = Encoder::of_topic(registry, &args.topic).await?;
+    let sending = ProduceRun::new(args, producer, encoder);
     let mut sending = sending.map_err(|message| target.no_partition(&args.topic, message))?;
     let source = Source::new(args.count, args.size as usize);
     tokio::select! {
@@ -162,6 +165,7 @@ struct Tally {
 }
 
 struct ProduceRun {
+    encoder: Encoder,
     producer: Producer,
     started: Instant,
     number: u64,
@@ -192,7 +196,7 @@ enum TooLarge {
 
 impl ProduceRun {
     /// Returns an error message if the topic does not have the partition of `--partition`.
-    fn new(args: &Args, producer: Producer) -> Result<Self, String> {
+    fn new(args: &Args, producer: Producer, encoder: Encoder) -> Result<Self, String> {
         let partitions = producer.partition_count();
         if let Some(partition) = args.partition.filter(|partition| *partition >= partitions) {
             let topic = &args.topic;
@@ -203,6 +207,7 @@ impl ProduceRun {
         Ok(Self {
             tallies: vec![Tally::default(); partitions as usize],
             producer,
+            encoder,
             started: Instant::now(),
             number: 0,
             lines: 0,
@@ -293,7 +298,7 @@ impl ProduceRun {
     fn push(&mut self, args: &Args, line: &Bytes) -> bool {
         let record = args
             .record
-            .parse_record(line)
+            .parse_record(line, &self.encoder)
             .inspect_err(|error| self.invalid_line = Some(mistake::json_error_message(error)));
         let Ok(Some(record)) = record else {
             return true;

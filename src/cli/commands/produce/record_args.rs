@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::client::json_record::InputRecord;
+use crate::client::registry::Encoder;
 use crate::protocol::records::Header;
 
 #[derive(Debug, clap::Args)]
@@ -25,6 +26,9 @@ pub struct RecordArgs {
     /// Send empty values as null
     #[arg(short = 'Z', long)]
     tombstone: bool,
+    /// Do not encode records with the schemas of the subjects TOPIC-key and TOPIC-value
+    #[arg(long)]
+    pub raw: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -46,8 +50,12 @@ fn header(text: &str) -> Result<Header, &'static str> {
 
 impl RecordArgs {
     /// Converts one input line of the `produce` command to a record. With `--format json`, returns `None` for a blank
-    /// line, and fails if the line does not describe a record.
-    pub fn parse_record(&self, line: &Bytes) -> serde_json::Result<Option<InputRecord>> {
+    /// line, and fails if the line does not describe a record. Also fails if the record does not fit its schemas.
+    pub fn parse_record(
+        &self,
+        line: &Bytes,
+        encoder: &Encoder,
+    ) -> serde_json::Result<Option<InputRecord>> {
         let mut record = match self.format {
             LineFormat::Json if line.trim_ascii().is_empty() => return Ok(None),
             LineFormat::Json => InputRecord::from_json(line)?,
@@ -69,7 +77,10 @@ impl RecordArgs {
             .take_if(|value| self.tombstone && value.is_empty());
         record.timestamp = self.timestamp.or(record.timestamp);
         record.headers.extend_from_slice(&self.header);
-        Ok(Some(record))
+        encoder
+            .encode(record)
+            .map(Some)
+            .map_err(serde::de::Error::custom)
     }
 }
 

@@ -276,7 +276,7 @@ impl Args {
         if let Some(file) = &self.fault_commands {
             add("--fault-commands", &file.display());
         }
-        words + &self.options.engine.command_line_suffix()
+        words + &self.options.security_flags() + &self.options.engine.command_line_suffix()
     }
 }
 

@@ -35,6 +35,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let target = block_on(target(printer, args, &engine))?;
     let mut plan = RunPlan::new(target, engine, user_dirs());
     plan.acks = args.acks;
+    plan.features = args.options.features(&plan.engine)?;
     plan.ports = args.options.ports(plan.ports);
     plan.settings = settings(args, &plan)?;
     plan.messages = args.messages;

@@ -34,6 +34,15 @@ pub async fn attach(
     let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
     check_option_conflicts(&user_dirs(), request)
         .map_err(|error| error.with_advice(&request.cluster))?;
+    if load_spec(&user_dirs(), &request.cluster).is_ok_and(|spec| !request.features.are_in(&spec)) {
+        return Err(Failure::usage(
+            "the Schema Registry, SASL and TLS cannot be changed while the cluster runs",
+        )
+        .hint(format!(
+            "{}, then repeat this command",
+            command(request.cluster.as_str(), "down")
+        )));
+    }
     printer.print_progress(format!("cluster {} is already running", request.cluster));
     let before = without_stopping_nodes(&handle, deadline).await?;
     for node in &before.nodes {

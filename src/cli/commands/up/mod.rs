@@ -208,7 +208,7 @@ impl Args {
         // The test libraries start such clusters, and leave the well-known ports to the user's own.
         let is_for_test = self.ephemeral && self.until_stdin_closes;
         if is_for_test {
-            (options.port_base, options.kafka_ports) = (self.options.port_base, Vec::new());
+            options.ignore_file_ports(&self.options);
         }
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
@@ -234,6 +234,7 @@ impl Args {
             } else {
                 LinkMode::Relayed
             },
+            features: options.features(&running)?,
             settings: options.settings(&running, like)?,
             wait: self.wait,
             timeout: self.timeout.unwrap_or_else(|| running.ready_timeout()),

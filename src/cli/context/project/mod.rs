@@ -15,8 +15,9 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::client::admin::NewTopic;
 use crate::model::Settings;
+use crate::protocol::schema::{Compatibility, SchemaSource};
 use crate::scenarios::application::rule::Rule;
-use crate::supervisor::{ClusterName, find};
+use crate::supervisor::{ClusterName, Features, find};
 
 /// The checked content of a project file. Its paths are absolute.
 #[derive(Debug, Default)]
@@ -31,6 +32,9 @@ pub struct Project {
     pub ports: Vec<u16>,
     /// Each is `KEY=VALUE`.
     pub settings: Vec<String>,
+    pub features: Features,
+    /// The subjects to register, each after those that it refers to.
+    pub schemas: Vec<ProjectSchema>,
     pub topics: BTreeMap<String, NewTopic>,
     /// By the name of the topic.
     pub seeds: BTreeMap<String, Seed>,
@@ -38,6 +42,14 @@ pub struct Project {
     pub feed: Vec<String>,
     pub feed_command: Option<String>,
     pub expect: Vec<Rule>,
+}
+
+#[derive(Debug)]
+pub struct ProjectSchema {
+    pub subject: String,
+    /// The versions of its references are not known yet.
+    pub source: SchemaSource,
+    pub compatibility: Option<Compatibility>,
 }
 
 impl Project {
@@ -88,7 +100,11 @@ pub fn file_of(cluster: &ClusterName) -> Option<PathBuf> {
 
 /// Fails if the cluster was set up from another project file than `path`.
 pub fn refuse_other_project(cluster: &ClusterName, path: &Path) -> Result<(), Failure> {
-    let Some(owner) = file_of(cluster).filter(|owner| owner != path) else {
+    let directory = |file: &Path| file.parent()?.canonicalize().ok();
+    let is_other = |owner: &PathBuf| {
+        owner.file_name() != path.file_name() || directory(owner) != directory(path)
+    };
+    let Some(owner) = file_of(cluster).filter(is_other) else {
         return Ok(());
     };
     Err(Failure::new(

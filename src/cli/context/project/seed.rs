@@ -1,6 +1,7 @@
 //! The records that a topic starts with.
 
-use std::path::Path;
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
 
 use futures::future::try_join_all;
 
@@ -9,6 +10,7 @@ use crate::cli::output::outcome::Failure;
 use crate::client::admin::ClusterAdmin;
 use crate::client::json_record::InputRecord;
 use crate::client::producer::now_ms;
+use crate::client::registry::Encoder;
 use crate::client::{CallError, ErrorCode};
 use crate::model::configs::TopicConfigs;
 use crate::protocol::records::{BatchBuilder, HEADER_LEN};
@@ -17,9 +19,12 @@ use crate::supervisor::SeedState;
 /// Large enough that most partitions need one sync, and below the fetch size of clients.
 const BATCH_BYTES: usize = 512 << 10;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Seed {
+    path: PathBuf,
     records: Vec<InputRecord>,
+    /// The line of each record, from 1.
+    line_numbers: Vec<usize>,
     batch_bytes: usize,
     /// CRC-32C of the file.
     pub checksum: u32,
@@ -50,6 +55,7 @@ impl Seed {
             .unwrap_or(content)
             .split(|byte| *byte == b'\n');
         let (mut records, rejection) = (Vec::new(), rejection(partitions, configs));
+        let mut line_numbers = Vec::new();
         for (number, line) in (1..)
             .zip(lines)
             .filter(|(_, line)| !line.trim_ascii().is_empty())
@@ -62,6 +68,7 @@ impl Seed {
                 return Err(failure(why));
             }
             records.push(record);
+            line_numbers.push(number);
         }
         // The copy of a topic with other partitions must put each key where later records of that key will go.
         if records.iter().filter_map(|record| record.partition).max() != Some(partitions - 1) {
@@ -74,13 +81,34 @@ impl Seed {
         }
         let oldest = records.iter().filter_map(|record| record.timestamp).min();
         Ok(Self {
+            path: path.to_owned(),
             records,
+            line_numbers,
             batch_bytes: BATCH_BYTES.min(configs.max_message_bytes()),
             checksum: crc32c::crc32c(content),
             has_expired_records: configs.has_delete_policy()
                 && !configs.is_log_append_time()
                 && oldest.is_some_and(|ms| (0..now_ms() - ms).contains(&configs.retention_ms())),
         })
+    }
+
+    /// The seed with its keys and values in the format of their schemas. Fails at the first record that does not fit.
+    pub fn encoded(&self, encoder: &Encoder) -> Result<Cow<'_, Self>, Failure> {
+        if encoder.key.is_none() && encoder.value.is_none() {
+            return Ok(Cow::Borrowed(self));
+        }
+        let mut seed = self.clone();
+        for (record, number) in seed.records.iter_mut().zip(&self.line_numbers) {
+            *record = encoder.encode(record.clone()).map_err(|error| {
+                mistake::error_at_line(
+                    &self.path,
+                    *number,
+                    &String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()),
+                    error,
+                )
+            })?;
+        }
+        Ok(Cow::Owned(seed))
     }
 
     /// Produces the records of this seed file to `topic`. With `SeedAttempt::Resumed`, skips the records that an

@@ -12,6 +12,7 @@ use super::seed::SeedAttempt;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::target::Target;
 use crate::cli::output::outcome::{Exit, Failure};
+use crate::client::registry::{Encoder, RegistryCallError, SCHEMAS_TOPIC};
 
 use crate::client::admin::{
     ClusterAdmin, ClusterView, ConfigSource, NewTopic, ProducerIdentity, TopicView,
@@ -107,7 +108,11 @@ impl<'a> ProjectSetup<'a> {
         let had_failover = target
             .run_admin("delete the topics", async |admin| {
                 admin.delete_all_topics().await?;
-                let topics = admin.view.topics.iter().filter(|topic| !topic.internal);
+                let topics = admin
+                    .view
+                    .topics
+                    .iter()
+                    .filter(|topic| !topic.internal && topic.name != SCHEMAS_TOPIC);
                 Ok(topics
                     .flat_map(|topic| &topic.partitions)
                     .any(|partition| partition.epoch > FIRST_EPOCH))
@@ -129,6 +134,9 @@ impl<'a> ProjectSetup<'a> {
                 "group {group:?} had members; a consumer that still runs may keep its old position"
             )
         }));
+        if let Some(registry) = target.registry {
+            registry.reset().await?;
+        }
         self.add_missing(&[]).await.map_err(|failure| {
             failure
                 .fact("the old topics are deleted")
@@ -137,6 +145,7 @@ impl<'a> ProjectSetup<'a> {
     }
 
     async fn add_missing(mut self, older_topics: &[TopicView]) -> Result<Vec<String>, Failure> {
+        self.register_schemas().await?;
         if !self.project.topics.is_empty() {
             // A producer that is older than its topic can resume even after the broker has expired its state.
             let producer = self
@@ -161,6 +170,27 @@ impl<'a> ProjectSetup<'a> {
         }
         self.dir.save_project_state(&self.state)?;
         Ok(self.warnings)
+    }
+
+    async fn register_schemas(&mut self) -> Result<(), Failure> {
+        for schema in &self.project.schemas {
+            let registry = self.target.registry.ok_or_else(|| {
+                Failure::usage("the project file has schemas, but the Schema Registry is off")
+                    .hint("start the cluster with --schema-registry")
+            })?;
+            let registered = async {
+                if let Some(level) = schema.compatibility {
+                    registry.set_compatibility(&schema.subject, level).await?;
+                }
+                registry.register(&schema.subject, &schema.source).await
+            };
+            match registered.await {
+Ok(_id) => {}
+Err(RegistryCallError::Refused { status: 400..500, message }) => self.warnings.push(format!("cannot register {}: {message}; `chronik-dev reset` deletes all data and applies the file", schema.subject)),
+Err(error) => return Err(error.into()),
+}
+        }
+        Ok(())
     }
 
     async fn create_topics(&mut self) -> Result<ClusterView, Failure> {
@@ -335,12 +365,17 @@ impl<'a> ProjectSetup<'a> {
         &mut self,
         attempts: &BTreeMap<&str, Cell<SeedAttempt>>,
     ) -> Result<(), Failure> {
+        let mut seeds = BTreeMap::new();
+        for topic in attempts.keys() {
+            let encoder = Encoder::of_topic(self.target.registry, topic).await?;
+            seeds.insert(*topic, self.project.seeds[*topic].encoded(&encoder)?);
+        }
         self.dir.save_project_state(&self.state)?;
         let results = self
             .target
             .run_admin("write the seed records", async |admin| {
                 try_join_all(attempts.iter().map(|(topic, attempt)| {
-                    self.project.seeds[*topic].write(
+                    seeds[topic].write(
                         admin,
                         topic,
                         self.state.seeds[*topic],

@@ -33,6 +33,11 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
             .map(|address| format!("from containers {address}")),
     );
     parts.extend(status.page_url().map(|url| format!("browser page {url}")));
+    let registry = status
+        .nodes
+        .first()
+        .and_then(|first| first.ports.registry_address());
+    parts.extend(registry.map(|address| format!("schema registry http://{address}")));
     parts.push(nodes(status, style));
     let faults = status.faults.iter().map(|fault| {
         let ends = describe_fault_duration(&status.cluster, fault);

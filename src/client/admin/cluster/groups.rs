@@ -3,18 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
-use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
-use kafka_protocol::messages::{DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest};
+
+use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
 use serde::Serialize;
 
 use super::ClusterAdmin;
+use crate::client::admin::groups::{GroupMember, GroupMembers};
 use crate::client::admin::{OffsetSpec, group_id};
-use crate::client::group::assign::{MemberAssignment, decode_assignment};
 use crate::client::group::{MemberKind, Membership, offsets};
 use crate::client::{CallError, ErrorCode};
-
-/// The state of a group that does not exist, up to version 5 of DescribeGroups.
-const DEAD: &str = "Dead";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupDescription {
@@ -26,14 +23,6 @@ pub struct GroupDescription {
     pub members: Vec<GroupMember>,
     /// The partitions that are assigned or have a committed offset.
     pub partitions: Vec<GroupPartition>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct GroupMember {
-    pub id: String,
-    pub client_id: String,
-    pub host: String,
-    pub assignment: MemberAssignment,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -60,17 +49,9 @@ impl ClusterAdmin {
     /// The members, offsets and lag of a group; `None` if it does not exist. Fails if its coordinator is unavailable.
     pub async fn group(&self, name: &str) -> Result<Option<GroupDescription>, CallError> {
         let coordinator = self.coordinator(name).await?;
-        let request = DescribeGroupsRequest::default().with_groups(vec![group_id(name)]);
-        let group = coordinator.only(coordinator.call(request).await?.groups)?;
-        coordinator.check(group.error_code, None)?;
-        if group.group_state.as_str() == DEAD {
+        let Some(GroupMembers { state, members }) = coordinator.group_members(name).await? else {
             return Ok(None);
-        }
-        let members: Vec<_> = group
-            .members
-            .iter()
-            .map(|described| member(described, &group.protocol_type))
-            .collect();
+        };
         let mut rows = assigned_partitions(&members);
         for committed in coordinator.group_offsets(name).await? {
             rows.entry((committed.topic, committed.partition as u32))
@@ -90,7 +71,7 @@ impl ClusterAdmin {
         }
         Ok(Some(GroupDescription {
             name: name.to_owned(),
-            state: group.group_state.to_string(),
+            state,
             lag: partitions.iter().map(|row| row.lag).sum(),
             members,
             partitions,
@@ -191,19 +172,6 @@ impl ClusterAdmin {
             lag: log_end.zip(next).map(|(end, next)| (end - next).max(0)),
             ..row
         }
-    }
-}
-
-fn member(described: &DescribedGroupMember, protocol_type: &str) -> GroupMember {
-    // The groups of Kafka Connect have assignments of another format.
-    let assignment = decode_assignment(described.member_assignment.clone())
-        .ok()
-        .filter(|_| protocol_type == "consumer");
-    GroupMember {
-        id: described.member_id.to_string(),
-        client_id: described.client_id.to_string(),
-        host: described.client_host.to_string(),
-        assignment: assignment.unwrap_or_default(),
     }
 }
 

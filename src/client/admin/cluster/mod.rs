@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::configs::BROKER;
 use super::{Admin, ClusterView, CoordinatorOf, NewTopic, TopicView, topic_name};
 use crate::client::bootstrap::{self, BootstrapError};
+use crate::client::registry::SCHEMAS_TOPIC;
 use crate::client::transactions::init_request;
 use crate::client::{CallError, ClientError, ErrorCode};
 use crate::model::{NodeId, NodePorts};
@@ -146,13 +147,13 @@ impl ClusterAdmin {
         })
     }
 
-    /// Deletes all topics except the internal ones. Fails if the controller rejects a deletion.
+    /// Deletes all topics except the internal ones and that of the schemas. Fails if the controller rejects a deletion.
     pub async fn delete_all_topics(&self) -> Result<(), CallError> {
         let controller = self.controller().await?;
         let topics = controller.metadata(None).await?.topics;
         let names = topics
             .iter()
-            .filter(|topic| !topic.internal)
+            .filter(|topic| !topic.internal && topic.name != SCHEMAS_TOPIC)
             .map(|topic| topic_name(&topic.name));
         let request = DeleteTopicsRequest::default()
             .with_topic_names(names.collect())

@@ -16,8 +16,8 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
+use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +25,7 @@ use super::append_order::AppendOrder;
 use super::frame_buffer::{FrameBuffer, FrameTooLarge};
 use super::limits::{Limits, MemoryBudget, MemoryPermit};
 use super::response_queue::{EncodedResponse, ResponseQueue};
+use crate::client::tls::Stream;
 use crate::model::defaults;
 
 /// Whether a request may run concurrently with other requests of its connection.
@@ -46,6 +47,14 @@ pub enum Reply {
 }
 
 pub trait FrameHandler: Send + Sync + 'static {
+    /// Completes the handshakes of TLS and SASL, if there are any. An error closes the connection.
+    fn admit<'a>(
+        &'a self,
+        socket: &'a mut TcpStream,
+    ) -> BoxFuture<'a, Result<Stream<'a>, CloseReason>> {
+        Box::pin(async { Ok(Box::new(socket) as Stream<'a>) })
+    }
+
     /// Whether a frame that begins with these bytes is a request.
     fn is_request(&self, head: [u8; 4]) -> bool;
 
@@ -95,7 +104,15 @@ pub async fn run<S: FrameHandler>(
     client: SocketAddr,
     context: &ConnectionContext<S>,
 ) -> CloseReason {
-    let (reader, writer) = stream.split();
+    let admitted = tokio::select! {
+        admitted = context.service.admit(stream) => admitted,
+        () = context.shutdown.cancelled() => Err(CloseReason::ByShutdown),
+        () = sleep_until(Instant::now() + context.limits.idle) => Err(CloseReason::Late("no handshake")),
+    };
+    let (reader, writer) = match admitted {
+        Ok(stream) => tokio::io::split(stream),
+        Err(ended) => return ended,
+    };
     let connection = Connection::new(reader, writer, client, context);
     match connection.serve().await {
         Ok(ended) | Err(ended) => ended,
@@ -126,8 +143,8 @@ enum MemoryRequest {
 }
 
 struct Connection<'a, S> {
-    reader: ReadHalf<'a>,
-    writer: WriteHalf<'a>,
+    reader: ReadHalf<Stream<'a>>,
+    writer: WriteHalf<Stream<'a>>,
     client: SocketAddr,
     shared: &'a ConnectionContext<S>,
     frames: FrameBuffer,
@@ -152,8 +169,8 @@ struct ConnectionTimers {
 
 impl<'a, S: FrameHandler> Connection<'a, S> {
     fn new(
-        reader: ReadHalf<'a>,
-        writer: WriteHalf<'a>,
+        reader: ReadHalf<Stream<'a>>,
+        writer: WriteHalf<Stream<'a>>,
         client: SocketAddr,
         shared: &'a ConnectionContext<S>,
     ) -> Self {

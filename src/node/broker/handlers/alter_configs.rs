@@ -12,12 +12,12 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::checks::{duplicates, find_topic};
-use super::describe_configs::{BROKER, TOPIC, find_broker};
+use super::describe_configs::{BROKER, GROUP, TOPIC, check_group, find_broker};
 use super::view::ClusterView;
 use super::{HandlerContext, text};
 use crate::model::{NodeId, TopicId, configs};
 use crate::node::cluster::ApiError;
-use crate::node::metadata::ConfigChange;
+use crate::node::metadata::{Command, ConfigChange};
 use crate::protocol::topic::check_name;
 
 /// The change of one resource, in a request of either API.
@@ -60,15 +60,23 @@ pub async fn alter(cx: &HandlerContext, request: AlterRequest<'_>) -> Vec<Result
         match plan? {
             (Resource::Topic(topic), change) => cx.cluster.alter_configs(topic, change).await,
             (Resource::Broker(broker), change) => {
-                cx.cluster.alter_broker_configs(broker, change).await
+                cx.cluster
+                    .commit_command(Command::AlterBrokerConfigs { broker, change })
+                    .await
+            }
+            (Resource::Group(group), change) => {
+                cx.cluster
+                    .commit_command(Command::AlterGroupConfigs { group, change })
+                    .await
             }
         }
     };
     join_all(plans.map(alter)).await
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Resource {
+    Group(String),
     Topic(TopicId),
     /// `ALL_BROKERS` for all brokers.
     Broker(NodeId),
@@ -102,9 +110,10 @@ fn find(view: &ClusterView<'_>, resource: &ResourceChange<'_>) -> Result<Resourc
             Ok(Resource::Topic(find_topic(&view.image, resource.name)?.id))
         }
         BROKER => find_broker(view.spec, resource.name).map(Resource::Broker),
+        GROUP => check_group(resource.name).map(|()| Resource::Group(resource.name.to_owned())),
         other => {
             let message = format!(
-                "configs of resource type {other} are not supported: use 2 (topic) or 4 (broker)"
+                "configs of resource type {other} are not supported: use 2 (topic), 4 (broker) or 32 (group)"
             );
             Err(ApiError::new(ResponseError::InvalidRequest, message))
         }
@@ -143,11 +152,15 @@ pub fn checked_value(
     let value = required_value(name, value)?;
     let (checked, code) = match resource_type {
         BROKER => (
-            configs::check_broker_config(name, &value),
+            configs::check_broker_config(name, &value).map(drop),
             ResponseError::InvalidRequest,
         ),
+        GROUP => (
+            configs::check_group_config(name, &value),
+            ResponseError::InvalidConfig,
+        ),
         _ => (
-            configs::check_topic_config(name, &value),
+            configs::check_topic_config(name, &value).map(drop),
             ResponseError::InvalidConfig,
         ),
     };

@@ -14,10 +14,9 @@ const NAMED_SINCE: i16 = 3;
 /// The first version whose clients can read a feature with the minimum version 0 (KAFKA-17492).
 const FEATURES_FROM_ZERO: i16 = 4;
 
-/// Tells clients that Produce adds partitions to transactions and that EndTxn returns a new epoch
-/// (KIP-890).
-const TRANSACTIONS: &str = "transaction.version";
-const TRANSACTIONS_LEVEL: i16 = 2;
+/// The level of each feature. The first tells clients that Produce adds partitions to transactions and that EndTxn
+/// returns a new epoch (KIP-890), the second that groups may use ConsumerGroupHeartbeat (KIP-848).
+const FEATURES: [(&str, i16); 2] = [("transaction.version", 2), ("group.version", 1)];
 
 /// Handles ApiVersions: lists the supported APIs and their versions. Responds with `InvalidRequest` if the client's
 /// software name or version (KIP-511) is malformed.
@@ -39,21 +38,25 @@ fn with_features(version: i16, response: ApiVersionsResponse) -> ApiVersionsResp
     if version < NAMED_SINCE {
         return response;
     }
-    let finalized = FinalizedFeatureKey::default()
-        .with_name(StrBytes::from_static_str(TRANSACTIONS))
-        .with_min_version_level(TRANSACTIONS_LEVEL)
-        .with_max_version_level(TRANSACTIONS_LEVEL);
+    let finalized = FEATURES.map(|(name, level)| {
+        FinalizedFeatureKey::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_min_version_level(level)
+            .with_max_version_level(level)
+    });
     let response = response
         .with_finalized_features_epoch(0)
-        .with_finalized_features(vec![finalized]);
+        .with_finalized_features(finalized.into());
     if version < FEATURES_FROM_ZERO {
         return response;
     }
-    let supported = SupportedFeatureKey::default()
-        .with_name(StrBytes::from_static_str(TRANSACTIONS))
-        .with_min_version(0)
-        .with_max_version(TRANSACTIONS_LEVEL);
-    response.with_supported_features(vec![supported])
+    let supported = FEATURES.map(|(name, level)| {
+        SupportedFeatureKey::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_min_version(0)
+            .with_max_version(level)
+    });
+    response.with_supported_features(supported.into())
 }
 
 /// Builds the error response to an ApiVersions request whose version this broker does not support. The response lists
@@ -129,9 +132,9 @@ mod tests {
             let answer = handle(version, &named("a", "1"));
             let levels = answer.finalized_features.iter();
             let levels: Vec<i16> = levels.map(|feature| feature.max_version_level).collect();
-            assert_eq!(levels, if version < 3 { vec![] } else { vec![2] });
+            assert_eq!(levels, if version < 3 { vec![] } else { vec![2, 1] });
             let supported = answer.supported_features.len();
-            assert_eq!(supported, usize::from(version >= 4));
+            assert_eq!(supported, 2 * usize::from(version >= 4));
         }
     }
 

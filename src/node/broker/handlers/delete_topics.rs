@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::checks::duplicates;
 use super::{HandlerContext, bounded_timeout, text};
+use crate::client::registry::SCHEMAS_TOPIC;
 use crate::model::TopicId;
 use crate::node::cluster::ApiError;
 use crate::node::metadata::{MetadataImage, TopicImage};
@@ -140,6 +141,10 @@ fn find(image: &MetadataImage, requested: &RequestedTopic) -> Result<TopicId, Ap
     }?;
     if topic.is_internal() {
         let message = format!("{} stores the groups and cannot be deleted", topic.name);
+        return Err(ApiError::new(ResponseError::InvalidRequest, message));
+    }
+    if topic.name == SCHEMAS_TOPIC {
+        let message = "the topic of the Schema Registry cannot be deleted, because its ids would be given out again";
         return Err(ApiError::new(ResponseError::InvalidRequest, message));
     }
     Ok(topic.id)

@@ -22,6 +22,7 @@ use crate::protocol::topic::check_name;
 /// Resource types in requests.
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;
+pub const GROUP: i8 = 32;
 /// The first version with types and documentation.
 const TYPES: i16 = 3;
 
@@ -70,9 +71,11 @@ fn describe(
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
     let mut entries = match resource.resource_type {
         TOPIC => topic(view, form, &resource.resource_name),
+        GROUP => group(view, form, &resource.resource_name),
         BROKER => broker(view, form, &resource.resource_name),
         other => {
-            let message = format!("unknown resource type {other}: use 2 (topic) or 4 (broker)");
+            let message =
+                format!("unknown resource type {other}: use 2 (topic), 4 (broker) or 32 (group)");
             Err(ApiError::new(ResponseError::InvalidRequest, message))
         }
     }?;
@@ -105,6 +108,44 @@ fn topic(
     };
     let keys = configs::TOPIC.iter();
     Ok(keys.map(|key| form.entry(key, &layers)).collect())
+}
+
+/// Fails if the name of a group in a config request is empty. The group need not exist.
+pub fn check_group(name: &str) -> Result<(), ApiError> {
+    if name.is_empty() {
+        return Err(ApiError::new(
+            ResponseError::InvalidRequest,
+            "the group's name is empty",
+        ));
+    }
+    Ok(())
+}
+
+fn group(
+    view: &ClusterView<'_>,
+    form: &RequestedParts,
+    name: &str,
+) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+    check_group(name)?;
+    let own = view
+        .image
+        .group_configs
+        .get(name)
+        .cloned()
+        .unwrap_or_default();
+    let layers = ConfigLayers {
+        topic: Some(&own),
+        dynamic: configs::DynamicConfigs::default(),
+        scope: DefaultValueInputs {
+            settings: &view.spec.settings,
+            nodes: view.spec.node_ids().len(),
+            replicas: 0,
+        },
+    };
+    Ok(configs::GROUP
+        .iter()
+        .map(|key| form.entry(key, &layers))
+        .collect())
 }
 
 /// Describes a broker. An empty name requests only the configs that were set for all brokers while
@@ -189,7 +230,11 @@ impl RequestedParts {
     fn own(&self, view: &ClusterView<'_>, node: NodeId) -> Vec<DescribeConfigsResourceResult> {
         let listener = view.endpoint(node).map(|endpoint| {
             let (host, port) = (endpoint.host, endpoint.port);
-            format!("PLAINTEXT://{}:{port}", &*host)
+            format!(
+                "{}://{}:{port}",
+                view.spec.security.options.protocol(),
+                &*host
+            )
         });
         let listener = listener.unwrap_or_default();
         let id = node.broker_id().to_string();

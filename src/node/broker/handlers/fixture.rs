@@ -110,6 +110,7 @@ pub fn spec(settings: Settings) -> NodeSpec {
         cluster_name: "test".to_owned(),
         cluster_id: ClusterId::random(),
         secret: "00".repeat(32),
+        security: crate::model::security::Security::default(),
         node: NodeId(1),
         parent_pid: None,
         advertised_port: None,

@@ -24,9 +24,7 @@ use crate::node::coordinator::StateLog;
 const NOT_FOUND_ERROR: i16 = 6;
 /// Kafka's bits for the operations READ, DELETE and DESCRIBE. Every client may perform them,
 /// because there is no authorizer.
-const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
-/// The type of all groups. The newer type (KIP-848) is not supported.
-const CLASSIC: &str = "classic";
+pub const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
 
 /// Returns the state and members of each requested consumer group (DescribeGroups). A group that cannot be described
 /// gets an error code in the response.
@@ -58,8 +56,8 @@ async fn try_describe<L: StateLog>(
 ) -> Result<DescribedGroup, ResponseError> {
     check_group(id)?;
     let describe = |coordinator: &mut Coordinator, _: &mut _| match coordinator.group(id) {
-        Some(group) => described_group(group),
-        None => missing_group(version, id),
+        Some(group) if group.server_assigned().is_none() => described_group(group),
+        _ => missing_group(version, id),
     };
     shard?.execute(describe).await
 }
@@ -142,7 +140,9 @@ fn listed_groups(coordinator: &Coordinator) -> Vec<ListedGroup> {
             .with_group_id(GroupId(text(id)))
             .with_protocol_type(text(group.protocol_type()))
             .with_group_state(text(group.state_name()))
-            .with_group_type(text(CLASSIC))
+            .with_group_type(text(
+                group.server_assigned().map_or("classic", |_| "consumer"),
+            ))
     });
     listed.collect()
 }

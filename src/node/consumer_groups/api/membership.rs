@@ -25,6 +25,7 @@ use crate::node::consumer_groups::group::{
 };
 use crate::node::consumer_groups::limits;
 use crate::node::coordinator::StateLog;
+use crate::node::metadata::MetadataImage;
 
 /// The first version of JoinGroup in which the protocol name may be null.
 const NULLABLE_PROTOCOL: i16 = 7;
@@ -38,6 +39,7 @@ pub struct JoinContext<'a> {
     pub client_id: &'a str,
     pub client_host: &'a str,
     pub settings: &'a Settings,
+    pub image: &'a MetadataImage,
 }
 
 /// Responds to JoinGroup: adds the client to a consumer group, or lets it rejoin. If this needs a rebalance, returns at
@@ -85,7 +87,12 @@ async fn try_join<L: StateLog>(
     let wait = join.rebalance_timeout.max(limits::NEW_MEMBER_JOIN) + limits::RESPONSE_SLACK;
     let shard = shard?;
     let response = shard.submit(wait, |coordinator, request, effects| {
-        coordinator.join(&group, JoinRequest { request, ..join }, effects);
+        coordinator.join(
+            &group,
+            JoinRequest { request, ..join },
+            context.image,
+            effects,
+        );
     });
     match response.await? {
         Some(GroupResponse::Join(result)) => Ok(result),
@@ -131,11 +138,11 @@ fn read_join(
     })
 }
 
-fn millis(wire: i32) -> Option<Duration> {
+pub(super) fn millis(wire: i32) -> Option<Duration> {
     u64::try_from(wire).ok().map(Duration::from_millis)
 }
 
-fn truncated(text: &str, max_bytes: usize) -> &str {
+pub(super) fn truncated(text: &str, max_bytes: usize) -> &str {
     &text[..text.floor_char_boundary(max_bytes)]
 }
 

@@ -6,6 +6,7 @@
 mod groups;
 mod membership;
 mod offsets;
+mod server_assigned;
 mod transactional_offsets;
 
 #[cfg(test)]
@@ -107,15 +108,23 @@ impl GroupCoordinators {
             self.coordinator_with(metadata, group)
         };
         let image = self.hosted.cluster.image();
+        let context = JoinContext {
+            client_id,
+            // As Java writes an address without a name.
+            client_host: &format!("/{host}"),
+            settings: &self.hosted.cluster.spec().settings,
+            image: &image,
+        };
         Some(match request {
+            RequestKind::ConsumerGroupHeartbeat(it) => {
+                server_assigned::heartbeat(shard(&it.group_id), version, context, it)
+                    .await
+                    .into()
+            }
+            RequestKind::ConsumerGroupDescribe(it) => {
+                server_assigned::describe(shard, it).await.into()
+            }
             RequestKind::JoinGroup(it) => {
-                // As Java writes an address without a name.
-                let host = &format!("/{host}");
-                let context = JoinContext {
-                    client_id,
-                    client_host: host,
-                    settings: &self.hosted.cluster.spec().settings,
-                };
                 let shard = shard(&it.group_id);
                 membership::join(shard, version, context, it).await.into()
             }

@@ -298,9 +298,18 @@ async fn try_fetch<L: StateLog>(
     shard?
         .execute_confirmed(|coordinator, _| {
             let group = coordinator.group(&requested.group_id);
-            committed_offsets(group, requested, image, stability)
+            if let Some(members) = group.and_then(ConsumerGroup::server_assigned)
+                && requested.member_epoch >= 0
+            {
+                members.check_epoch(CommitIdentity {
+                    member_id: requested.member_id.as_deref().unwrap_or_default(),
+                    instance: None,
+                    generation: requested.member_epoch,
+                })?;
+            }
+            Ok(committed_offsets(group, requested, image, stability))
         })
-        .await
+        .await?
 }
 
 /// The offsets of the requested partitions, or all offsets if the request names no topics.

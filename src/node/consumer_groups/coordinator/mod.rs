@@ -80,7 +80,7 @@ impl StateMachine for Coordinator {
                     .value
                     .map(|value| GroupValue::decode(value))
                     .transpose()?;
-                self.replay_group(&group, value, now);
+                self.replay_group(&group, value, now)?;
             }
             Key::Group { .. } | Key::Foreign(_) => {}
         }
@@ -126,6 +126,14 @@ impl StateMachine for Coordinator {
         let (id, result) = (write.group, result.map(drop));
         match write.done {
             WriteCompletion::Nothing => {}
+            WriteCompletion::Members { number, response } => {
+                if result.is_ok() {
+                    self.with(&id, |group| group.confirm_write(number));
+                }
+                effects
+                    .responses
+                    .extend(response.map(|held| (held.0, held.1.after_write(result))));
+            }
             WriteCompletion::Assignment {
                 generation,
                 assignment,

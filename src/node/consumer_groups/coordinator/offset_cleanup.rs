@@ -160,7 +160,8 @@ impl Coordinator {
 
 fn expired_of(group: &ConsumerGroup, now: EventTime, retention: Duration) -> Vec<OffsetChange> {
     // During a rebalance, the subscriptions are not known yet (KIP-496).
-    let is_settled = group.is_empty() || group.stable_protocol().is_some();
+    let is_settled =
+        group.is_empty() || group.stable_protocol().is_some() || group.server_assigned().is_some();
     let Some(in_use) = group.topics_in_use().ok().filter(|_| is_settled) else {
         return Vec::new();
     };

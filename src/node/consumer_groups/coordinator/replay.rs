@@ -4,6 +4,7 @@ use super::Coordinator;
 use crate::node::consumer_groups::group::{ConsumerGroup, EventTime, OffsetChange};
 use crate::node::consumer_groups::records::GroupValue;
 use crate::node::coordinator::ReplayMode;
+use crate::node::coordinator::records::RecordError;
 
 impl Coordinator {
     /// Applies a record from `__consumer_offsets` that sets or deletes a committed offset of the consumer group `id`.
@@ -26,15 +27,21 @@ impl Coordinator {
     }
 
     /// Restores the members and generation of the consumer group `id` from a record in `__consumer_offsets`, and
-    /// creates the group if needed. A `value` of `None` is a tombstone, which clears the group's membership.
-    pub fn replay_group(&mut self, id: &str, value: Option<GroupValue>, now: EventTime) {
-        match value {
-            Some(value) => self.group_or_new(id, now).restore(value, now),
-            None => {
-                if let Some(group) = self.groups.get_mut(id) {
-                    group.clear_membership();
-                }
+    /// creates the group if needed. A `value` of `None` is a tombstone, which clears the group's membership. Fails if
+    /// the record is malformed.
+    pub fn replay_group(
+        &mut self,
+        id: &str,
+        value: Option<GroupValue>,
+        now: EventTime,
+    ) -> Result<(), RecordError> {
+        if let Some(value) = value {
+            self.group_or_new(id, now).restore(value, now)
+        } else {
+            if let Some(group) = self.groups.get_mut(id) {
+                group.clear_membership();
             }
+            Ok(())
         }
     }
 

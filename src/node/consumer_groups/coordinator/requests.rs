@@ -3,14 +3,16 @@
 use kafka_protocol::ResponseError;
 
 use super::Coordinator;
+use crate::node::consumer_groups::group::server_assigned::{GroupContext, Heartbeat, JOIN_EPOCH};
 use crate::node::consumer_groups::group::{
-    CommitIdentity, ConsumerGroup, Effects, EventTime, GroupWrite, JoinRequest, LeavingMember,
-    OffsetChange, RequestId, SyncRequest, WriteCompletion,
+    CommitIdentity, ConsumerGroup, Effects, EventTime, GroupResponse, GroupWrite, JoinRequest,
+    LeavingMember, OffsetChange, RequestId, SyncRequest, WriteCompletion,
 };
 use crate::node::consumer_groups::limits;
 use crate::node::consumer_groups::records::{OffsetValue, offset_key};
 use crate::node::coordinator::OpenTransaction;
 use crate::node::coordinator::records::LogRecord;
+use crate::node::metadata::MetadataImage;
 use crate::node::planted_bugs;
 
 impl Coordinator {
@@ -19,8 +21,14 @@ impl Coordinator {
     ///
     /// An unknown group is created if the request has no member id. With a member id, the request gets
     /// `UnknownMemberId` instead.
-    pub fn join(&mut self, group_id: &str, request: JoinRequest, effects: &mut Effects) {
-        if let Err(code) = self.check_member_bytes(&request) {
+    pub fn join(
+        &mut self,
+        group_id: &str,
+        request: JoinRequest,
+        image: &MetadataImage,
+        effects: &mut Effects,
+    ) {
+        if let Err(code) = self.check_member_bytes(request.metadata_bytes()) {
             return effects.refuse_join(request.request, code, &request.member_id);
         }
         if !self.groups.contains_key(group_id) {
@@ -33,7 +41,44 @@ impl Coordinator {
                 return effects.refuse_join(request.request, code, &request.member_id);
             }
         }
-        self.with(group_id, |group| group.join(request, effects));
+        self.with(group_id, |group| group.join_any(request, image, effects));
+    }
+
+    /// Handles ConsumerGroupHeartbeat (KIP-848), and queues the response in `effects`. A member that joins creates the group.
+    pub fn consumer_heartbeat(
+        &mut self,
+        group_id: &str,
+        (request, heartbeat): (RequestId, Heartbeat),
+        context: GroupContext<'_>,
+        effects: &mut Effects,
+    ) {
+        match self.prepare_heartbeat(group_id, &heartbeat, effects.now) {
+            Ok(()) => {
+                self.with(group_id, |group| {
+                    group.consumer_heartbeat((request, heartbeat), context, effects);
+                });
+            }
+            Err(code) => effects
+                .responses
+                .push((request, GroupResponse::Heartbeat(Err(code)))),
+        }
+    }
+
+    fn prepare_heartbeat(
+        &mut self,
+        group_id: &str,
+        heartbeat: &Heartbeat,
+        now: EventTime,
+    ) -> Result<(), ResponseError> {
+        if heartbeat.subscription_bytes() > 0 {
+            self.check_member_bytes(heartbeat.subscription_bytes())?;
+        }
+        match heartbeat.epoch {
+            _ if self.groups.contains_key(group_id) => Ok(()),
+            JOIN_EPOCH => self.create_group(group_id, now),
+            // Kafka's GROUP_ID_NOT_FOUND would end a consumer that runs during a `reset`.
+            _ => Err(ResponseError::UnknownMemberId),
+        }
     }
 
     /// Passes a SyncGroup request to the consumer group `id`, which responds with the member's assignment once it is
@@ -148,12 +193,7 @@ impl Coordinator {
     }
 
     /// Checks the limit for the metadata of all members, over all groups of this coordinator.
-    fn check_member_bytes(&self, join: &JoinRequest) -> Result<(), ResponseError> {
-        let offered: usize = join
-            .protocols
-            .iter()
-            .map(|protocol| protocol.metadata.len())
-            .sum();
+    fn check_member_bytes(&self, offered: usize) -> Result<(), ResponseError> {
         let held: usize = self.groups.values().map(ConsumerGroup::member_bytes).sum();
         let fits = (offered + held <= limits::PARTITION_METADATA).then_some(());
         fits.ok_or(ResponseError::GroupMaxSizeReached)

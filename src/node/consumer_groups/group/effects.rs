@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
 use super::PendingRequest;
+use super::server_assigned::HeartbeatAccepted;
 use crate::node::consumer_groups::records::OffsetValue;
 use crate::node::coordinator::records::LogRecord;
 use crate::node::coordinator::{self, LogWrite, OpenTransaction, RequestId};
@@ -55,8 +56,25 @@ pub struct SyncAccepted {
 pub enum GroupResponse {
     Join(Result<JoinAccepted, JoinRefused>),
     Sync(Result<SyncAccepted, ResponseError>),
+    Heartbeat(Result<HeartbeatAccepted, ResponseError>),
     /// Response to OffsetCommit, OffsetDelete or DeleteGroups, once their records are committed.
     Written(Result<(), ResponseError>),
+}
+
+impl GroupResponse {
+    /// This response, or the error of the write that it has waited for.
+    pub fn after_write(self, result: Result<(), ResponseError>) -> Self {
+        let Err(code) = result else { return self };
+        match self {
+            Self::Join(_) => Self::Join(Err(JoinRefused {
+                code,
+                member_id: String::new(),
+            })),
+            Self::Sync(_) => Self::Sync(Err(code)),
+            Self::Heartbeat(_) => Self::Heartbeat(Err(code)),
+            Self::Written(_) => Self::Written(Err(code)),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +101,11 @@ pub enum WriteCompletion {
         /// The response to this JoinGroup, unless a rebalance started while the id was being
         /// stored.
         joined: Box<JoinAccepted>,
+    },
+    /// The members of a server-assigned group are stored: send the response.
+    Members {
+        number: u64,
+        response: Option<Box<(RequestId, GroupResponse)>>,
     },
     /// The offsets are stored: let OffsetFetch return them.
     Offsets {

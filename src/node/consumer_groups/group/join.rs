@@ -38,6 +38,21 @@ pub struct JoinRequest {
     pub group_max_size: usize,
 }
 
+impl JoinRequest {
+    /// Whether the member must first get its id, and join again with it (KIP-394).
+    pub fn needs_member_id(&self) -> bool {
+        self.member_id.is_empty() && self.instance.is_none() && self.version >= KNOWN_MEMBER_VERSION
+    }
+
+    /// The bytes of the metadata of all offered strategies.
+    pub fn metadata_bytes(&self) -> usize {
+        self.protocols
+            .iter()
+            .map(|protocol| protocol.metadata.len())
+            .sum()
+    }
+}
+
 impl ConsumerGroup {
     /// Adds or updates the member that sent a JoinGroup request, and queues the response in `effects`. If a rebalance
     /// is needed, the response is held back until its join phase ends.
@@ -86,8 +101,7 @@ impl ConsumerGroup {
             .members
             .values()
             .filter(|member| Some(&member.id) != replaced);
-        let offered = join.protocols.iter().map(|p| p.metadata.len());
-        let bytes: usize = others.map(Member::metadata_len).chain(offered).sum();
+        let bytes = others.map(Member::metadata_len).sum::<usize>() + join.metadata_bytes();
         if bytes > limits::GROUP_METADATA {
             return Err(ResponseError::GroupMaxSizeReached);
         }
@@ -117,7 +131,7 @@ impl ConsumerGroup {
             }
             return;
         }
-        if join.version < KNOWN_MEMBER_VERSION {
+        if !join.needs_member_id() {
             return self.add_member(id, join, effects);
         }
         effects.refuse_join(join.request, ResponseError::MemberIdRequired, &id);

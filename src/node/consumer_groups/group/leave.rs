@@ -2,7 +2,7 @@
 
 use kafka_protocol::ResponseError;
 
-use super::{ConsumerGroup, Effects, EventTime, State};
+use super::{CommitIdentity, ConsumerGroup, Effects, EventTime, State};
 use crate::node::planted_bugs;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +26,16 @@ impl ConsumerGroup {
     ) -> Result<(), ResponseError> {
         if self.is_dead() {
             return Err(ResponseError::CoordinatorNotAvailable);
+        }
+        if let Some(group) = &mut self.server_assigned {
+            return group.classic_heartbeat(
+                CommitIdentity {
+                    member_id,
+                    instance,
+                    generation,
+                },
+                now.at,
+            );
         }
         self.validate(member_id, instance)?;
         if generation != self.generation {
@@ -53,6 +63,11 @@ impl ConsumerGroup {
         if self.is_dead() {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
+        if let Some(group) = &mut self.server_assigned {
+            group.leave(leaving_member)?;
+            self.store_members(None, effects);
+            return Ok(());
+        }
         if self.pending.remove(&leaving_member.member_id).is_some() {
             self.try_complete_join(effects);
             return Ok(());
@@ -75,6 +90,10 @@ impl ConsumerGroup {
     /// Handles the session, join and sync timeouts that are due, and removes the members that missed them.
     /// [`ConsumerGroup::deadline`] returns the time of the next one.
     pub fn expire(&mut self, effects: &mut Effects) {
+        if let Some(group) = &mut self.server_assigned {
+            group.expire(effects.now.at);
+            return self.store_members(None, effects);
+        }
         let pending = self.pending.len();
         self.pending.retain(|_, expires| *expires > effects.now.at);
         if self.pending.len() < pending {

@@ -3,12 +3,13 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::RequestId;
 use crate::node::consumer_groups::records::MemberValue;
 
 /// An assignment strategy that a member offers, with its metadata for the leader.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignmentProtocol {
     pub name: String,
     /// Opaque to the coordinator.

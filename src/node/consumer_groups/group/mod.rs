@@ -1,4 +1,4 @@
-//! One classic consumer group: a pure state machine without I/O and without a clock.
+//! One consumer group: a pure state machine without I/O and without a clock.
 //!
 //! Each event comes with its time and produces [`Effects`]. [`ConsumerGroup::deadline`] returns the
 //! next timer and [`ConsumerGroup::expire`] fires it.
@@ -12,13 +12,17 @@
 //! ```
 //! A generation is stored before a member gets its assignment, so a group that is loaded from the
 //! log is either stable or empty.
+//!
+//! These are the states of the classic protocol. They stay at `Empty` while `server_assigned` has the members.
 
 mod effects;
 mod join;
 mod leave;
 mod member;
+mod migration;
 mod offsets;
 mod rebalance;
+pub mod server_assigned;
 mod sync;
 
 #[cfg(test)]
@@ -37,11 +41,13 @@ pub use effects::{
 pub use join::JoinRequest;
 pub use leave::LeavingMember;
 pub use member::{AssignmentProtocol, Member, PendingRequest};
+use migration::LastWrite;
 pub use offsets::{CommitIdentity, GroupOffsets};
+use server_assigned::ServerAssignedGroup;
 pub use sync::SyncRequest;
 
 use super::records::{GroupValue, group_key};
-use crate::node::coordinator::records::LogRecord;
+use crate::node::coordinator::records::{LogRecord, RecordError};
 pub use crate::node::coordinator::{EventTime, RequestId};
 
 /// The state of a group, with the data that exists only in that state.
@@ -106,6 +112,8 @@ pub struct ConsumerGroup {
     joins: u64,
     initial_delay: Duration,
     offsets: GroupOffsets,
+    server_assigned: Option<ServerAssignedGroup>,
+    last_write: LastWrite,
 }
 
 impl ConsumerGroup {
@@ -126,33 +134,38 @@ impl ConsumerGroup {
             joins: 0,
             initial_delay,
             offsets: GroupOffsets::default(),
+            server_assigned: None,
+            last_write: LastWrite::default(),
         }
     }
 
     /// Restores the group's members, leader and generation from its record in `__consumer_offsets`. Does not change the
-    /// committed offsets.
-    pub fn restore(&mut self, value: GroupValue, now: EventTime) {
+    /// committed offsets. Fails if the members of a server-assigned group cannot be decoded.
+    pub fn restore(&mut self, value: GroupValue, now: EventTime) -> Result<(), RecordError> {
         self.clear_membership();
         self.generation = value.generation;
         self.protocol_type = Some(value.protocol_type).filter(|kind| !kind.is_empty());
         self.since = value.since;
-        let Some(protocol) = value.protocol.filter(|_| !value.members.is_empty()) else {
-            return;
-        };
-        for (order, member) in value.members.into_iter().enumerate() {
-            let member = Member::restore(member, &protocol, order as u64, now.at);
-            if let Some(instance) = &member.instance {
-                self.statics.insert(instance.clone(), member.id.clone());
-            }
-            self.members.insert(member.id.clone(), member);
+        if !value.server_assigned.is_empty() {
+            self.server_assigned = Some(
+                rmp_serde::from_slice(&value.server_assigned).map_err(|_| RecordError::Length)?,
+            );
         }
-        self.joins = self.members.len() as u64;
-        self.leader = value
+        let Some(protocol) = value.protocol.filter(|_| !value.members.is_empty()) else {
+            return Ok(());
+        };
+        let members = (0..)
+            .zip(value.members)
+            .map(|(order, member)| Member::restore(member, &protocol, order, now.at));
+        self.restore_members(members, now);
+        if let Some(leader) = value
             .leader
             .filter(|leader| self.members.contains_key(leader))
-            .or_else(|| self.first_member());
+        {
+            self.leader = Some(leader);
+        }
         self.protocol = Some(protocol);
-        self.state = State::Stable { sync_by: now.at };
+        Ok(())
     }
 
     /// Removes all members and resets the generation, for example when the log has a tombstone for
@@ -167,11 +180,16 @@ impl ConsumerGroup {
         self.statics.clear();
         self.pending.clear();
         self.unsynced.clear();
+        self.server_assigned = None;
+        self.last_write.record = None;
     }
 
     /// Restarts each member's session timeout at `now`. A new coordinator calls this after loading the group, so that
     /// the members have time to reconnect.
     pub fn restart_sessions(&mut self, now: Instant) {
+        if let Some(group) = &mut self.server_assigned {
+            group.restart_sessions(now);
+        }
         for member in self.members.values_mut() {
             member.renew_session(now);
         }
@@ -180,7 +198,9 @@ impl ConsumerGroup {
     /// Returns the name that Kafka uses for the group's current state, such as `Stable`.
     pub fn state_name(&self) -> &'static str {
         match self.state {
-            State::Empty => "Empty",
+            State::Empty => self
+                .server_assigned()
+                .map_or("Empty", ServerAssignedGroup::state_name),
             State::Preparing(_) => "PreparingRebalance",
             State::Completing { .. } => "CompletingRebalance",
             State::Stable { .. } => "Stable",
@@ -207,6 +227,9 @@ impl ConsumerGroup {
 
     /// Bytes of the metadata and assignments of all members.
     pub fn member_bytes(&self) -> usize {
+        if self.server_assigned.is_some() {
+            return self.last_write.record.as_ref().map_or(0, LogRecord::len);
+        }
         let member_bytes = |member: &Member| member.metadata_len() + member.assignment.len();
         self.members.values().map(member_bytes).sum()
     }
@@ -214,6 +237,9 @@ impl ConsumerGroup {
     /// Whether the group is in Kafka's `Empty` state: it has no members, but may have offsets.
     pub fn is_empty(&self) -> bool {
         self.state == State::Empty
+            && self
+                .server_assigned()
+                .is_none_or(|group| group.members.is_empty())
     }
 
     /// Whether the group is being removed.
@@ -264,7 +290,9 @@ impl ConsumerGroup {
         let pending = self.pending.values().copied();
         let sync_by = |at: Instant| (!self.unsynced.is_empty()).then_some(at);
         let state = match &self.state {
-            State::Empty | State::Dead => None,
+            State::Empty | State::Dead => self
+                .server_assigned()
+                .and_then(ServerAssignedGroup::deadline),
             State::Preparing(join_phase) => Some(join_phase.until),
             State::Completing { sync_by: at, .. } | State::Stable { sync_by: at } => sync_by(*at),
         };
@@ -331,6 +359,9 @@ impl ConsumerGroup {
             leader: self.leader.clone(),
             since: self.since,
             members: members.collect(),
+            server_assigned: self.server_assigned().map_or_else(Vec::new, |group| {
+                rmp_serde::to_vec_named(group).expect("the state has only maps, numbers and text")
+            }),
         };
         LogRecord {
             key: group_key(&self.id),

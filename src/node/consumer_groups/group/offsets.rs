@@ -230,10 +230,13 @@ impl ConsumerGroup {
         if committer.generation < 0 && self.is_empty() {
             return Ok(());
         }
-        let names_nobody = committer.generation < 0
+        if let Some(group) = self.server_assigned() {
+            return group.check_epoch(committer);
+        }
+        let is_anonymous = committer.generation < 0
             && committer.member_id.is_empty()
             && committer.instance.is_none();
-        if names_nobody {
+        if is_anonymous {
             return Err(ResponseError::UnknownMemberId);
         }
         self.validate(committer.member_id, committer.instance)?;
@@ -260,9 +263,16 @@ impl ConsumerGroup {
         if self.is_dead() {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
-        let names_nobody = committer.member_id.is_empty() && committer.instance.is_none();
-        if committer.generation < 0 && (names_nobody || self.is_empty()) {
+        let is_anonymous = committer.member_id.is_empty() && committer.instance.is_none();
+        if committer.generation < 0 && (is_anonymous || self.is_empty()) {
             return Ok(());
+        }
+        if let Some(group) = self.server_assigned() {
+            // Producers do not know STALE_MEMBER_EPOCH.
+            return group.check_epoch(committer).map_err(|code| match code {
+                ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
+                other => other,
+            });
         }
         self.validate(committer.member_id, committer.instance)?;
         if committer.generation != self.generation {
@@ -275,6 +285,9 @@ impl ConsumerGroup {
     ///
     /// Fails with `NonEmptyGroup` if a member's subscription cannot be decoded, because any topic may then be in use.
     pub fn topics_in_use(&self) -> Result<BTreeSet<String>, ResponseError> {
+        if let Some(group) = self.server_assigned() {
+            return Ok(group.topics_in_use());
+        }
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
             let metadata = member.protocols.first().map(|offered| &offered.metadata);

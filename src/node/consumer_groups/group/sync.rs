@@ -6,7 +6,8 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
 use super::{
-    ConsumerGroup, Effects, PendingRequest, RequestId, State, SyncAccepted, WriteCompletion,
+    ConsumerGroup, Effects, GroupResponse, PendingRequest, RequestId, State, SyncAccepted,
+    WriteCompletion,
 };
 use crate::node::consumer_groups::limits;
 
@@ -36,6 +37,11 @@ impl ConsumerGroup {
     }
 
     fn try_sync(&mut self, sync: SyncRequest, effects: &mut Effects) -> Result<(), ResponseError> {
+        if let Some(group) = &mut self.server_assigned {
+            let response = GroupResponse::Sync(Ok(group.sync(&sync, effects.now.at)?));
+            self.store_members(Some((sync.request, response)), effects);
+            return Ok(());
+        }
         self.validate_sync(&sync)?;
         match self.state {
             State::Empty | State::Dead => Err(ResponseError::UnknownMemberId),

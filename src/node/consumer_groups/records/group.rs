@@ -22,6 +22,8 @@ pub struct GroupValue {
     /// When the group entered its state (Unix time in ms); -1 if unknown.
     pub since: i64,
     pub members: Vec<MemberValue>,
+    /// The members of a KIP-848 group in MessagePack, or empty. Kafka's tools ignore these bytes after the last field.
+    pub server_assigned: Vec<u8>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +54,9 @@ impl GroupValue {
         for member in &self.members {
             member.encode(&mut writer);
         }
-        writer.finish()
+        [&writer.finish()[..], &self.server_assigned]
+            .concat()
+            .into()
     }
 
     /// Decodes the value of a group metadata record in `__consumer_offsets`. Fails if its version is not 0 to 3, or the
@@ -79,6 +83,7 @@ impl GroupValue {
             leader,
             since,
             members,
+            server_assigned: reader.0.to_vec(),
         })
     }
 }

@@ -96,6 +96,7 @@ fn the_decoder_reads_committed_offset_records_of_versions_0_to_3() {
 
 fn group() -> GroupValue {
     GroupValue {
+        server_assigned: Vec::new(),
         protocol_type: "consumer".into(),
         generation: 3,
         protocol: Some("range".into()),

@@ -70,6 +70,7 @@ impl Plan {
             cluster_name: "test".to_owned(),
             cluster_id: self.cluster,
             secret: "0123".repeat(16),
+            security: crate::model::security::Security::default(),
             node,
             parent_pid: None,
             advertised_port: None,

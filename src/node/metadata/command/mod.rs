@@ -1,5 +1,6 @@
 //! Metadata commands: the changes that nodes propose, how they are applied, and their results.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -7,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Assignment;
 use super::config_change::ConfigChange;
 use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage};
+use super::scram::ScramChanges;
 use crate::model::{GroupId, MetadataOutcome, NodeId, TopicId};
 
 /// Number of producer ids that a node gets at a time.
@@ -32,6 +34,14 @@ pub enum Command {
         /// `ALL_BROKERS` for all brokers.
         broker: NodeId,
         change: ConfigChange,
+    },
+    AlterGroupConfigs {
+        group: String,
+        change: ConfigChange,
+    },
+    AlterScramUser {
+        user: String,
+        changes: ScramChanges,
     },
     /// Adds partitions to a topic.
     CreatePartitions {
@@ -103,18 +113,20 @@ impl Command {
             Self::DeleteTopic { id } => delete(image, id),
             Self::AlterConfigs { topic, change } => alter_topic(image, topic, change, index),
             Self::AlterBrokerConfigs { broker, change } => {
-                alter_broker(image, broker, change, index)
+                alter_configs(&mut image.broker_configs, broker, change, index)
+            }
+            Self::AlterScramUser { user, changes } => alter_user(image, user, changes, index),
+            Self::AlterGroupConfigs { group, change } => {
+                alter_configs(&mut image.group_configs, group, change, index)
             }
             Self::CreatePartitions {
                 topic,
                 first,
-                mut partitions,
+                partitions,
                 max_partitions,
             } => {
-                for partition in &mut partitions {
-                    partition.added_at = index;
-                }
-                create_partitions(image, topic, (first, &partitions), max_partitions)
+                let added = added_at(partitions, index);
+                create_partitions(image, topic, (first, &added), max_partitions)
             }
             Self::AllocateProducerIds => allocate_producer_ids(image),
             Self::SetInitializer {
@@ -166,6 +178,23 @@ impl Command {
     }
 }
 
+fn added_at(mut partitions: Vec<PartitionImage>, index: u64) -> Vec<PartitionImage> {
+    for partition in &mut partitions {
+        partition.added_at = index;
+    }
+    partitions
+}
+
+fn alter_user(
+    image: &mut MetadataImage,
+    user: String,
+    changes: ScramChanges,
+    index: u64,
+) -> MetadataOutcome {
+    image.scram_users.entry(user).or_default().extend(changes);
+    MetadataOutcome::ConfigsAltered { index }
+}
+
 fn record_loss(image: &mut MetadataImage, id: GroupId, offset: i64, at_ms: i64) -> MetadataOutcome {
     let next_producer_id = image.next_producer_id;
     change_partition(image, id.topic, id.partition, |partition| {
@@ -197,17 +226,14 @@ fn alter_topic(
     MetadataOutcome::ConfigsAltered { index: at }
 }
 
-fn alter_broker(
-    image: &mut MetadataImage,
-    broker: NodeId,
+fn alter_configs<K: Ord>(
+    all: &mut BTreeMap<K, BTreeMap<String, String>>,
+    resource: K,
     change: ConfigChange,
     at: u64,
 ) -> MetadataOutcome {
-    let configs = image.broker_configs.entry(broker).or_default();
-    change.apply(configs);
-    if configs.is_empty() {
-        image.broker_configs.remove(&broker);
-    }
+    change.apply(all.entry(resource).or_default());
+    all.retain(|_, configs| !configs.is_empty());
     MetadataOutcome::ConfigsAltered { index: at }
 }
 

@@ -13,6 +13,7 @@ use super::SearchApi;
 use super::error::ErrorResponse;
 use crate::client::admin::{BrokerAddresses, ClusterAdmin};
 use crate::client::json_record::to_json;
+use crate::client::registry::{Decoder, RegistryClient};
 use crate::client::{CallError, ErrorCode};
 use crate::protocol::records::Record;
 
@@ -76,9 +77,14 @@ async fn read_page(api: &SearchApi, query: &RecordsQuery) -> Result<Value, CallE
     };
     let records = admin.last_records(&query.topic, &wanted, count).await?;
     let is_full = records.len() == count;
-    let records: Value = records
+    let (partitions, records): (Vec<_>, Vec<_>) = records.into_iter().unzip();
+    let mut decoder = Decoder::new(RegistryClient::of(&api.search.cluster.spec().all_ports));
+    // If the registry does not answer, the page shows the bytes.
+    drop(decoder.prepare(&records).await);
+    let records: Value = partitions
         .into_iter()
-        .map(|(partition, record)| shortened(partition, record))
+        .zip(&records)
+        .map(|(partition, record)| shortened(partition, decoder.decode(record)))
         .collect();
     Ok(
         json!({ "id": admin.topic(&query.topic)?.id, "ranges": ranges, "offline": offline, "records": records, "full": is_full }),

@@ -39,8 +39,11 @@ use self::api_request::ApiRequest;
 use self::error::ErrorResponse;
 use self::parse::{Params, shorten_and_escape};
 use super::Search;
+use crate::client::admin::BrokerAddresses;
+use crate::client::profiles::BrokerProfile;
 use crate::node::http;
 use crate::node::now_ms;
+use crate::ports::http_guard;
 
 /// Time limit for reading mappings, index statistics and single documents.
 const SOON: Duration = Duration::from_secs(2);
@@ -57,6 +60,11 @@ impl SearchApi {
     /// Creates the Elasticsearch-compatible HTTP API. `search` runs the queries, and `status_sources` provides the
     /// status of this node and its cluster.
     pub fn new(search: Search, status_sources: http::StatusSources) -> Self {
+        let spec = search.cluster.spec();
+        let profile = BrokerProfile::secured_by(&spec.security);
+        for address in BrokerAddresses::direct(&spec.all_ports).all() {
+            profile.clone().register(*address);
+        }
         Self {
             search,
             node: status_sources,
@@ -128,6 +136,10 @@ fn router(api: SearchApi) -> Router {
         .route("/{topic}", topic)
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
+        .layer(axum::middleware::from_fn_with_state(
+            api.clone(),
+            authenticated_only,
+        ))
         .layer(axum::middleware::map_response(with_product))
         .layer(axum::middleware::from_fn(local_only))
         .with_state(api)
@@ -135,12 +147,37 @@ fn router(api: SearchApi) -> Router {
 
 /// Rejects requests whose `Host` or `Origin` header does not name this machine.
 async fn local_only(request: Request, next: Next) -> Response {
-    if http::is_local(request.headers()) {
+    if http_guard::is_local(request.headers()) {
         return next.run(request).await;
     }
     let (status, kind) = (StatusCode::FORBIDDEN, "security_exception");
-    let error = ErrorResponse::new(status, kind, http::LOCAL_ONLY);
+    let error = ErrorResponse::new(status, kind, http_guard::LOCAL_ONLY);
     (status, Json(error.body())).into_response()
+}
+
+async fn authenticated_only(
+    State(api): State<SearchApi>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if http_guard::is_authenticated(request.headers(), &api.search.cluster.spec().security) {
+        return next.run(request).await;
+    }
+    let status = StatusCode::UNAUTHORIZED;
+    let error = ErrorResponse::new(
+        status,
+        "security_exception",
+        "this cluster requires the user and password that `chronik-dev env` prints",
+    );
+    (
+        status,
+        [(
+            "www-authenticate",
+            r#"Basic realm="chronik-dev", charset="UTF-8""#,
+        )],
+        Json(error.body()),
+    )
+        .into_response()
 }
 
 /// Adds the header by which the official clients recognize Elasticsearch.

@@ -231,7 +231,8 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    /// Holds the fetches, so that the service gets the aborted records between committed ones.
+    /// Holds the fetches, so that the service gets the aborted records between committed ones. Only the next
+    /// instance shows whether the offsets that it commits after the gap are right.
     async fn abort_input(&mut self) -> Result<RoundStatus> {
         self.arm(ClientEffect::HoldRequests(FaultApi::Fetch))
             .await?;
@@ -240,7 +241,15 @@ impl CrashTest<'_> {
         self.feed_each_partition().await?;
         self.feed.write_aborted(&self.reader).await?;
         self.feed_each_partition().await?;
-        Ok(RoundStatus::Passed)
+        self.handle.heal(HealScope::Network).await?;
+        // With more records, a later commit would replace a wrong one.
+        let status = self.wait_for_rules().await?;
+        if status == RoundStatus::Passed {
+            self.stop().await?;
+            self.spawn().await?;
+            self.wait_until_started().await?;
+        }
+        Ok(status)
     }
 
     async fn feed_each_partition(&mut self) -> Result<()> {

@@ -10,12 +10,14 @@ use kafka_protocol::messages::TransactionalId;
 use serde_json::{Value, json};
 
 use super::{CrashTestError, CrashTestPlan, Result};
+use crate::client::ErrorCode;
 use crate::client::admin::{Admin, CoordinatorOf, OffsetSpec, ProducerIdentity};
+use crate::client::json_record::InputRecord;
 use crate::client::producer::{
-    Acks, NewRecord, Producer, ProducerEvent, ProducerSettings, now_ms, produce_request,
+    Acks, Producer, ProducerEvent, ProducerSettings, now_ms, produce_request,
 };
+use crate::client::registry::{EncodeError, Encoder};
 use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
-use crate::client::{ErrorCode, partitioner};
 use crate::protocol::records::{BatchBuilder, TransactionResult};
 use crate::scenarios::ScenarioError;
 use crate::scenarios::application::topics::{TopicReader, run_command};
@@ -49,6 +51,7 @@ struct FedTopic<'a> {
     /// The keys that repeat, one for each partition, if a rule checks the order. Otherwise the key is the number.
     keys: Vec<String>,
     producer: Producer,
+    encoder: Encoder,
 }
 
 struct FeedCommand<'a> {
@@ -79,8 +82,11 @@ impl<'a> Feed<'a> {
                 .collect();
             let repeats_keys =
                 rules.clone().any(|rule| rule.in_order) && fields.len() == rules.count();
+            let encoder = Encoder::of_topic(reader.registry, name)
+                .await
+                .map_err(Unmet::observed)?;
             let keys = if repeats_keys {
-                key_for_each(producer.partition_count())
+                key_for_each(producer.partition_count(), &encoder)
             } else {
                 Vec::new()
             };
@@ -90,6 +96,7 @@ impl<'a> Feed<'a> {
                 fields,
                 keys,
                 producer,
+                encoder,
             });
         }
         let command = plan.feed.command.as_deref().map(|text| FeedCommand {
@@ -204,7 +211,11 @@ impl FedTopic<'_> {
     }
 
     fn partition(&self, number: u64) -> u32 {
-        partitioner::partition_for_key(self.key(number).as_bytes(), self.producer.partition_count())
+        partition_of(
+            self.key(number),
+            self.producer.partition_count(),
+            &self.encoder,
+        )
     }
 
     /// How many records after the number `last` reach every partition.
@@ -217,24 +228,32 @@ impl FedTopic<'_> {
         count
     }
 
-    fn value(&self, number: u64) -> String {
-        let generated = json!({ "id": number }).to_string();
-        numbered(
-            in_turn(self.samples, number).unwrap_or(&generated),
-            &self.fields,
-            number,
-        )
+    /// Without samples, the id is a string if the topic's schema allows no number.
+    fn record(&self, number: u64) -> std::result::Result<InputRecord, EncodeError> {
+        let with_id = |id: Value| {
+            let generated = json!({ "id": id }).to_string();
+            let value = numbered(
+                in_turn(self.samples, number).unwrap_or(&generated),
+                &self.fields,
+                number,
+            );
+            self.encoder.encode(InputRecord {
+                key: Some(self.key(number).into()),
+                value: Some(value.into()),
+                ..InputRecord::default()
+            })
+        };
+        with_id(number.into())
+            .or_else(|first| with_id(number.to_string().into()).map_err(|_| first))
     }
 
     fn push(&mut self, number: u64) -> Result<()> {
-        let (key, value) = (self.key(number), self.value(number));
-        let record = NewRecord {
-            key: Some(key.as_bytes()),
-            value: Some(value.as_bytes()),
-            ..NewRecord::default()
-        };
         self.producer
-            .push(self.partition(number), record, Instant::now())
+            .push(
+                self.partition(number),
+                self.record(number)?.as_new(),
+                Instant::now(),
+            )
             .map_err(Unmet::observed)?;
         Ok(())
     }
@@ -295,10 +314,11 @@ impl FedTopic<'_> {
         let mut batch = BatchBuilder::new()
             .producer(identity.id, identity.epoch, 0)
             .transactional();
+        let record = self.record(number).map_err(Unmet::observed)?;
         batch.push(
             now_ms(),
-            Some(self.key(number).as_bytes()),
-            Some(self.value(number).as_bytes()),
+            record.key.as_deref(),
+            record.value.as_deref(),
             &[],
         );
         let index = self.partition(number);
@@ -347,12 +367,26 @@ fn in_turn(all: &[String], number: u64) -> Option<&str> {
     Some(&all[(number as usize - 1).checked_rem(all.len())?])
 }
 
-fn key_for_each(partitions: u32) -> Vec<String> {
-    let keys = (0..u32::MAX).map(|number| format!("key-{number}"));
+/// A key that does not fit its schema is reported when its record is written.
+fn partition_of(key: String, partitions: u32, encoder: &Encoder) -> u32 {
+    let plain = InputRecord {
+        key: Some(key.into()),
+        ..InputRecord::default()
+    };
+    encoder
+        .encode(plain.clone())
+        .unwrap_or(plain)
+        .choose_partition(0, partitions)
+}
+
+fn key_for_each(partitions: u32, encoder: &Encoder) -> Vec<String> {
+    // A number fits the schemas of both strings and numbers.
+    let prefix = if encoder.key.is_some() { "" } else { "key-" };
+    let keys = (0..u32::MAX).map(|number| format!("{prefix}{number}"));
     (0..partitions)
         .filter_map(|partition| {
             keys.clone()
-                .find(|key| partitioner::partition_for_key(key.as_bytes(), partitions) == partition)
+                .find(|key| partition_of(key.clone(), partitions, encoder) == partition)
         })
         .collect()
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::faults::MOMENT;
+use super::faults::{AUTO_COMMIT, MOMENT};
 use super::service::{GRACE_PERIOD, InstanceIds};
 use super::{CrashTest, Load, Result, Round};
 use crate::scenarios::application::round::RoundStatus;
 use crate::supervisor::{ClientEffect, FaultApi, HealScope, ServiceFault};
 
-/// The default of `heartbeat.interval.ms`: an instance learns within this time that it has lost its partitions.
+/// The default of `heartbeat.interval.ms`.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 
 fn second_exits() -> RoundStatus {
@@ -22,6 +22,11 @@ fn second_exits() -> RoundStatus {
 }
 
 impl CrashTest<'_> {
+    /// An instance learns within this time that it has lost its partitions.
+    fn heartbeat_interval(&self) -> Duration {
+        self.activity.heartbeat_interval.unwrap_or(HEARTBEAT)
+    }
+
     pub(super) async fn add_instance(&mut self) -> Result<RoundStatus> {
         if self
             .topics
@@ -95,7 +100,8 @@ impl CrashTest<'_> {
             test.service.instances.len() == 1
         })
         .await?;
-        self.pass_time(Load::Steady, HEARTBEAT).await
+        self.pass_time(Load::Steady, self.heartbeat_interval())
+            .await
     }
 
     /// After the first freeze, the instance continues its write before it notices the loss of its partitions. After the
@@ -113,7 +119,8 @@ impl CrashTest<'_> {
         }
         match self.confirm(status).await? {
             RoundStatus::Passed if self.service.instances.len() == 1 => {
-                self.freeze_at(FaultApi::Fetch, HEARTBEAT).await
+                self.freeze_at(FaultApi::Fetch, self.heartbeat_interval())
+                    .await
             }
             other => Ok(other),
         }
@@ -167,7 +174,26 @@ impl CrashTest<'_> {
     /// would then fence each other.
     pub(super) fn has_fixed_id(&self) -> bool {
         let mut before = self.service.before_start.fencing_ids.iter();
-        before.any(|(id, uses)| self.activity.fencing_ids.get(id) > Some(uses))
+        before.any(|(step, ids)| {
+            ids.iter().any(|(id, uses)| {
+                self.activity
+                    .fencing_ids
+                    .get(step)
+                    .and_then(|now| now.get(id))
+                    > Some(uses)
+            })
+        })
+    }
+
+    /// Whether the newest instance has brought a new id of each kind that the service uses.
+    fn has_own_ids(&self) -> bool {
+        let mut before = self.service.before_start.fencing_ids.iter();
+        before.all(|(step, ids)| {
+            self.activity
+                .fencing_ids
+                .get(step)
+                .is_some_and(|now| now.len() > ids.len())
+        })
     }
 
     /// Whether only a restart can show if the round applies.
@@ -200,7 +226,7 @@ impl CrashTest<'_> {
         .await?;
         let id = self.arm(hold).await?;
         self.feed.push_to_each_partition()?;
-        self.wait(Load::Steady, HEARTBEAT + MOMENT, |test| {
+        self.wait(Load::Steady, self.heartbeat_interval() + MOMENT, |test| {
             test.has_started() || test.service.has_newest_exited
         })
         .await?;
@@ -214,7 +240,19 @@ impl CrashTest<'_> {
         })
         .await?;
         if self.service.ids == InstanceIds::PossiblyShared {
-            if self.activity.fencing_ids.len() == self.service.before_start.fencing_ids.len() {
+            // A service may create its producer only for its first output.
+            let exits = self.service.exits;
+            self.wait(
+                Load::Steady,
+                2 * self.commit_interval + AUTO_COMMIT,
+                |test| {
+                    test.has_own_ids()
+                        || test.service.exits > exits
+                        || test.service.has_newest_exited
+                },
+            )
+            .await?;
+            if !self.has_own_ids() {
                 self.restart().await?;
                 return Ok(RoundStatus::NotApplicable(
                     "two instances share a transactional.id or group.instance.id".into(),

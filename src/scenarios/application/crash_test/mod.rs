@@ -76,6 +76,8 @@ pub enum CrashTestError {
     NotFetching,
     #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
     OldOutputs(Side),
+    #[error("cannot feed the service: {0}")]
+    Feed(#[from] crate::client::registry::EncodeError),
     #[error("cannot write to or read from the cluster: {0}")]
     Cluster(#[from] crate::scenarios::error::Unmet),
     #[error(transparent)]
@@ -357,7 +359,7 @@ impl<'a> CrashTest<'a> {
         (without_progress >= patience).then(|| status(worst.message.clone()))
     }
 
-    /// Checks the rules until they hold, or until no new output has come for long enough to decide.
+    /// Feeds each partition, and waits for the rules.
     async fn catch_up(&mut self) -> Result<RoundStatus> {
         // A service repeats its work before it reaches newer records, so their outputs follow all duplicates.
         self.feed.push_to_each_partition()?;
@@ -367,6 +369,11 @@ impl<'a> CrashTest<'a> {
         {
             return Ok(RoundStatus::Undecided("the feed did not end".into()));
         }
+        self.wait_for_rules().await
+    }
+
+    /// Checks the rules until they hold, or until no new output has come for long enough to decide.
+    async fn wait_for_rules(&mut self) -> Result<RoundStatus> {
         let (mut done, mut since, mut exits) = (0, Instant::now(), self.service.exits);
         loop {
             let (traffic, mut options) = (self.handle.traffic().await?, self.plan.options.clone());

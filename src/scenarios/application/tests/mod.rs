@@ -96,7 +96,11 @@ impl Run {
             .zip(letters.chars())
             .map(|(offset, letter)| record(offset, &letter.to_string()))
             .collect();
-        let mut batch = log.summarize_batch(topic, &records);
+        let mut batch = log.summarize_batch(
+            topic,
+            &records,
+            &crate::client::registry::Decoder::default(),
+        );
         batch.digests = letters.bytes().map(u64::from).collect();
         log.batches.push(batch);
         log.end += letters.len() as i64;

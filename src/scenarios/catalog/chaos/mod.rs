@@ -2,7 +2,7 @@
 //!
 //! A round has kills, pauses, one-way cuts and slow links. At its start one node may lose its disk
 //! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions, a
-//! static and a cooperative group run beside many idle consumers,
+//! static, a cooperative and a KIP-848 group run beside many idle consumers,
 //! [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
 //! nodes, also those of the internal topics. They are back before the next round.
 //!
@@ -12,6 +12,7 @@
 
 mod moves;
 mod round;
+mod schemas;
 
 use std::time::Duration;
 
@@ -43,8 +44,16 @@ pub const SCENARIO: Scenario = Scenario {
         FaultKind::DiskLoss,
         FaultKind::DiskDamage,
     ],
-    needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
-    settings: &[SMALL_SEGMENTS, ("log.retention.check.interval.ms", "1000")],
+    needs: &[
+        Need::NewCluster,
+        Need::SchemaRegistry,
+        Need::Engine(Capability::Storage),
+    ],
+    settings: &[
+        SMALL_SEGMENTS,
+        ("log.retention.check.interval.ms", "1000"),
+        ("group.consumer.session.timeout.ms", "6000"),
+    ],
     clients: &[
         (ClientKind::PlainProducer, 0),
         (ClientKind::Consumer, 0),
@@ -53,6 +62,8 @@ pub const SCENARIO: Scenario = Scenario {
         (ClientKind::ReadCommitted, 1),
         (ClientKind::GroupReads, 2),
         (ClientKind::GroupCommits, 2),
+        (ClientKind::GroupReads, 3),
+        (ClientKind::GroupCommits, 3),
     ],
     evidence: |_, _| MinimumEvidence::with_faults(2),
     ..Scenario::new(
@@ -80,6 +91,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.create_movable_topic("orders", PARTITIONS).await?;
     let invoices = run.create_movable_topic("invoices", 2).await?;
     let payments = run.create_topic("payments", 1, &[]).await?;
+    start_server_assigned_group(run).await?;
     let idle = IdleConsumers::start(&run.context, run.create("idle", 1, &[]).await?);
     let mut group_kinds = [GroupKind::Static, GroupKind::Cooperative];
     group_kinds.rotate_left(run.plan.seed as usize % 2);
@@ -93,6 +105,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let mut operators = Removal::ALL
         .map(|removal| Operator::new(&run.context, &run.prefix, removal, run.plan.seed));
     verify(run, &mut operators).await?;
+    let mut schemas = schemas::SchemaWriter::start(run).await?;
     run.begin_initial_phase().await?;
     let [.., deleting] = &mut operators;
     create_again_behind_cut(run, deleting, &invoices).await?;
@@ -112,7 +125,11 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         let round = ChaosRound::random(&mut rng, &nodes);
         let moves = moves::plan_random_moves(&mut rng, &nodes, &original, round.copies_from);
         let moving = run.allow_stalls(MOVING).restrict_to(&transactional);
-        has_moved |= run_round(run, &round, &moves, &mut operators).await?;
+        let operations = join(
+            schemas.run(),
+            join_all(operators.iter_mut().map(Operator::run)),
+        );
+        has_moved |= Box::pin(run_round(run, &round, &moves, operations)).await?;
         run.move_replicas(nodes[0], &original.concat()).await?;
         run.await_full_replication().await?;
         drop(moving);
@@ -132,15 +149,17 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
             String::from("no broker listed a move"),
         );
     }
-    try_join_all(
-        operators
-            .iter_mut()
-            .map(|operator| operator.verify_removal(run.progress_timeout())),
-    )
-    .await?;
+    verify_removals(run, &mut operators).await?;
+    schemas.verify(run).await?;
     idle.wake(run.progress_timeout()).await?;
     run.finish().await?;
     run.read_committed_records(&invoices).await
+}
+
+async fn start_server_assigned_group(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+    let shipments = run.create_topic("shipments", PARTITIONS, &[]).await?;
+    run.context.group_kind = GroupKind::ServerAssigned;
+    run.start_load(&shipments, LoadProfile::GroupOnly).await
 }
 
 /// Starts the usual load on `orders`, and transactions that read `payments` and write `invoices`.
@@ -190,6 +209,16 @@ async fn movable(
         .chain(["__consumer_offsets", "__transaction_state"])
         .chain(never_deleted.map(|operator| operator.topic.as_str()));
     try_join_all(names.map(async |name| run.placements(&[name]).await)).await
+}
+
+async fn verify_removals(
+    run: &ScenarioRun,
+    operators: &mut [Operator],
+) -> Result<(), ScenarioError> {
+    let verified = operators
+        .iter_mut()
+        .map(|operator| operator.verify_removal(run.progress_timeout()));
+    try_join_all(verified).await.map(drop)
 }
 
 async fn verify(run: &ScenarioRun, operators: &mut [Operator]) -> Result<(), ScenarioError> {
@@ -246,7 +275,7 @@ async fn run_round(
     run: &mut ScenarioRun,
     round: &ChaosRound,
     moves: &[Vec<TimedMove>],
-    operators: &mut [Operator],
+    operations: impl Future,
 ) -> Result<bool, ScenarioError> {
     run.enter_phase(Phase::During, false);
     let overlapping = run.allow_stalls(OVERLAPPING_FAULTS);
@@ -257,7 +286,7 @@ async fn run_round(
     let client = run.reassignment_client();
     let (injected, has_moved) = tokio::select! {
         ended = join(inject_and_revert(run, round), moves::send_requests(&client, moves)) => ended,
-        _never = join_all(operators.iter_mut().map(Operator::run)) => unreachable!("operators run until they are dropped"),
+        _never = operations => unreachable!("operators run until they are dropped"),
     };
     injected?;
     drop(overlapping);

@@ -46,6 +46,7 @@ pub fn check(invariant: Invariant, facts: &HistoryIndex<'_>, findings: &mut Viol
         Invariant::ExactlyOnce => transactions::check_processing,
         Invariant::LastStableOffset => last_stable_offset::check,
         Invariant::OneOwnerPerGeneration => one_owner_per_generation::check,
+        Invariant::ReleaseBeforeAssignment => one_owner_per_generation::check_releases,
         Invariant::Progress => progress::check,
         Invariant::NoNodeDies => expectations::check_exits,
         Invariant::Expectations => expectations::check,

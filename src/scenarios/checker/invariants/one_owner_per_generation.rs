@@ -47,6 +47,49 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     }
 }
 
+/// Reports a member that used a partition while another one still owned it (KIP-848).
+///
+/// A member owns a partition from its first read in an epoch to its last accepted commit in that epoch: a release
+/// would have changed its epoch, and after a removal the commit would have failed. Heartbeats prove less, because
+/// a coordinator that was replaced may still accept them.
+pub fn check_releases(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+    let accepted = facts
+        .history
+        .commits
+        .iter()
+        .filter(|commit| commit.outcome == CommitOutcome::Ok);
+    let last_commits: BTreeMap<_, _> = accepted
+        .map(|commit| {
+            (
+                (commit.client, commit.partition, commit.generation),
+                commit.sent,
+            )
+        })
+        .collect();
+    let mut owners = ownerships(facts.history);
+    owners.dedup_by_key(|owner| (owner.client, owner.partition, owner.generation));
+    let mut latest = BTreeMap::<_, (Micros, ClientId)>::new();
+    for next in owners {
+        findings.examined += 1;
+        let previous = latest.entry((next.group, next.partition)).or_default();
+        let (until, owner) = *previous;
+        if owner != next.client && next.sent < until {
+            findings.record_violation(
+                ViolationLocation::partition(next.partition).at(next.sent),
+                |name| {
+                    format!(
+                        "{} got {name} in epoch {}, but {owner} kept it until {until}",
+                        next.client, next.generation
+                    )
+                },
+            );
+        }
+        if let Some(sent) = last_commits.get(&(next.client, next.partition, next.generation)) {
+            *previous = (*previous).max((*sent, next.client));
+        }
+    }
+}
+
 /// All reads and commits of members, sorted by group, partition, generation and time.
 fn ownerships(history: &History) -> Vec<Ownership<'_>> {
     let reads = history
@@ -116,6 +159,10 @@ mod tests {
 
     /// Client 9 reads in generation 1 and commits at 50. Client 8 reads in `generation` at `at`.
     fn result(generation: i32, at: u64) -> InvariantResult {
+        result_of(Invariant::OneOwnerPerGeneration, generation, at)
+    }
+
+    fn result_of(invariant: Invariant, generation: i32, at: u64) -> InvariantResult {
         let group = Arc::from("g");
         let other = Read {
             client: ClientId(8),
@@ -124,9 +171,14 @@ mod tests {
         };
         let history = HistoryBuilder::new().event(group_read(0, 10, &[]));
         let history = history.event(commit(0, 50, CommitOutcome::Ok));
-        history
-            .event(Event::Read(other))
-            .result(Invariant::OneOwnerPerGeneration)
+        history.event(Event::Read(other)).result(invariant)
+    }
+
+    #[test]
+    fn the_check_fails_if_a_member_reads_a_partition_that_its_previous_owner_still_commits() {
+        let read_at = |at| result_of(Invariant::ReleaseBeforeAssignment, 2, at);
+        assert_eq!(read_at(60), InvariantResult::Passed);
+        assert_eq!(read_at(40), InvariantResult::Failed);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, RequestKind};
 use serde::{Deserialize, Serialize};
 
 use crate::client::ErrorCode;
@@ -88,9 +88,12 @@ impl ClientFault {
 }
 
 impl FaultApi {
-    /// Converts a Kafka API key to a target for fault injection. Returns `None` if faults cannot be injected into that
-    /// API.
-    pub fn of(key: ApiKey) -> Option<Self> {
+    /// Maps a request to its fault target; `None` if no fault applies to it. With KIP-848, a member joins
+    /// by a heartbeat with epoch 0.
+    pub fn of(key: ApiKey, request: &RequestKind) -> Option<Self> {
+        if let RequestKind::ConsumerGroupHeartbeat(heartbeat) = request {
+            return (heartbeat.member_epoch == 0).then_some(Self::JoinGroup);
+        }
         <Self as clap::ValueEnum>::value_variants()
             .iter()
             .copied()

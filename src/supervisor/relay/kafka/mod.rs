@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 
 use self::connection::ActiveClientFault;
 use super::runtime::RelayRuntime;
+use crate::client::tls::Transport;
 use crate::model::{ClientListener, ClusterSpec, NodeId};
 use crate::ports::{BindError, accept, bind_address};
 use crate::supervisor::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
@@ -31,6 +32,7 @@ use recorder::SharedRecorder;
 #[derive(Debug)]
 pub struct ClientRelays {
     listeners: Vec<ClientListener>,
+    transport: Transport,
     max_connections: usize,
     faults: watch::Sender<Vec<ActiveClientFault>>,
     recorder: SharedRecorder,
@@ -62,6 +64,7 @@ impl ClientRelays {
         }
         Ok(Some(Self {
             listeners,
+            transport: Transport::of(&spec.security),
             max_connections: spec.settings.max_connections(),
             faults: watch::Sender::default(),
             recorder: spec
@@ -84,6 +87,7 @@ impl ClientRelays {
                 node,
                 kafka_port,
                 listener: listener.clone(),
+                transport: self.transport.clone(),
                 faults: self.faults.clone(),
                 recorder: self.recorder(),
             };

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 
 use super::recorder::SharedRecorder;
 use crate::protocol::records::{BatchHeader, Batches, Records};
+use crate::supervisor::FaultApi;
 use crate::supervisor::api::traffic::{
     BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, SentBatch, digest,
 };
@@ -103,6 +104,7 @@ pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
                 .map_or(it.error_code, |coordinator| coordinator.error_code),
         ),
         ResponseKind::JoinGroup(it) => whole(it.error_code),
+        ResponseKind::ConsumerGroupHeartbeat(it) => whole(it.error_code),
         ResponseKind::Heartbeat(it) => whole(it.error_code),
         ResponseKind::EndTxn(it) => whole(it.error_code),
         ResponseKind::InitProducerId(it) => whole(it.error_code),
@@ -161,11 +163,18 @@ impl ConnectionObserver {
         let sent = self.recorder.lock().now();
         let fencing_id = match &body {
             RequestKind::JoinGroup(join) => join.group_instance_id.as_ref(),
+            RequestKind::ConsumerGroupHeartbeat(join) if join.member_epoch == 0 => {
+                join.instance_id.as_ref()
+            }
             RequestKind::InitProducerId(init) => init.transactional_id.as_deref(),
             _ => None,
         };
         if let Some(id) = fencing_id.filter(|id| !id.is_empty()) {
-            self.recorder.lock().note_fencing_id(id);
+            let step = match body {
+                RequestKind::InitProducerId(_) => FaultApi::InitProducerId,
+                _ => FaultApi::JoinGroup,
+            };
+            self.recorder.lock().note_fencing_id(step, id);
         }
         self.with_client(|client| match &body {
             RequestKind::ApiVersions(it) if !it.client_software_name.is_empty() => {
@@ -177,6 +186,9 @@ impl ConnectionObserver {
             RequestKind::Fetch(_) => client.last_active = Some(sent),
             RequestKind::JoinGroup(join) => {
                 client.groups.insert(join.group_id.to_string());
+            }
+            RequestKind::ConsumerGroupHeartbeat(heartbeat) => {
+                client.groups.insert(heartbeat.group_id.to_string());
             }
             // A consumer with assigned partitions commits without joining.
             RequestKind::OffsetCommit(commit) if client.last_active.is_some() => {
@@ -281,10 +293,17 @@ impl ObservedRequest<'_> {
             (Some(RequestKind::JoinGroup(_)), _) if error.is_none() => {
                 self.observer.note_incident(IncidentKind::Rebalance);
             }
-            (Some(RequestKind::Heartbeat(_)), _) if error.is_none() => {
-                self.observer.with_client(|client| {
-                    client.last_active = client.last_active.max(Some(self.sent));
-                });
+            (Some(RequestKind::Heartbeat(_)), _) if error.is_none() => self.note_heartbeat(),
+            (_, ResponseKind::ConsumerGroupHeartbeat(response))
+                if error.is_none() && response.member_epoch > 0 =>
+            {
+                self.note_heartbeat();
+                self.observer.recorder.lock().activity.heartbeat_interval = Some(
+                    Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into()),
+                );
+                if response.assignment.is_some() {
+                    self.observer.note_incident(IncidentKind::Rebalance);
+                }
             }
             (_, ResponseKind::DeleteTopics(response)) => {
                 let deleted = response
@@ -321,6 +340,11 @@ impl ObservedRequest<'_> {
                 }
             }
         }
+    }
+
+    fn note_heartbeat(&self) {
+        self.observer
+            .with_client(|client| client.last_active = client.last_active.max(Some(self.sent)));
     }
 
     fn note_batch(

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::producer::now_ms;
 use crate::model::NodeId;
+use crate::supervisor::FaultApi;
 use crate::supervisor::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
     Partition, Traffic,
@@ -196,10 +197,16 @@ impl TrafficRecorder {
     /// Counts one use of `id`, a client's transactional id or group instance id. The counts show the crash test whether
     /// an application always uses the same id, in which case two of its instances would fence each other. Does nothing
     /// once the recording is full.
-    pub fn note_fencing_id(&mut self, id: &str) {
+    pub fn note_fencing_id(&mut self, step: FaultApi, id: &str) {
         self.record(id.len(), |_| {});
         if self.traffic.full_at.is_none() {
-            *self.activity.fencing_ids.entry(id.to_owned()).or_default() += 1;
+            *self
+                .activity
+                .fencing_ids
+                .entry(step)
+                .or_default()
+                .entry(id.to_owned())
+                .or_default() += 1;
         }
     }
 

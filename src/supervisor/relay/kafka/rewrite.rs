@@ -11,9 +11,9 @@ use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsResponse, BrokerId, EndTxnResponse, InitProducerIdResponse,
-    JoinGroupResponse, OffsetCommitResponse, ProduceResponse, RequestKind, ResponseKind,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    ApiKey, ApiVersionsResponse, BrokerId, ConsumerGroupHeartbeatResponse, EndTxnResponse,
+    InitProducerIdResponse, JoinGroupResponse, OffsetCommitResponse, ProduceResponse, RequestKind,
+    ResponseKind, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -22,7 +22,7 @@ use crate::protocol::api::supported_api;
 use crate::supervisor::api::RequestFilter;
 
 /// All other requests and their responses pass without being decoded.
-const DECODED: [ApiKey; 13] = [
+const DECODED: [ApiKey; 14] = [
     ApiKey::ApiVersions,
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -31,6 +31,7 @@ const DECODED: [ApiKey; 13] = [
     ApiKey::FindCoordinator,
     ApiKey::JoinGroup,
     ApiKey::Heartbeat,
+    ApiKey::ConsumerGroupHeartbeat,
     ApiKey::EndTxn,
     ApiKey::DeleteTopics,
     ApiKey::OffsetCommit,
@@ -142,6 +143,9 @@ fn reject_whole(request: &RequestKind, code: i16) -> Option<ResponseKind> {
             let response = InitProducerIdResponse::default().with_producer_epoch(-1);
             response.with_error_code(code).into()
         }
+        RequestKind::ConsumerGroupHeartbeat(_) => ConsumerGroupHeartbeatResponse::default()
+            .with_error_code(code)
+            .into(),
         RequestKind::EndTxn(_) => EndTxnResponse::default().with_error_code(code).into(),
         RequestKind::TxnOffsetCommit(request) => reject_offsets(request, code).into(),
         _ => return None,

@@ -1,5 +1,8 @@
 //! Reads and checks a project file.
 
+mod schemas;
+mod security;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs;
@@ -37,6 +40,9 @@ struct FileKeys {
     port_base: Option<NonZeroU16>,
     ports: Vec<u16>,
     settings: Table,
+    security: security::SecurityKeys,
+    schema_registry: Option<Value>,
+    schemas: BTreeMap<String, schemas::SchemaKeys>,
     topics: BTreeMap<String, TopicKeys>,
     #[serde(rename = "crash-test")]
     crash_test: CrashTestKeys,
@@ -120,6 +126,8 @@ impl ProjectFile {
         let mut project = Project {
             path: Some(self.path.clone()),
             nodes: self.nodes(&keys)?,
+            features: self.features(&keys)?,
+            schemas: self.schemas(&keys.schemas)?,
             engine: self.engine(&keys)?,
             engine_home: keys.engine_home.map(|home| self.directory().join(home)),
             port_base: keys.port_base,
@@ -163,9 +171,9 @@ impl ProjectFile {
             let topic = self.topic(name, keys, project.nodes)?;
             self.check_fit(&topic, &project, &all_settings)?;
             if let Some(path) = &keys.seed {
-                project
-                    .seeds
-                    .insert(name.clone(), self.seed(path, &topic, &all_settings)?);
+                let seed = self.seed(path, &topic, &all_settings)?;
+                self.check_seed(&seed, name, &project.schemas)?;
+                project.seeds.insert(name.clone(), seed);
             }
             project.topics.insert(name.clone(), topic);
         }
@@ -425,7 +433,7 @@ impl ProjectFile {
         mistake::error_at_line(
             &self.path,
             index + 1,
-            self.text.lines().nth(index).unwrap_or_default(),
+            security::shown_line(&self.text, index),
             what,
         )
     }

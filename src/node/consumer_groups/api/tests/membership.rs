@@ -14,11 +14,14 @@ use super::*;
 use crate::node::consumer_groups::api::membership::{self, JoinContext};
 use crate::node::consumer_groups::limits;
 
-const CLIENT: JoinContext<'_> = JoinContext {
-    settings: &crate::model::Settings::DEFAULTS,
-    client_id: "tester",
-    client_host: "/127.0.0.1",
-};
+fn client() -> JoinContext<'static> {
+    JoinContext {
+        image: Box::leak(Box::default()),
+        settings: const { &crate::model::Settings::DEFAULTS },
+        client_id: "tester",
+        client_host: "/127.0.0.1",
+    }
+}
 
 fn join_request() -> JoinGroupRequest {
     let range = JoinGroupRequestProtocol::default()
@@ -33,7 +36,7 @@ fn join_request() -> JoinGroupRequest {
 }
 
 async fn join_at(stage: &Stage, version: i16, request: JoinGroupRequest) -> JoinGroupResponse {
-    let response = membership::join(shard(stage), version, CLIENT, request).await;
+    let response = membership::join(shard(stage), version, client(), request).await;
     let body = ResponseKind::JoinGroup(response);
     match through_the_wire(ApiKey::JoinGroup, version, &body) {
         ResponseKind::JoinGroup(response) => response,
@@ -199,7 +202,7 @@ async fn join_group_with_a_long_non_ascii_client_id_keeps_the_member_id_within_i
     let stage = Stage::leading();
     let client = JoinContext {
         client_id: &"ü".repeat(1000),
-        ..CLIENT
+        ..client()
     };
     let response = membership::join(shard(&stage), 3, client, join_request()).await;
     assert_eq!(response.error_code, 0);
@@ -284,7 +287,8 @@ async fn group_membership_requests_to_the_wrong_broker_return_not_coordinator() 
     let away = || Err(ResponseError::NotCoordinator);
     let code = ResponseError::NotCoordinator.code();
     for version in versions(ApiKey::JoinGroup) {
-        let response = membership::join::<MemoryLog>(away(), version, CLIENT, join_request()).await;
+        let response =
+            membership::join::<MemoryLog>(away(), version, client(), join_request()).await;
         assert_eq!(response.error_code, code);
         through_the_wire(
             ApiKey::JoinGroup,

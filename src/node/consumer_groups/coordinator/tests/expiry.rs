@@ -71,10 +71,37 @@ fn offsets_of_a_stable_group_expire_only_for_topics_it_does_not_subscribe_to() {
     bench.commit_to("g", "t", 0, 1);
     bench.commit_to("g", "u", 0, 1);
     bench.store_all();
-    bench.stable_with("g", crate::client::group::assign::encode_subscription("t"));
+    bench.stable_with("g", crate::protocol::assign::encode_subscription("t"));
     assert_eq!(offsets_after_expiry(&mut bench, RETENTION), [Some(1); 2]);
     assert_eq!(
         offsets_after_expiry(&mut bench, Duration::ZERO),
         [Some(1), None]
     );
+}
+
+#[test]
+fn committed_offsets_do_not_expire_before_the_offset_retention_period_ends() {
+    let mut bench = Bench::new();
+    bench.stable("g");
+    let request = bench.request();
+    let commit = OffsetCommit {
+        request,
+        changes: vec![change("t", 0, 1, 0)],
+        transaction: None,
+    };
+    let member = CommitIdentity {
+        member_id: "m",
+        instance: None,
+        generation: 1,
+    };
+    bench
+        .coordinator
+        .commit("g", member, commit, &mut bench.effects);
+    bench.commit_to("h", "t", 0, 1);
+    bench.store_all();
+    bench.effects.now.wall_ms += RETENTION.as_millis() as i64 - 1;
+    bench
+        .coordinator
+        .expire_offsets(RETENTION, &mut bench.effects);
+    assert!(bench.effects.writes.is_empty());
 }

@@ -17,6 +17,7 @@ use crate::node::consumer_groups::group::{
 use crate::node::consumer_groups::limits;
 use crate::node::consumer_groups::records::OffsetValue;
 use crate::node::coordinator::records::LogRecord;
+use crate::node::metadata::MetadataImage;
 
 const RETENTION: Duration = Duration::from_hours(24);
 
@@ -184,7 +185,8 @@ impl Bench {
                 metadata,
             }],
         };
-        self.coordinator.join(group, join, &mut self.effects);
+        self.coordinator
+            .join(group, join, &MetadataImage::default(), &mut self.effects);
         let sync = SyncRequest {
             request: self.request(),
             member_id: "m".into(),
@@ -425,9 +427,12 @@ fn join_group_fails_if_the_member_metadata_of_all_groups_would_exceed_the_size_l
     for number in 0..=groups {
         let request = bench.request();
         let id = format!("g{number}");
-        bench
-            .coordinator
-            .join(&id, join(request, most), &mut bench.effects);
+        bench.coordinator.join(
+            &id,
+            join(request, most),
+            &MetadataImage::default(),
+            &mut bench.effects,
+        );
         joined.push(matches!(
             bench.answer(request),
             Some(GroupResponse::Join(Ok(_)))
@@ -435,33 +440,6 @@ fn join_group_fails_if_the_member_metadata_of_all_groups_would_exceed_the_size_l
     }
     assert_eq!(joined.iter().filter(|joined| **joined).count(), groups);
     assert!(!joined[groups]);
-}
-
-#[test]
-fn committed_offsets_do_not_expire_before_the_offset_retention_period_ends() {
-    let mut bench = Bench::new();
-    bench.stable("g");
-    let request = bench.request();
-    let commit = OffsetCommit {
-        request,
-        changes: vec![change("t", 0, 1, 0)],
-        transaction: None,
-    };
-    let member = CommitIdentity {
-        member_id: "m",
-        instance: None,
-        generation: 1,
-    };
-    bench
-        .coordinator
-        .commit("g", member, commit, &mut bench.effects);
-    bench.commit_to("h", "t", 0, 1);
-    bench.store_all();
-    bench.effects.now.wall_ms += RETENTION.as_millis() as i64 - 1;
-    bench
-        .coordinator
-        .expire_offsets(RETENTION, &mut bench.effects);
-    assert!(bench.effects.writes.is_empty());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod joining;
 mod leaving;
+mod server_assigned;
 mod statics;
 mod syncing;
 
@@ -180,6 +181,14 @@ impl Bench {
                     .complete_static_rejoin(request, *joined, result, effects);
             }
             WriteCompletion::Nothing => {}
+            WriteCompletion::Members { number, response } => {
+                if result.is_ok() {
+                    self.group.confirm_write(number);
+                }
+                effects
+                    .responses
+                    .extend(response.map(|held| (held.0, held.1.after_write(result))));
+            }
             done => panic!("members do not write {done:?}"),
         }
         GroupValue::decode(record.value.as_ref().unwrap()).unwrap()
@@ -255,7 +264,7 @@ impl Bench {
     /// The group that a new coordinator loads after this one stored `value`.
     pub fn reloaded(&self, value: GroupValue) -> ConsumerGroup {
         let mut group = ConsumerGroup::new("g", Duration::ZERO, self.effects.now);
-        group.restore(value, self.effects.now);
+        group.restore(value, self.effects.now).unwrap();
         group
     }
 

@@ -15,6 +15,7 @@ use crate::node::consumer_groups::group::{
 };
 use crate::node::consumer_groups::records::{OffsetValue, offset_key};
 pub use crate::node::coordinator::memory_log::{MemoryLog, Mode};
+use crate::node::metadata::MetadataImage;
 
 pub struct Stage {
     pub log: Arc<MemoryLog>,
@@ -134,7 +135,12 @@ impl Stage {
         };
         self.shard
             .submit(Duration::from_secs(10), |coordinator, request, effects| {
-                coordinator.join("g", JoinRequest { request, ..join }, effects);
+                coordinator.join(
+                    "g",
+                    JoinRequest { request, ..join },
+                    &MetadataImage::default(),
+                    effects,
+                );
             })
             .await
     }

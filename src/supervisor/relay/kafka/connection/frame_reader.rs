@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
-use tokio::net::tcp::ReadHalf;
+use tokio::io::ReadHalf;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 use super::{ClientConnection, LENGTH, QUEUE};
+use crate::client::tls::Stream;
 use crate::model::defaults::MAX_FRAME_BYTES;
 
 /// The most delayed bytes in each direction: five requests of the size that producers allow by default.
@@ -19,13 +20,13 @@ const KEPT_BUFFER_BYTES: usize = 64 << 10;
 
 /// Reads frames. It goes on reading while a frame is delayed, so that delays do not add up.
 pub(super) struct FrameReader<'a> {
-    frames: FramedRead<ReadHalf<'a>, LengthDelimitedCodec>,
+    frames: FramedRead<ReadHalf<Stream<'a>>, LengthDelimitedCodec>,
     pub arrived: VecDeque<(Instant, Bytes)>,
     is_open: bool,
 }
 
 impl<'a> FrameReader<'a> {
-    pub fn new(socket: ReadHalf<'a>) -> Self {
+    pub fn new(socket: ReadHalf<Stream<'a>>) -> Self {
         let frames = LengthDelimitedCodec::builder()
             .max_frame_length(MAX_FRAME_BYTES)
             .length_adjustment(LENGTH as isize)

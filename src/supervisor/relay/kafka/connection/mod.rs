@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind, ResponseKind};
+use tokio::io::WriteHalf;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
-use tokio::net::tcp::WriteHalf;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -22,7 +22,8 @@ use self::frame_reader::FrameReader;
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
 use super::recorder::SharedRecorder;
 use super::rewrite::{self, Rejection};
-use crate::model::defaults::FIRST_FRAME_DEADLINE;
+use crate::client::tls::{Stream, Transport};
+use crate::model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
 use crate::model::{ClientListener, NodeId};
 use crate::protocol::frame::{self, RequestHead};
 use crate::supervisor::FaultApi;
@@ -39,6 +40,7 @@ const QUEUE: usize = 256;
 pub struct ClientRoute {
     pub node: NodeId,
     pub kafka_port: u16,
+    pub transport: Transport,
     pub listener: ClientListener,
     pub faults: watch::Sender<Vec<ActiveClientFault>>,
     pub recorder: SharedRecorder,
@@ -63,6 +65,7 @@ struct ClientConnection {
 /// A decoded request that needs a response.
 struct PendingRequest<'a> {
     api: ApiKey,
+    step: Option<FaultApi>,
     head: RequestHead,
     observed: ObservedRequest<'a>,
     rejection: Option<Rejection>,
@@ -90,13 +93,23 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<()> 
         // The node has exited, or has closed the idle connection.
         closed = node.peek(&mut from_node) => return closed.map(drop),
     };
-    if first == [TLS_HANDSHAKE] {
+    if first == [TLS_HANDSHAKE] && matches!(route.transport, Transport::Plain) {
         route.note_unread();
         return copy_bidirectional(client, &mut node).await.map(drop);
     }
-    let ((from_client, to_client), (from_node, to_node)) = (client.split(), node.split());
+    // A reset could destroy the alert that tells the client why its handshake has failed.
+    let Ok(client) = timeout(FIRST_FRAME_DEADLINE, route.transport.accept(client)).await? else {
+        return Ok(());
+    };
+    let (from_client, to_client) = tokio::io::split(client);
+    let (from_node, to_node) = tokio::io::split(route.transport.connect(node).await?);
     let mut requests = FrameReader::new(from_client);
-    timeout(FIRST_FRAME_DEADLINE, requests.read()).await?;
+    // A client may stay quiet after its TLS handshake.
+    let first_frame = match route.transport {
+        Transport::Plain => FIRST_FRAME_DEADLINE,
+        Transport::Tls(..) => CONNECTION_IDLE,
+    };
+    timeout(first_frame, requests.read()).await?;
     let id = requests
         .arrived
         .front()
@@ -139,7 +152,7 @@ impl ClientConnection {
     async fn forward_requests<'a>(
         &'a self,
         mut requests: FrameReader<'_>,
-        mut node: WriteHalf<'_>,
+        mut node: WriteHalf<Stream<'_>>,
         queue: mpsc::Sender<QueuedRequest<'a>>,
     ) -> io::Result<()> {
         let mut is_cut = false;
@@ -150,13 +163,14 @@ impl ClientConnection {
                 pending = Some(refusal);
                 bytes.clear();
             } else if let Some((api, frame::Request { head, mut body, .. })) = self.decode(&bytes) {
-                if !requests.stays_open_during(self.hold(api, &body)).await {
+                let step = FaultApi::of(api, &body);
+                if !requests.stays_open_during(self.hold(step, &body)).await {
                     drop(self.observer.record_request(body));
                     break;
                 }
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
-                let rejection = self.use_fault(api, |effect| match effect {
+                let rejection = self.use_fault(step, |effect| match effect {
                     ClientEffect::Fail(filter, code) if !is_cut => {
                         rewrite::reject(&body, filter, *code)
                     }
@@ -171,6 +185,7 @@ impl ClientConnection {
                 let observed = self.observer.record_request(body);
                 pending = Some(PendingRequest {
                     api,
+                    step,
                     head,
                     observed,
                     rejection,
@@ -187,6 +202,7 @@ impl ClientConnection {
                 queue.send(pending).await.map_err(|_| reset())?;
             }
             node.write_all(&bytes).await?;
+            node.flush().await?;
         }
         self.observer.record_client_close();
         Ok(())
@@ -206,6 +222,7 @@ impl ClientConnection {
             head.api_key == api as i16 && head.api_version > rewrite::max_version(head.api_key);
         is_too_new.then(|| PendingRequest {
             api,
+            step: None,
             // The response has version 0 (KIP-511).
             head: RequestHead {
                 api_version: 0,
@@ -220,7 +237,8 @@ impl ClientConnection {
 
     fn decode(&self, bytes: &Bytes) -> Option<(ApiKey, frame::Request)> {
         let head = frame::peek(&bytes[LENGTH..]).ok()?;
-        let api = rewrite::decoded_api(head.api_key)?;
+        // After version 0 of SaslHandshake, a token has text in place of the version.
+        let api = rewrite::decoded_api(head.api_key).filter(|_| head.api_version < 0x100)?;
         let request = frame::decode_request(bytes.slice(LENGTH..)).ok();
         let request = request.filter(|_| head.api_version <= rewrite::max_version(head.api_key));
         if request.is_none() && !self.has_unread.swap(true, Ordering::Relaxed) {
@@ -232,7 +250,7 @@ impl ClientConnection {
     async fn forward_responses(
         &self,
         mut responses: FrameReader<'_>,
-        mut client: WriteHalf<'_>,
+        mut client: WriteHalf<Stream<'_>>,
         mut queue: mpsc::Receiver<QueuedRequest<'_>>,
     ) -> io::Result<()> {
         let (mut positions, mut is_cut) = (FetchPositions::new(), false);
@@ -259,6 +277,7 @@ impl ClientConnection {
                 bytes = self.respond(pending, bytes, &mut positions).await?;
             }
             client.write_all(&bytes).await?;
+            client.flush().await?;
         }
     }
 
@@ -271,6 +290,7 @@ impl ClientConnection {
     ) -> io::Result<Bytes> {
         let PendingRequest {
             api,
+            step,
             head,
             observed,
             rejection,
@@ -289,16 +309,16 @@ impl ClientConnection {
                 response
             }
         };
-        changed |= self.fails(api, &mut response);
+        changed |= self.fails(step, &mut response);
         changed |= rewrite::advertise_relays(&mut response, &self.route.listener);
-        if self.loses(api, &response) {
+        if self.loses(step, &response) {
             return Err(reset());
         }
         observed.record_response(&response, positions);
         let is_success = result_codes(&response)
             .iter()
             .any(|result| result.code == 0);
-        let step = FaultApi::of(api).filter(|_| is_success);
+        let step = step.filter(|_| is_success);
         self.route.recorder.lock().activity.steps.extend(step);
         self.wait_for_end(step.map(ClientEffect::HoldResponses))
             .await;
@@ -308,8 +328,8 @@ impl ClientConnection {
         Ok(bytes)
     }
 
-    fn fails(&self, api: ApiKey, response: &mut ResponseKind) -> bool {
-        let failed = self.use_fault(api, |effect| match effect {
+    fn fails(&self, step: Option<FaultApi>, response: &mut ResponseKind) -> bool {
+        let failed = self.use_fault(step, |effect| match effect {
             ClientEffect::Fail(filter, code) => {
                 rewrite::fail_response(response, filter, *code).then_some(())
             }
@@ -318,8 +338,8 @@ impl ClientConnection {
         failed.is_some()
     }
 
-    fn loses(&self, api: ApiKey, response: &ResponseKind) -> bool {
-        let lost = self.use_fault(api, |effect| match effect {
+    fn loses(&self, step: Option<FaultApi>, response: &ResponseKind) -> bool {
+        let lost = self.use_fault(step, |effect| match effect {
             ClientEffect::LoseResponse(filter) => result_codes(response)
                 .into_iter()
                 .find(|result| result.code == 0 && filter.selects(result.topic)),
@@ -331,7 +351,7 @@ impl ClientConnection {
     /// Tries the faults for an API, and counts the first one for which `apply` returns a value.
     fn use_fault<T>(
         &self,
-        api: ApiKey,
+        step: Option<FaultApi>,
         mut apply: impl FnMut(&ClientEffect) -> Option<T>,
     ) -> Option<T> {
         let mut result = None;
@@ -340,7 +360,7 @@ impl ClientConnection {
                 let Some(filter) = fault.effect.filter() else {
                     return false;
                 };
-                if result.is_none() && filter.api.key() == api && self.is_hit_by(fault) {
+                if result.is_none() && Some(filter.api) == step && self.is_hit_by(fault) {
                     result = apply(&fault.effect);
                     if result.is_some() {
                         *used = used.saturating_add(1);
@@ -387,8 +407,8 @@ impl ClientConnection {
     }
 
     /// Waits while a fault holds this request.
-    async fn hold(&self, api: ApiKey, request: &RequestKind) {
-        self.wait_for_end(FaultApi::of(api).map(ClientEffect::HoldRequests))
+    async fn hold(&self, step: Option<FaultApi>, request: &RequestKind) {
+        self.wait_for_end(step.map(ClientEffect::HoldRequests))
             .await;
         if let RequestKind::Produce(produce) = request {
             for topic in &produce.topic_data {

@@ -5,6 +5,9 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use crate::model::security::{OWN_MECHANISM, Security};
 
 pub const LOCAL_ONLY: &str = "only requests to localhost, 127.0.0.1 or [::1] are allowed";
 
@@ -35,6 +38,26 @@ fn local_authority(authority: &str) -> bool {
         _ => authority,
     };
     matches!(name, "localhost" | "127.0.0.1" | "[::1]")
+}
+
+/// Whether a request has the Basic credentials (RFC 7617) that the cluster requires, if it requires any.
+pub fn is_authenticated(headers: &HeaderMap, security: &Security) -> bool {
+    let has_password = || {
+        let (_scheme, encoded) = headers
+            .get(header::AUTHORIZATION)?
+            .to_str()
+            .ok()?
+            .split_once(' ')?;
+        let credentials = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
+        let (user, password) = credentials.split_once(':')?;
+        let expected = if user == OWN_MECHANISM {
+            &security.token
+        } else {
+            security.password_of(user.as_bytes())?
+        };
+        Some(expected.matches(password.as_bytes()))
+    };
+    !security.options.has_authentication() || has_password() == Some(true)
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@
 //! decides what to do about it. The only retry is the second JoinGroup request: a coordinator
 //! assigns an id to a new member by rejecting its first request (KIP-394).
 
+mod server_assigned;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,14 +17,15 @@ use kafka_protocol::messages::{
     SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
-use super::assign::{self, MemberAssignment, Subscriptions};
 use super::offsets;
 use crate::client::admin::{Admin, ClusterView, CoordinatorOf, group_id};
 use crate::client::api::Api;
 use crate::client::connection::Connection;
 use crate::client::error::{CallError, ClientError, ErrorCode};
 use crate::model::NodeId;
+use crate::protocol::assign::{self, MemberAssignment, Subscriptions};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Membership {
@@ -41,6 +44,8 @@ pub enum MemberKind {
     Static { instance_id: String },
     /// Keeps its partitions during a rebalance (KIP-429).
     Cooperative { owned: Vec<u32> },
+    /// Gets its partitions from the coordinator (KIP-848). Its generation is its member epoch.
+    ServerAssigned { owned: BTreeMap<Uuid, Vec<i32>> },
 }
 
 impl Membership {
@@ -64,6 +69,9 @@ impl Membership {
     fn renewed(&self) -> Self {
         Self::new(match &self.kind {
             MemberKind::Cooperative { .. } => MemberKind::Cooperative { owned: Vec::new() },
+            MemberKind::ServerAssigned { .. } => MemberKind::ServerAssigned {
+                owned: BTreeMap::new(),
+            },
             other => other.clone(),
         })
     }
@@ -116,6 +124,8 @@ const NOT_AUTHORIZED: i16 = 30;
 const ID_REQUIRED: i16 = 79;
 const GROUP_FULL: i16 = 81;
 const FENCED_INSTANCE: i16 = 82;
+const FENCED_EPOCH: i16 = 110;
+const STALE_EPOCH: i16 = 113;
 
 impl Member {
     /// Asks the broker at `bootstrap_addr` for the coordinator of the consumer group `group`, and connects to that
@@ -170,6 +180,9 @@ impl Member {
     /// Waits until all other members have joined or have been removed. Fails if the coordinator is
     /// unreachable or returns an error code.
     pub async fn join(&mut self, topic: &str) -> Result<Vec<u32>, MembershipError> {
+        if self.is_server_assigned() {
+            return self.reconcile(topic).await;
+        }
         loop {
             let assigned = self.join_once(topic).await?;
             let MemberKind::Cooperative { owned } = &mut self.who.kind else {
@@ -245,17 +258,22 @@ impl Member {
         let mut shares = assign::assign_ranges(&members, &partitions_of(&view));
         if matches!(self.who.kind, MemberKind::Cooperative { .. }) {
             for member in &joined.members {
-                let owned = assign::owned_partitions(member.metadata.clone(), own_topic);
+                let owned = assign::owned_partitions(member.metadata.clone());
                 let owned = owned.map_err(|torn| MembershipError::Seek(self.malformed(torn)))?;
-                assign::withhold(&mut shares, &member.member_id, own_topic, &owned);
+                for (topic, partitions) in &owned {
+                    assign::withhold(&mut shares, &member.member_id, topic, partitions);
+                }
             }
         }
         Ok(shares)
     }
 
-    /// Sends a heartbeat. Fails if the coordinator is unreachable or returns an error code, as it does if the
+    /// Sends a heartbeat of a reader of `topic`. Fails if the coordinator is unreachable or returns an error code, as it does if the
     /// group is rebalancing or has removed this member.
-    pub async fn heartbeat(&mut self) -> Result<(), MembershipError> {
+    pub async fn heartbeat(&mut self, topic: &str) -> Result<(), MembershipError> {
+        if self.is_server_assigned() {
+            return self.confirm_assignment(topic).await;
+        }
         let code = self.heartbeat_as(&self.who.id).await?;
         self.check(code)
     }
@@ -333,9 +351,11 @@ impl Member {
         };
         let error = self.broker(error);
         Err(match code {
-            REBALANCE | ID_REQUIRED | ILLEGAL_GENERATION => MembershipError::Rejoin(error),
+            REBALANCE | ID_REQUIRED | ILLEGAL_GENERATION | STALE_EPOCH => {
+                MembershipError::Rejoin(error)
+            }
             // A JoinGroup request that arrives after its timeout fences the static member that sent it.
-            UNKNOWN_MEMBER | FENCED_INSTANCE => {
+            UNKNOWN_MEMBER | FENCED_INSTANCE | FENCED_EPOCH => {
                 self.expelled = true;
                 MembershipError::Rejoin(error)
             }

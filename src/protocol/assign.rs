@@ -49,19 +49,15 @@ pub fn cooperative_subscription(topic: &str, owned_partitions: &[u32]) -> Bytes 
     bytes.freeze()
 }
 
-/// Returns the partitions of `topic` that a consumer group member owns, according to its encoded `subscription`.
+/// Returns the partitions that a consumer group member owns, according to its encoded `subscription`.
 /// Members send this list for cooperative rebalancing (KIP-429). Fails if the message is truncated or has an invalid
 /// length.
-pub fn owned_partitions(
-    mut subscription: Bytes,
-    topic: &str,
-) -> Result<Vec<u32>, MalformedMessage> {
+pub fn owned_partitions(mut subscription: Bytes) -> Result<MemberAssignment, MalformedMessage> {
+    if subscription.starts_with(&VERSION.to_be_bytes()) {
+        return Ok(MemberAssignment::new());
+    }
     take_topics(&mut subscription)?;
-    Ok(
-        take_partitions(&mut subscription, MalformedMessage("a subscription"))?
-            .remove(topic)
-            .unwrap_or_default(),
-    )
+    take_partitions(&mut subscription, MalformedMessage("a subscription"))
 }
 
 /// Returns the topics that a consumer group member subscribes to. `bytes` is an encoded ConsumerProtocolSubscription of
@@ -114,6 +110,16 @@ pub fn decode_assignment(mut bytes: Bytes) -> Result<MemberAssignment, Malformed
     bytes.try_get_i16().map_err(|_| torn)?;
     let partitions = take_partitions(&mut bytes, torn)?;
     skip_user_data(&mut bytes, torn).map(|()| partitions)
+}
+
+/// Decodes a SyncGroup assignment. `None` if it is malformed, or if its assignor has added data of its own.
+pub fn decode_plain_assignment(mut bytes: Bytes) -> Option<MemberAssignment> {
+    if bytes.is_empty() {
+        return Some(MemberAssignment::new());
+    }
+    bytes.try_get_i16().ok()?;
+    let partitions = take_partitions(&mut bytes, MalformedMessage("an assignment")).ok()?;
+    (bytes.try_get_i32().ok()? <= 0).then_some(partitions)
 }
 
 fn take_partitions(
@@ -239,8 +245,8 @@ mod tests {
             &members(&[("a", &["t"]), ("b", &["t"])]),
             &counts(&[("t", 4)]),
         );
-        let of_a = owned_partitions(cooperative_subscription("t", &[1, 2]), "t").unwrap();
-        withhold(&mut shares, "a", "t", &of_a);
+        let of_a = owned_partitions(cooperative_subscription("t", &[1, 2])).unwrap();
+        withhold(&mut shares, "a", "t", &of_a["t"]);
         assert_eq!(shares["a"]["t"], [0, 1]);
         assert_eq!(shares["b"]["t"], [3]);
     }

@@ -1,0 +1,310 @@
+//! The SASL exchange at the start of a connection (KIP-43, KIP-84, KIP-152).
+//!
+//! ```text
+//! ApiVersions, if the client wants ──▶ SaslHandshake ──▶ tokens until success ──▶ all other requests
+//! ```
+//! Any other request closes the connection, as in Kafka.
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    ApiKey, RequestKind, ResponseKind, SaslAuthenticateResponse, SaslHandshakeResponse,
+};
+use rsasl::callback::{Context, Request, SessionCallback, SessionData};
+use rsasl::mechanisms::scram::properties::ScramStoredPassword;
+use rsasl::prelude::{Mechname, SASLConfig, SASLServer, SessionError};
+use rsasl::validate::NoValidation;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::connection::CloseReason;
+use super::handlers::api_versions;
+use crate::client::tls::Stream;
+use crate::model::security::{Mechanism, OWN_MECHANISM, Security};
+use crate::node::cluster::Cluster;
+use crate::node::metadata::scram::ScramCredential;
+use crate::protocol::frame::{self, FrameError, RequestHead};
+
+/// Far more than a token of PLAIN or SCRAM needs. This memory is outside the budget for requests.
+const MAX_FRAME_BYTES: u32 = 16 << 10;
+
+fn rejected(why: &str) -> CloseReason {
+    CloseReason::Rejected(why.to_owned())
+}
+
+enum ChosenMechanism {
+    OwnToken,
+    Standard(Mechanism),
+}
+
+struct SaslExchange<'a, 'b> {
+    stream: &'a mut Stream<'b>,
+    cluster: &'a Cluster,
+    /// The request to answer next. `None` after version 0 of SaslHandshake, whose tokens come without a header.
+    head: Option<RequestHead>,
+}
+
+/// Authenticates the client, if the cluster has SASL. Fails if the connection must be closed.
+pub async fn authenticate(stream: &mut Stream<'_>, cluster: &Cluster) -> Result<(), CloseReason> {
+    let security = &cluster.spec().security;
+    if !security.options.has_sasl() {
+        return Ok(());
+    }
+    let mut exchange = SaslExchange {
+        stream,
+        cluster,
+        head: None,
+    };
+    let mechanism = exchange.negotiate().await?;
+    let token = exchange.read_token().await?;
+    let last_token = match mechanism {
+        ChosenMechanism::OwnToken => security.token.matches(&token).then(Vec::new),
+        ChosenMechanism::Standard(Mechanism::Plain) => {
+            is_valid_plain(&token, security).then(Vec::new)
+        }
+        ChosenMechanism::Standard(scram) => exchange.scram(scram, &token).await?,
+    };
+    match last_token {
+        Some(token) => exchange.send_token(token).await,
+        None => exchange.refuse().await,
+    }
+}
+
+/// The response to SaslHandshake or SaslAuthenticate on a connection that needs neither.
+pub fn out_of_turn(request: &RequestKind) -> ResponseKind {
+    let code = ResponseError::IllegalSaslState.code();
+    match request {
+        RequestKind::SaslHandshake(_) => SaslHandshakeResponse::default()
+            .with_error_code(code)
+            .into(),
+        _ => SaslAuthenticateResponse::default()
+            .with_error_code(code)
+            .into(),
+    }
+}
+
+/// Checks a message of RFC 4616.
+fn is_valid_plain(token: &[u8], security: &Security) -> bool {
+    let [acts_as, user, password] = token.split(|byte| *byte == 0).collect::<Vec<_>>()[..] else {
+        return false;
+    };
+    (acts_as.is_empty() || acts_as == user)
+        && security
+            .password_of(user)
+            .is_some_and(|expected| expected.matches(password))
+}
+
+impl SaslExchange<'_, '_> {
+    async fn negotiate(&mut self) -> Result<ChosenMechanism, CloseReason> {
+        loop {
+            match frame::decode_request(self.read_frame().await?)
+                .map(|request| (request.head, request.body))
+            {
+                Ok((head, RequestKind::SaslHandshake(request))) => {
+                    return self.choose(head, &request.mechanism).await;
+                }
+                Ok((head, RequestKind::ApiVersions(request))) => {
+                    self.respond(
+                        head,
+                        api_versions::handle(head.api_version, &request).into(),
+                    )
+                    .await?;
+                }
+                Err(FrameError::UnsupportedVersion(head))
+                    if head.api_key == ApiKey::ApiVersions as i16 =>
+                {
+                    self.respond(
+                        RequestHead {
+                            api_version: 0,
+                            ..head
+                        },
+                        api_versions::unsupported_version().into(),
+                    )
+                    .await?;
+                }
+                _ => return Err(rejected("a request before the SASL handshake")),
+            }
+        }
+    }
+
+    async fn choose(
+        &mut self,
+        head: RequestHead,
+        name: &str,
+    ) -> Result<ChosenMechanism, CloseReason> {
+        let enabled = &self.cluster.spec().security.options.mechanisms;
+        let chosen = Mechanism::named(name).filter(|mechanism| enabled.contains(mechanism));
+        let response = SaslHandshakeResponse::default().with_mechanisms(
+            enabled
+                .iter()
+                .map(|mechanism| mechanism.to_string().into())
+                .collect(),
+        );
+        if chosen.is_none() && name != OWN_MECHANISM {
+            self.respond(
+                head,
+                response
+                    .with_error_code(ResponseError::UnsupportedSaslMechanism.code())
+                    .into(),
+            )
+            .await?;
+            return Err(rejected("the SASL mechanism is not enabled"));
+        }
+        self.respond(head, response.into()).await?;
+        self.head = (head.api_version > 0).then_some(head);
+        Ok(chosen.map_or(ChosenMechanism::OwnToken, ChosenMechanism::Standard))
+    }
+
+    /// Returns the server's proof; `None` if that of the client is wrong.
+    async fn scram(
+        &mut self,
+        mechanism: Mechanism,
+        first: &[u8],
+    ) -> Result<Option<Vec<u8>>, CloseReason> {
+        let Some(credential) = find_credential(self.cluster, mechanism, first).await else {
+            return Ok(None);
+        };
+        let config = SASLConfig::builder()
+            .with_defaults()
+            .with_callback(credential)
+            .expect("the defaults are valid");
+        let name = mechanism.to_string();
+        let mut session = SASLServer::<NoValidation>::new(config)
+            .start_suggested(Mechname::parse(name.as_bytes()).expect("the name is valid"))
+            .expect("both SCRAM mechanisms are compiled in");
+        let mut step = |token: &[u8]| {
+            let mut response = Vec::new();
+            session
+                .step(Some(token), &mut response)
+                .ok()
+                .map(|_| response)
+        };
+        let Some(challenge) = step(first) else {
+            return Ok(None);
+        };
+        self.send_token(challenge).await?;
+        // The last step also succeeds after a wrong proof, and then writes `e=`.
+        Ok(step(&self.read_token().await?).filter(|response| response.starts_with(b"v=")))
+    }
+
+    async fn read_token(&mut self) -> Result<Bytes, CloseReason> {
+        let bytes = self.read_frame().await?;
+        if self.head.is_none() {
+            return Ok(bytes);
+        }
+        let Ok(frame::Request {
+            head,
+            body: RequestKind::SaslAuthenticate(request),
+            ..
+        }) = frame::decode_request(bytes)
+        else {
+            return Err(rejected("a request before SASL authentication"));
+        };
+        self.head = Some(head);
+        Ok(request.auth_bytes)
+    }
+
+    async fn send_token(&mut self, token: Vec<u8>) -> Result<(), CloseReason> {
+        match self.head {
+            Some(head) => {
+                self.respond(
+                    head,
+                    SaslAuthenticateResponse::default()
+                        .with_auth_bytes(token.into())
+                        .into(),
+                )
+                .await
+            }
+            None => {
+                self.write(&[&(token.len() as u32).to_be_bytes()[..], &token].concat())
+                    .await
+            }
+        }
+    }
+
+    async fn refuse(&mut self) -> Result<(), CloseReason> {
+        if let Some(head) = self.head {
+            let response = SaslAuthenticateResponse::default()
+                .with_error_code(ResponseError::SaslAuthenticationFailed.code())
+                .with_error_message(Some(
+                    "Authentication failed: Invalid username or password".into(),
+                ));
+            self.respond(head, response.into()).await?;
+        }
+        Err(rejected("SASL authentication failed"))
+    }
+
+    async fn read_frame(&mut self) -> Result<Bytes, CloseReason> {
+        let length = self.stream.read_u32().await?;
+        if length > MAX_FRAME_BYTES {
+            return Err(rejected(
+                "TLS or a large frame in place of the SASL handshake",
+            ));
+        }
+        let mut frame = vec![0; length as usize];
+        self.stream.read_exact(&mut frame).await?;
+        Ok(frame.into())
+    }
+
+    async fn respond(
+        &mut self,
+        head: RequestHead,
+        response: ResponseKind,
+    ) -> Result<(), CloseReason> {
+        let bytes = frame::encode_response(&head, &response).map_err(std::io::Error::other)?;
+        self.write(&bytes).await
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), CloseReason> {
+        self.stream.write_all(bytes).await?;
+        Ok(self.stream.flush().await?)
+    }
+}
+
+/// The credential of the user that SCRAM's first message names, as in `n,,n=alice,r=nonce`.
+async fn find_credential(
+    cluster: &Cluster,
+    mechanism: Mechanism,
+    first: &[u8],
+) -> Option<ScramCredential> {
+    let mut fields = str::from_utf8(first).ok()?.split(',').skip(1);
+    let (acts_as, user) = (fields.next()?, fields.next()?.strip_prefix("n=")?);
+    if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(user) {
+        return None;
+    }
+    let user = user.replace("=2C", ",").replace("=3D", "=");
+    // Another node may just have changed the user. Without a majority, the local state decides.
+    cluster.confirm_metadata().await;
+    if let Some(changed) = cluster
+        .image()
+        .scram_users
+        .get(&user)
+        .and_then(|changes| changes.get(&mechanism))
+    {
+        return changed.clone();
+    }
+    let password = cluster
+        .spec()
+        .security
+        .password_of(user.as_bytes())?
+        .clone();
+    tokio::task::spawn_blocking(move || ScramCredential::of_password(mechanism, &password))
+        .await
+        .ok()
+}
+
+impl SessionCallback for ScramCredential {
+    fn callback(
+        &self,
+        _: &SessionData,
+        _: &Context,
+        request: &mut Request,
+    ) -> Result<(), SessionError> {
+        let stored = ScramStoredPassword::new(
+            self.iterations,
+            &self.salt,
+            &self.stored_key,
+            &self.server_key,
+        );
+        request.satisfy::<ScramStoredPassword>(&stored).map(drop)
+    }
+}

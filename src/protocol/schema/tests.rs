@@ -1,0 +1,206 @@
+use super::Format::{Avro, Json, Protobuf};
+use super::*;
+
+fn parse(format: Format, text: &str) -> Result<Schema> {
+    Bundle {
+        format,
+        text: text.replace('\'', "\""),
+        imports: indexmap::IndexMap::new(),
+    }
+    .parse()
+}
+
+fn record(fields: &str) -> String {
+    format!("{{'type':'record','name':'R','namespace':'n','fields':[{fields}]}}")
+}
+
+fn message(fields: &str) -> String {
+    format!("syntax='proto3'; message M {{ {fields} }}")
+}
+
+/// `wide` reads `narrow`, and the reverse fails with `reason`.
+#[track_caller]
+fn assert_wider(format: Format, wide: &str, narrow: &str, reason: &str) {
+    let [wide, narrow] = [wide, narrow].map(|text| parse(format, text).unwrap());
+    assert_eq!(Compatibility::Backward.check(&wide, &narrow), Ok(()));
+    let refusal = Compatibility::Forward.check(&wide, &narrow).unwrap_err();
+    assert!(refusal.0.contains(reason), "{refusal}");
+}
+
+#[test]
+fn avro_compatibility_follows_schema_resolution() {
+    assert_wider(Avro, "'long'", "'int'", "long cannot be read as int");
+    assert_wider(Avro, "['null','int']", "'int'", "null cannot");
+    assert_wider(
+        Avro,
+        &record(""),
+        &record("{'name':'a','type':'int'}"),
+        "no default",
+    );
+    let suit = |symbols| format!("{{'type':'enum','name':'E','symbols':[{symbols}]}}");
+    assert_wider(Avro, &suit("'A','B'"), &suit("'A'"), "symbol B");
+    let list = |kind| {
+        record(&format!(
+            "{{'name':'next','type':['null','R']}},{{'name':'a','type':'{kind}'}}"
+        ))
+    };
+    assert_wider(Avro, &list("double"), &list("float"), "a: double");
+}
+
+#[test]
+fn protobuf_compatibility_compares_fields_by_number() {
+    assert_wider(
+        Protobuf,
+        &message("message N {} int64 b = 1; M next = 2;"),
+        &message("int32 a = 1; M next = 2;"),
+        "M.N is missing",
+    );
+    let both = "int32 a = 1; int32 b = 2;";
+    let choice = message(&format!("oneof o {{ {both} }}"));
+    assert_wider(Protobuf, &message(both), &choice, "written together");
+    assert_wider(
+        Protobuf,
+        &choice,
+        &message("oneof o { int32 a = 1; }"),
+        "field b",
+    );
+    let [text, number] =
+        ["string a = 1;", "int32 a = 1;"].map(|field| parse(Protobuf, &message(field)).unwrap());
+    assert!(text.check_reads(&number).is_err());
+}
+
+#[test]
+fn a_json_schema_reads_another_one_if_it_allows_all_its_values() {
+    assert_wider(
+        Json,
+        "{'type':'number'}",
+        "{'type':'integer'}",
+        "type number",
+    );
+    assert_wider(
+        Json,
+        "{}",
+        "{'properties':{'a':{'type':'string'}}}",
+        "content model is open",
+    );
+    assert_wider(Json, "{'maximum':3}", "{'exclusiveMaximum':3}", "maximum");
+    assert_wider(Json, "{'enum':[1,2]}", "{'const':1}", "fewer values");
+    assert_wider(
+        Json,
+        "{'oneOf':[{'type':'null'},{'type':'string'}]}",
+        "{'type':['null','string'],'minLength':1}",
+        "minLength",
+    );
+    assert_wider(
+        Json,
+        "{'items':{'$ref':'#'}}",
+        "{'items':{'$ref':'#'},'required':['a']}",
+        "required",
+    );
+    assert_wider(
+        Json,
+        "{}",
+        "{'if':{'const':1},'then':false}",
+        "cannot judge",
+    );
+}
+
+#[test]
+fn json_is_encoded_in_the_wire_format_and_a_misspelled_field_is_refused() {
+    for (format, text, data) in [
+        (
+            Avro,
+            record("{'name':'id','type':['null','int'],'default':null}"),
+            &[2, 14][..],
+        ),
+        (Protobuf, message("int32 id = 1;"), &[0, 8, 7]),
+        (
+            Json,
+            "{'type':'object','required':['id']}".to_owned(),
+            br#"{"id":7}"#,
+        ),
+    ] {
+        let schema = parse(format, &text).unwrap();
+        assert_eq!(
+            split_id(&schema.encode(5, br#"{"id":7}"#).unwrap()),
+            Some((5, data))
+        );
+        assert_eq!(schema.decode(data).unwrap(), r#"{"id":7}"#);
+        assert!(schema.encode(5, br#"{"di":7}"#).is_err());
+    }
+}
+
+#[test]
+fn a_protobuf_schema_has_the_same_fingerprint_as_text_as_descriptor_and_printed_again() {
+    let text = message(
+        "map<string, M> by_name = 3; oneof o { int32 a = 1; E e = 2; } optional string s = 4 [deprecated = true]; enum E { Z = 0; } reserved 9;",
+    ) + "option optimize_for = SPEED;";
+    let serialized = parse(Protobuf, &text).unwrap().serialized().unwrap();
+    let printed = parse(Protobuf, &serialized)
+        .unwrap()
+        .stored_text(&serialized, Normalization::Off);
+    let [first, second, third] = [&text, &serialized, &printed].map(|text| {
+        parse(Protobuf, text)
+            .unwrap()
+            .fingerprint(text, Normalization::Off)
+    });
+    assert!(first == second && second == third, "{printed}");
+}
+
+#[test]
+fn malformed_huge_and_deep_schemas_and_outside_references_are_refused() {
+    for (format, text, reason) in [
+        (Avro, "{".to_owned(), "EOF"),
+        (Avro, " ".repeat(MAX_SCHEMA_BYTES + 1), "exceeds"),
+        (Protobuf, "message M { /* } */".repeat(10_000), "nested"),
+        (
+            Protobuf,
+            "import 'proto/peer.proto';".to_owned(),
+            "not found",
+        ),
+        (
+            Json,
+            "{'$ref':'file:///etc/passwd'}".to_owned(),
+            "not among the references",
+        ),
+        (
+            Json,
+            "{'$ref':'http://127.0.0.1:1/a'}".to_owned(),
+            "not among the references",
+        ),
+    ] {
+        let refusal = parse(format, &text).unwrap_err();
+        assert!(refusal.0.contains(reason), "{refusal}");
+    }
+}
+
+#[test]
+fn nested_avro_defaults_are_not_expanded_when_a_schema_is_parsed() {
+    let text = (1..30).fold(
+        "{'type':'record','name':'D0','fields':[]}".to_owned(),
+        |inner, level| {
+            let second = format!("{{'name':'b','type':'D{}','default':{{}}}}", level - 1);
+            let fields = format!("{{'name':'a','type':{inner},'default':{{}}}},{second}");
+            format!("{{'type':'record','name':'D{level}','fields':[{fields}]}}")
+        },
+    );
+    assert_wider(
+        Avro,
+        &format!("['null',{text}]"),
+        "{'type':'record','name':'D29','fields':[]}",
+        "null",
+    );
+}
+
+#[test]
+fn a_number_in_an_avro_union_is_not_rounded() {
+    let schema = parse(Avro, "['float','double','long']").unwrap();
+    for number in ["9007199254740993", "0.123456789012", "NaN"] {
+        assert_eq!(
+            schema
+                .decode(&schema.encode(1, number.as_bytes()).unwrap()[5..])
+                .unwrap(),
+            number
+        );
+    }
+}

@@ -378,7 +378,7 @@ fn differs_in_retention(change: &Difference<'_>) -> bool {
     let minimum = &change.history.header.minimum;
     match (change.before, change.after) {
         (Event::Replica(before), Event::Replica(after)) => {
-            let kept = minimum.may_expire(after.goal);
+            let kept = minimum.retention_bound(after.goal);
             // The log start may have moved during a read, which could have begun there as well.
             let first = pairs(&after.records).next().map_or(after.end, |(at, _)| at);
             let begins_later = first <= after.log_start
@@ -392,7 +392,9 @@ fn differs_in_retention(change: &Difference<'_>) -> bool {
         }
         (Event::Read(before), Event::Read(after)) => {
             let has_expired = change.history.attempts.iter().any(|ack| {
-                let expired_below = ack.last_offset().map(|last| minimum.may_expire(last + 1));
+                let expired_below = ack
+                    .last_offset()
+                    .map(|last| minimum.retention_bound(last + 1));
                 ack.partition == after.partition
                     && ack.sent <= after.answered
                     && Some(after.offset) < expired_below

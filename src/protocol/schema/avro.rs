@@ -127,10 +127,10 @@ pub fn default_of(field: &RecordField) -> Option<&Value> {
 fn spell_out_floats(datum: &mut Datum) {
     match datum {
         Datum::Float(number) if !number.is_finite() => {
-            *datum = number.to_string().replace("inf", "Infinity").into()
+            *datum = number.to_string().replace("inf", "Infinity").into();
         }
         Datum::Double(number) if !number.is_finite() => {
-            *datum = number.to_string().replace("inf", "Infinity").into()
+            *datum = number.to_string().replace("inf", "Infinity").into();
         }
         Datum::Union(_, inner) => spell_out_floats(inner),
         Datum::Array(items) => items.iter_mut().for_each(spell_out_floats),

@@ -2,6 +2,9 @@
 //!
 //! The broker checks whether a name already exists or collides with another one.
 
+/// The client id that may write to internal topics, as in Apache Kafka.
+pub const ADMIN_CLIENT: &str = "__admin_client";
+
 /// Kafka's maximum length, so that a directory `<name>-<partition>` fits a file system.
 const MAX_LEN: usize = 249;
 

@@ -80,6 +80,8 @@ async fn acked_schema_ids_survive_a_write_without_a_majority_and_a_restart() {
         5,
         "cannot be deleted",
     );
+    user.script("! chronik-dev topic alter _chronik_schemas --config cleanup.policy=delete");
+    user.script("! echo 'schema 1:' | chronik-dev produce _chronik_schemas -K : -Z");
     user.script("chronik-dev kill all; chronik-dev down; chronik-dev up -d");
     for (id, name) in [(first, "int"), (second, "string")] {
         assert_eq!(

@@ -65,6 +65,7 @@ type CloseReason = Arc<OnceLock<ClientError>>;
 /// A connection to one broker. Dropping a `Connection` closes its socket.
 #[derive(Debug)]
 pub struct Connection {
+    pub client_id: &'static str,
     addr: SocketAddr,
     queue: mpsc::Sender<Outgoing>,
     correlation: AtomicI32,
@@ -153,6 +154,7 @@ impl Connection {
         let mut task = JoinSet::new();
         task.spawn(carry(addr, stream, outgoing, Arc::clone(&end)));
         Self {
+            client_id: CLIENT_ID,
             addr,
             queue,
             correlation: AtomicI32::new(0),
@@ -225,7 +227,7 @@ impl Connection {
         if let (RequestKind::OffsetFetch(fetch), ..7) = (&mut request, version) {
             fetch.require_stable = false;
         }
-        let frame = frame::encode_request(R::KEY, version, correlation, CLIENT_ID, &request);
+        let frame = frame::encode_request(R::KEY, version, correlation, self.client_id, &request);
         let frame = frame.map_err(|error| {
             ClientError::unsendable(format_args!(
                 "{:?} v{version}: {}",

@@ -17,6 +17,7 @@ use super::placement::{ReplicaPlacer, extra_voter};
 use super::requests::{Propose, ReadIndex};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster, NewTopic};
+use crate::client::registry::SCHEMAS_TOPIC;
 use crate::model::{GroupId, MetadataOutcome, NodeId, TopicId, defaults};
 use crate::node::link::{LinkError, PeerCall, PeerError};
 use crate::node::metadata::{
@@ -55,6 +56,15 @@ impl Cluster {
         deadline: Instant,
         check: CreateMode,
     ) -> Result<Arc<TopicImage>, ApiError> {
+        if topic.name == SCHEMAS_TOPIC
+            && topic
+                .configs
+                .get("cleanup.policy")
+                .is_none_or(|policy| policy != "compact")
+        {
+            let message = "the topic of the Schema Registry needs cleanup.policy=compact";
+            return Err(ApiError::new(ResponseError::PolicyViolation, message));
+        }
         let topic = self.assign(topic)?;
         let command = Command::CreateTopic {
             topic: topic.clone(),

@@ -8,13 +8,16 @@ use apache_avro::{Schema, util};
 use indexmap::IndexSet;
 use serde_json::{Map, Value};
 
-use super::{Bundle, Result, error, require, within};
+use super::{Bundle, Result, error, parse_json, require, within};
 
 /// No record is larger.
 const MAX_DATUM_BYTES: usize = 64 << 20;
 
 /// A decoder takes three levels for an optional record, and must fit the stack of any thread.
 const MAX_DATUM_DEPTH: usize = 96;
+/// The conversion of a record may visit this many values, and [`STEPS_PER_BYTE`] more for each byte of its JSON.
+const BASE_STEPS: usize = 100_000;
+const STEPS_PER_BYTE: usize = 32;
 const OBJECT_DEFAULT: &str = "chronik.default";
 const PRIMITIVES: [&str; 8] = [
     "null", "boolean", "int", "long", "float", "double", "bytes", "string",
@@ -58,10 +61,13 @@ impl AvroSchema {
     }
 
     pub(super) fn encode(&self, json: &Value) -> Result<Vec<u8>> {
-        let names = self.names()?;
-        let datum = to_datum(json, &self.root, &names, 0)?;
+        let mut conversion = Conversion {
+            names: self.names()?,
+            steps_left: BASE_STEPS + STEPS_PER_BYTE * json.to_string().len(),
+        };
+        let datum = to_datum(json, &self.root, &mut conversion, 0)?;
         GenericDatumWriter::builder(&self.root)
-            .resolved_schemata(names)
+            .resolved_schemata(conversion.names)
             .build()
             .and_then(|writer| writer.write_value_to_vec(datum))
             .map_err(error)
@@ -110,7 +116,7 @@ fn without_object_defaults(text: &str) -> Result<String> {
             _ => {}
         }
     }
-    let mut json = serde_json::from_str(text).map_err(error)?;
+    let mut json = parse_json(text)?;
     rename(&mut json);
     Ok(json.to_string())
 }
@@ -206,11 +212,18 @@ fn qualify_definition(keys: &mut Map<String, Value>, outer: &str) {
     }
 }
 
+/// The state of one conversion from JSON.
+struct Conversion<'a> {
+    names: ResolvedSchema<'a>,
+    /// Nested defaults and unions can take exponentially many steps.
+    steps_left: usize,
+}
+
 /// The crate's own conversion drops fields that the schema lacks, and would hide a typo.
 fn to_datum(
     json: &Value,
     schema: &Schema,
-    names: &ResolvedSchema<'_>,
+    conversion: &mut Conversion<'_>,
     depth: usize,
 ) -> Result<Datum> {
     // The default of a recursive field may never end.
@@ -218,17 +231,22 @@ fn to_datum(
         depth < 2 * MAX_DATUM_DEPTH,
         "the value is too deeply nested",
     )?;
-    let schema = definition(schema, names);
+    require(
+        conversion.steps_left > 0,
+        "the schema has too many nested defaults or unions",
+    )?;
+    conversion.steps_left -= 1;
+    let schema = definition(schema, &conversion.names);
     let mismatch = || error(format_args!("expected {}, found {json}", type_name(schema)));
     let plain = match (schema, json) {
         (Schema::Record(record), Value::Object(keys)) => {
-            return to_record(keys, record, names, depth + 1);
+            return to_record(keys, record, conversion, depth + 1);
         }
-        (Schema::Union(union), _) => return to_union(json, union, names, depth + 1),
+        (Schema::Union(union), _) => return to_union(json, union, conversion, depth + 1),
         (Schema::Array(array), Value::Array(items)) => {
             return items
                 .iter()
-                .map(|item| to_datum(item, &array.items, names, depth + 1))
+                .map(|item| to_datum(item, &array.items, conversion, depth + 1))
                 .collect::<Result<_>>()
                 .map(Datum::Array);
         }
@@ -236,7 +254,10 @@ fn to_datum(
             return keys
                 .iter()
                 .map(|(key, value)| {
-                    Ok((key.clone(), to_datum(value, &map.types, names, depth + 1)?))
+                    Ok((
+                        key.clone(),
+                        to_datum(value, &map.types, conversion, depth + 1)?,
+                    ))
                 })
                 .collect::<Result<_>>()
                 .map(Datum::Map);
@@ -248,6 +269,8 @@ fn to_datum(
         {
             None
         }
+        (Schema::String | Schema::Bytes | Schema::Fixed(_), Value::Number(_)) => None,
+        (Schema::Double, Value::Number(number)) => number.as_f64().map(Datum::Double),
         (Schema::Enum(known), _) if !known.symbols.iter().any(|symbol| json == symbol) => None,
         (Schema::Bytes | Schema::Fixed(_) | Schema::Decimal(_), Value::Array(_)) => {
             serde_json::from_value(json.clone()).ok().map(Datum::Bytes)
@@ -268,7 +291,7 @@ fn to_datum(
 fn to_record(
     keys: &Map<String, Value>,
     record: &RecordSchema,
-    names: &ResolvedSchema<'_>,
+    conversion: &mut Conversion<'_>,
     depth: usize,
 ) -> Result<Datum> {
     for key in keys.keys() {
@@ -284,17 +307,17 @@ fn to_record(
             .ok_or_else(|| error(format_args!("the field {} is missing", field.name)))?;
         Ok((
             field.name.clone(),
-            to_datum(json, &field.schema, names, depth + 1).map_err(within(&field.name))?,
+            to_datum(json, &field.schema, conversion, depth + 1).map_err(within(&field.name))?,
         ))
     });
     fields.collect::<Result<_>>().map(Datum::Record)
 }
 
-/// Takes the first branch that fits, or the one that the value names, as in `{"string": "a"}`.
+/// Takes the first branch that fits, or else the one that the value conversion, as in `{"string": "a"}`.
 fn to_union(
     json: &Value,
     union: &UnionSchema,
-    names: &ResolvedSchema<'_>,
+    conversion: &mut Conversion<'_>,
     depth: usize,
 ) -> Result<Datum> {
     let mut branches: Vec<_> = (0..).zip(union.variants()).collect();
@@ -315,10 +338,13 @@ fn to_union(
         ))
     });
     let mut last = error("the union is empty");
-    for (index, branch, json) in tagged.chain(branches.map(|(index, branch)| (index, branch, json)))
+    for (index, branch, json) in branches
+        .map(|(index, branch)| (index, branch, json))
+        .chain(tagged)
     {
-        match to_datum(json, branch, names, depth + 1) {
+        match to_datum(json, branch, conversion, depth + 1) {
             Ok(datum) => return Ok(Datum::Union(index, Box::new(datum))),
+            Err(exhausted) if conversion.steps_left == 0 => return Err(exhausted),
             Err(mismatch) => last = mismatch,
         }
     }

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use jsonschema::{Draft, Retrieve, Uri, Validator};
 use serde_json::Value;
 
-use super::{Bundle, Result, error};
+use super::{Bundle, Result, error, parse_json};
 
 #[derive(Debug)]
 pub struct JsonSchema {
@@ -47,13 +47,12 @@ impl Retrieve for Imports {
 
 impl JsonSchema {
     pub(super) fn parse(bundle: &Bundle) -> Result<Self> {
-        let parse = |text: &str| serde_json::from_str::<Value>(text).map_err(error);
         let imports = bundle
             .imports
             .iter()
-            .map(|(name, text)| Ok((name.clone(), parse(text)?)));
+            .map(|(name, text)| Ok((name.clone(), parse_json(text)?)));
         let schema = Self {
-            root: parse(&bundle.text)?,
+            root: parse_json(&bundle.text)?,
             imports: Imports(imports.collect::<Result<_>>()?),
             validator: OnceLock::new(),
         };

@@ -31,6 +31,8 @@ const STACK_PER_TEXT_BYTE: usize = 512;
 /// A check gives up at this many types within each other.
 const MAX_DEPTH: usize = 1000;
 const MAX_BUNDLE_BYTES: usize = 2 * MAX_SCHEMA_BYTES;
+/// The parsers store a full name or path for each part of a schema. This limits their sum.
+const MAX_FULL_NAME_BYTES: usize = 32 << 20;
 /// After comparing this many pairs of types, a check gives up.
 const MAX_COMPARISONS: usize = 100_000;
 
@@ -259,6 +261,34 @@ fn check_limits(text: &str) -> Result<()> {
         require(open.len() <= MAX_NESTING, "the schema is too deeply nested")?;
     }
     Ok(())
+}
+
+/// Fails if the full names of all parts of a schema would take too much memory: a long name counts once for each part
+/// within it.
+fn check_full_names(schema: &Value) -> Result<()> {
+    fn bytes(value: &Value, outer: usize) -> usize {
+        let names = ["name", "namespace", "package", "id", "$id"]
+            .map(|key| value[key].as_str().map_or(0, str::len));
+        let own = outer + names.iter().sum::<usize>();
+        match value {
+            Value::Array(items) => items.iter().map(|item| bytes(item, own)).sum(),
+            Value::Object(keys) => keys
+                .iter()
+                .fold(own, |sum, (key, inner)| sum + bytes(inner, own + key.len())),
+            _ => own,
+        }
+    }
+    require(
+        bytes(schema, 0) <= MAX_FULL_NAME_BYTES,
+        "the names in the schema are too long",
+    )
+}
+
+/// Parses the text of an Avro or JSON Schema. Fails if it is not JSON, or its names are too long.
+fn parse_json(text: &str) -> Result<Value> {
+    let schema = serde_json::from_str(text).map_err(error)?;
+    check_full_names(&schema)?;
+    Ok(schema)
 }
 
 /// Removes the white space between the tokens of JSON, and keeps the order of its keys.

@@ -11,7 +11,9 @@ use prost_reflect::{
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use serde_json::Value;
 
-use super::{Bundle, Normalization, Result, error, require};
+use super::{
+    Bundle, MAX_NESTING, Normalization, Result, check_full_names, check_limits, error, require,
+};
 
 /// The file name that Confluent's serializers give to a schema.
 const ROOT: &str = "default";
@@ -29,12 +31,47 @@ impl FileResolver for Bundle {
         else {
             return GoogleFileResolver::new().open_file(name);
         };
-        let Ok(mut serialized) = BASE64_STANDARD.decode(text) else {
-            return File::from_source(name, text);
+        let file = match BASE64_STANDARD.decode(text) {
+            Ok(mut serialized) => {
+                // The last value of a field wins, and field 1 is the name.
+                prost::encoding::string::encode(1, &name.to_owned(), &mut serialized);
+                File::decode_file_descriptor_proto(&serialized[..]).map_err(protox::Error::new)?
+            }
+            Err(_) => File::from_source(name, text)?,
         };
-        // The last value of a field wins, and field 1 is the name.
-        prost::encoding::string::encode(1, &name.to_owned(), &mut serialized);
-        File::decode_file_descriptor_proto(&serialized[..]).map_err(protox::Error::new)
+        check_descriptor(&file).map_err(protox::Error::new)?;
+        Ok(file)
+    }
+}
+
+/// Fails if resolving the names and options of a file would take too much memory or stack.
+fn check_descriptor(file: &File) -> Result<()> {
+    let mut descriptor = file.file_descriptor_proto().clone();
+    descriptor.source_code_info = None;
+    require(
+        descriptor.package().split('.').count() <= MAX_NESTING,
+        "the package is too deeply nested",
+    )?;
+    let dynamic = DynamicMessage::decode(descriptor.descriptor(), &descriptor.encode_to_vec()[..])
+        .map_err(error)?;
+    let json = serde_json::to_value(dynamic).map_err(error)?;
+    check_full_names(&json)?;
+    check_options(&json)
+}
+
+/// An option nests through the parts of its name, as in `(a).b.c`, and through its value in the text format.
+fn check_options(part: &Value) -> Result<()> {
+    require(
+        part["name"].as_array().map_or(0, Vec::len) <= MAX_NESTING,
+        "an option is too deeply nested",
+    )?;
+    part["aggregateValue"]
+        .as_str()
+        .map_or(Ok(()), check_limits)?;
+    match part {
+        Value::Array(items) => items.iter().try_for_each(check_options),
+        Value::Object(keys) => keys.values().try_for_each(check_options),
+        _ => Ok(()),
     }
 }
 

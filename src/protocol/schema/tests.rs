@@ -149,8 +149,34 @@ fn a_protobuf_schema_has_the_same_fingerprint_as_text_as_descriptor_and_printed_
 
 #[test]
 fn malformed_huge_and_deep_schemas_and_outside_references_are_refused() {
+    let (long, many) = ("a".repeat(100_000), ["{}"; 1000].join(","));
     for (format, text, reason) in [
         (Avro, "{".to_owned(), "EOF"),
+        (
+            Protobuf,
+            format!("option (o){} = 1;", ".a".repeat(100_000)),
+            "nested",
+        ),
+        (
+            Protobuf,
+            format!("package a{};", ".a".repeat(10_000)),
+            "nested",
+        ),
+        (
+            Protobuf,
+            format!("package {long}; {}", "message M {}".repeat(1000)),
+            "too long",
+        ),
+        (
+            Avro,
+            format!("{{'namespace':'{long}','fields':[{many}]}}"),
+            "too long",
+        ),
+        (
+            Json,
+            format!("{{'properties':{{'{long}':{{'anyOf':[{many}]}}}}}}"),
+            "too long",
+        ),
         (Avro, " ".repeat(MAX_SCHEMA_BYTES + 1), "exceeds"),
         (Protobuf, "message M { /* } */".repeat(10_000), "nested"),
         (
@@ -175,7 +201,7 @@ fn malformed_huge_and_deep_schemas_and_outside_references_are_refused() {
 }
 
 #[test]
-fn nested_avro_defaults_are_not_expanded_when_a_schema_is_parsed() {
+fn nested_avro_defaults_are_not_expanded_without_a_limit() {
     let text = (1..30).fold(
         "{'type':'record','name':'D0','fields':[]}".to_owned(),
         |inner, level| {
@@ -184,6 +210,8 @@ fn nested_avro_defaults_are_not_expanded_when_a_schema_is_parsed() {
             format!("{{'type':'record','name':'D{level}','fields':[{fields}]}}")
         },
     );
+    let refusal = parse(Avro, &text).unwrap().encode(1, b"{}").unwrap_err();
+    assert!(refusal.0.contains("too many nested defaults"), "{refusal}");
     assert_wider(
         Avro,
         &format!("['null',{text}]"),
@@ -203,4 +231,16 @@ fn a_number_in_an_avro_union_is_not_rounded() {
             number
         );
     }
+}
+
+#[test]
+fn a_map_in_an_avro_union_is_not_taken_for_the_name_of_a_branch() {
+    let schema = parse(Avro, "['string',{'type':'map','values':'string'}]").unwrap();
+    let map = r#"{"string":"a"}"#;
+    assert_eq!(
+        schema
+            .decode(&schema.encode(1, map.as_bytes()).unwrap()[5..])
+            .unwrap(),
+        map
+    );
 }

@@ -16,6 +16,7 @@ use crate::client::producer::now_ms;
 use crate::client::registry::SCHEMAS_TOPIC;
 use crate::model::TopicId;
 use crate::protocol::records::BatchBuilder;
+use crate::protocol::topic::ADMIN_CLIENT;
 
 /// Longer than a failover of Apache Kafka.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -128,7 +129,7 @@ impl Store {
                 range.end as usize,
             )
             .await?;
-        // Any client can write to the topic, and its records must not disable the registry.
+        // Other engines let any client write to the topic, and its records must not disable the registry.
         for change in records
             .iter()
             .rev()
@@ -141,7 +142,8 @@ impl Store {
     }
 
     async fn try_flush(&mut self) -> CallResult<()> {
-        let admin = self.connect().await?;
+        let mut admin = self.connect().await?;
+        admin.client_id = ADMIN_CLIENT;
         let topic = admin.topic(SCHEMAS_TOPIC)?.id;
         if topic != self.topic {
             // A client has deleted the topic, which other engines allow.

@@ -74,6 +74,7 @@ impl BrokerAddresses {
             .map(|broker| (broker.id, OnceCell::new()))
             .collect();
         Ok(ClusterAdmin {
+            client_id: any.connection.client_id,
             view,
             any,
             connections,
@@ -108,6 +109,8 @@ impl BrokerAddresses {
 #[derive(Debug)]
 pub struct ClusterAdmin {
     pub view: ClusterView,
+    /// The client id of the connections that are opened from now on.
+    pub client_id: &'static str,
     any: Admin,
     connections: BTreeMap<NodeId, OnceCell<Admin>>,
 }
@@ -237,9 +240,12 @@ impl ClusterAdmin {
         let known = node.and_then(|node| self.view.addr(node).zip(self.connections.get(&node)));
         let (addr, connection) =
             known.ok_or_else(|| self.error(ErrorCode::LEADER_NOT_AVAILABLE))?;
-        Ok(connection
-            .get_or_try_init(|| Admin::connect(addr, CALL_TIMEOUT))
-            .await?)
+        let connect = async || {
+            let mut admin = Admin::connect(addr, CALL_TIMEOUT).await?;
+            admin.connection.client_id = self.client_id;
+            Ok(admin)
+        };
+        connection.get_or_try_init(connect).await
     }
 
     fn error(&self, code: ErrorCode) -> CallError {

@@ -15,6 +15,7 @@ use super::checks::{duplicates, find_topic};
 use super::describe_configs::{BROKER, GROUP, TOPIC, check_group, find_broker};
 use super::view::ClusterView;
 use super::{HandlerContext, text};
+use crate::client::registry::SCHEMAS_TOPIC;
 use crate::model::{NodeId, TopicId, configs};
 use crate::node::cluster::ApiError;
 use crate::node::metadata::{Command, ConfigChange};
@@ -104,6 +105,11 @@ fn plan(
 
 fn find(view: &ClusterView<'_>, resource: &ResourceChange<'_>) -> Result<Resource, ApiError> {
     match resource.resource_type {
+        TOPIC if resource.name == SCHEMAS_TOPIC => {
+            let message =
+                "the topic of the Schema Registry cannot be changed, because it must keep every id";
+            Err(ApiError::new(ResponseError::PolicyViolation, message))
+        }
         TOPIC => {
             let invalid = |why| ApiError::new(ResponseError::InvalidTopicException, why);
             check_name(resource.name).map_err(invalid)?;

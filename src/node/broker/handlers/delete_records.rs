@@ -10,6 +10,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use super::checks::check_leader;
 use super::{HandlerContext, bounded_timeout};
+use crate::client::registry::SCHEMAS_TOPIC;
 use crate::model::configs::TopicConfigs;
 use crate::node::metadata::TopicImage;
 
@@ -55,7 +56,7 @@ async fn delete(cx: &HandlerContext, topic: &str, requested: &DeleteRecordsParti
 /// The coordinators need all records of internal topics, and compaction decides what a compacted
 /// topic keeps.
 fn check_topic(topic: &TopicImage, configs: TopicConfigs<'_>) -> Result<(), ResponseError> {
-    if topic.is_internal() {
+    if topic.is_internal() || topic.name == SCHEMAS_TOPIC {
         return Err(ResponseError::InvalidTopicException);
     }
     if !configs.has_delete_policy() {

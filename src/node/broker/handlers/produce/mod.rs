@@ -36,8 +36,10 @@ use self::transaction::{Guards, client_error, partition_check, reject_unverified
 use self::validate::{CheckedBatch, ValidatedRequest};
 use super::view::LeaderHint;
 use super::{HandlerContext, bounded_timeout, bugs, text};
+use crate::client::registry::SCHEMAS_TOPIC;
 use crate::node::metadata::{MetadataImage, TopicImage};
 use crate::node::partition::{Acks, Appended, Partition, TransactionGuard};
+use crate::protocol::topic::ADMIN_CLIENT;
 use crate::protocol::topic::check_name;
 
 pub use self::validate::{needs_codec, validate, validate_in_thread};
@@ -46,8 +48,6 @@ pub use self::validate::{needs_codec, validate, validate_in_thread};
 const MESSAGES: i16 = 8;
 /// The first version whose errors name the current leader (KIP-951).
 const LEADERS: i16 = 10;
-/// The client id that may write to internal topics, as in Apache Kafka.
-const ADMIN_CLIENT: &str = "__admin_client";
 
 /// How long a request waits until the producer's last transaction is complete: Kafka's
 /// `add.partitions.to.txn.retry.backoff.max.ms`.
@@ -241,7 +241,7 @@ impl ProduceContext<'_> {
 
     fn find(&self, name: &str) -> Result<&TopicImage, ResponseError> {
         match self.image.topic(name) {
-            Some(topic) if topic.is_internal() && !self.is_admin => {
+            Some(topic) if (topic.is_internal() || name == SCHEMAS_TOPIC) && !self.is_admin => {
                 Err(ResponseError::InvalidTopicException)
             }
             Some(topic) => Ok(topic),

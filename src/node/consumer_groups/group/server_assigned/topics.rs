@@ -1,6 +1,7 @@
 //! What the members of a group subscribe to, and the topics that this stands for.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
@@ -55,10 +56,11 @@ pub fn compile_pattern(pattern: &str) -> Result<Regex, regex::Error> {
     let compile = |text: &str| {
         RegexBuilder::new(text)
             .unicode(text.contains(r"\p"))
+            .octal(true)
             .size_limit(MAX_COMPILED_PATTERN_BYTES)
             .build()
     };
-    let pattern = &without_quotes(pattern);
+    let pattern = &without_set_operations(&without_quotes(pattern));
     // Alone first, because the parentheses would make `a)(b` valid.
     compile(pattern)?;
     compile(&format!("^(?:{pattern})$"))
@@ -72,6 +74,25 @@ fn without_quotes(pattern: &str) -> String {
         let (quoted, rest) = part.split_once(r"\E").unwrap_or((part, ""));
         done + &regex::escape(quoted) + rest
     })
+}
+
+/// Escapes the characters of a class that are plain in RE2, but nest or combine classes in the crate. Also escapes the
+/// hyphen in `[\w-.]`, which the crate takes for a range.
+fn without_set_operations(pattern: &str) -> String {
+    static TOKEN: LazyLock<regex::Regex> = LazyLock::new(|| {
+        regex::Regex::new(r"(?s)\\[dswDSW]-|\\.|\[:\^?[a-z]+:\]|.")
+            .expect("the expression is valid")
+    });
+    let (mut escaped, mut is_in_class) = (String::new(), false);
+    for token in TOKEN.find_iter(pattern).map(|token| token.as_str()) {
+        match token.as_bytes() {
+            [b'\\', _, b'-'] => escaped += &token.replace('-', r"\-"),
+            [b'[' | b'&' | b'~'] if is_in_class => escaped += &regex::escape(token),
+            _ => escaped += token,
+        }
+        is_in_class = token == "[" || (is_in_class && token != "]");
+    }
+    escaped
 }
 
 impl SubscribedTopics {

@@ -26,7 +26,7 @@ fn beat(id: &str, epoch: i32, owned: &[u32]) -> Heartbeat {
         member_id: id.into(),
         epoch,
         rebalance_timeout: Some(SESSION / 2),
-        pattern: Some(r"\Qord\E\w{1,99}".into()),
+        pattern: Some(r"\Qor\E[d&&[][\w-.]{1,99}".into()),
         owned: Some(owned.iter().map(|index| (ORDERS, *index)).collect()),
         ..Heartbeat::default()
     }

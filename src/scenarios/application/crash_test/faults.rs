@@ -231,18 +231,20 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    /// Holds the fetches, so that the service gets the aborted records between committed ones. Only the next
-    /// instance shows whether the offsets that it commits after the gap are right.
+    /// First each partition ends with aborted records, then with one committed record after them. Only the next
+    /// instance shows whether the offsets that the service commits after that gap are right.
     async fn abort_input(&mut self) -> Result<RoundStatus> {
-        self.arm(ClientEffect::HoldRequests(FaultApi::Fetch))
-            .await?;
-        // The first records end the fetches that are under way.
-        self.feed_each_partition().await?;
-        self.feed_each_partition().await?;
-        self.feed.write_aborted(&self.reader).await?;
-        self.feed_each_partition().await?;
+        self.hold_fetches_and_abort().await?;
         self.handle.heal(HealScope::Network).await?;
+        let status = self.wait_for_rules().await?;
+        if status != RoundStatus::Passed {
+            return Ok(status);
+        }
+        self.hold_fetches_and_abort().await?;
         // With more records, a later commit would replace a wrong one.
+        self.feed.push_one_to_each_partition()?;
+        self.wait_for_feed().await?;
+        self.handle.heal(HealScope::Network).await?;
         let status = self.wait_for_rules().await?;
         if status == RoundStatus::Passed {
             self.stop().await?;
@@ -252,8 +254,22 @@ impl CrashTest<'_> {
         Ok(status)
     }
 
+    /// With its fetches held, the service gets the aborted records in one response with the committed ones.
+    async fn hold_fetches_and_abort(&mut self) -> Result<()> {
+        self.arm(ClientEffect::HoldRequests(FaultApi::Fetch))
+            .await?;
+        // The first records end the fetches that are under way.
+        self.feed_each_partition().await?;
+        self.feed_each_partition().await?;
+        self.feed.write_aborted(&self.reader).await
+    }
+
     async fn feed_each_partition(&mut self) -> Result<()> {
         self.feed.push_to_each_partition()?;
+        self.wait_for_feed().await
+    }
+
+    async fn wait_for_feed(&mut self) -> Result<()> {
         self.wait(Load::Idle, self.step_timeout(), |test| test.feed.is_idle())
             .await
             .map(drop)

@@ -156,9 +156,32 @@ impl<'a> Feed<'a> {
         self.push(
             self.topics
                 .iter()
-                .map(|topic| topic.count_for_all_partitions(self.last))
+                .flat_map(|topic| topic.next_number_of_each_partition(self.last))
+                .map(|number| number - self.last)
                 .fold(BURST, u64::max),
         )
+    }
+
+    /// Queues one record for each partition, or a few if the topics differ in their partitions. Fails if a producer's
+    /// buffer is full.
+    pub fn push_one_to_each_partition(&mut self) -> Result<()> {
+        for number in self.take_number_for_each_partition() {
+            for topic in &mut self.topics {
+                topic.push(number)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The numbers between the returned ones are never used.
+    fn take_number_for_each_partition(&mut self) -> BTreeSet<u64> {
+        let numbers: BTreeSet<u64> = self
+            .topics
+            .iter()
+            .flat_map(|topic| topic.next_number_of_each_partition(self.last))
+            .collect();
+        self.last = numbers.last().copied().unwrap_or(self.last);
+        numbers
     }
 
     /// Sends the queued input records to the application under test. Meant to run in a `select!` beside other work, so
@@ -176,19 +199,25 @@ impl<'a> Feed<'a> {
         }
     }
 
-    /// Writes one record to each input topic of the application, each in a transaction that is then aborted. `reader`
+    /// Writes a record to each input partition, each in a transaction that is then aborted. `reader`
     /// supplies the broker addresses and the timeout. Returns when the abort markers are in the logs, so that they leave
     /// a gap before the next records. Fails if that takes longer than the timeout.
     pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
-        self.last += 1;
+        for number in self.take_number_for_each_partition() {
+            self.abort_record(number, reader).await?;
+        }
+        Ok(())
+    }
+
+    async fn abort_record(&self, number: u64, reader: &TopicReader) -> Result<()> {
         for topic in &self.topics {
             let offset = poll_until("a transaction is aborted", reader.limit, async || {
-                topic.write_aborted(self.last, reader).await
+                topic.write_aborted(number, reader).await
             })
             .await?;
             // A coordinator responds before it writes the marker.
             poll_until("the abort marker is written", reader.limit, async || {
-                let index = topic.partition(self.last);
+                let index = topic.partition(number);
                 let leader = topic.connect_to_leader(index, reader).await?;
                 let end = leader
                     .list_offset(topic.name, index, OffsetSpec::Latest)
@@ -218,14 +247,13 @@ impl FedTopic<'_> {
         )
     }
 
-    /// How many records after the number `last` reach every partition.
-    fn count_for_all_partitions(&self, last: u64) -> u64 {
-        let (mut reached, mut count) = (BTreeSet::new(), 0);
-        while reached.len() < self.producer.partition_count() as usize {
-            count += 1;
-            reached.insert(self.partition(last + count));
-        }
-        count
+    /// For each partition, the first number after `last` whose record goes there.
+    fn next_number_of_each_partition(&self, last: u64) -> Vec<u64> {
+        let (mut reached, partitions) = (BTreeSet::new(), self.producer.partition_count() as usize);
+        (last + 1..u64::MAX)
+            .filter(|number| reached.insert(self.partition(*number)))
+            .take(partitions)
+            .collect()
     }
 
     /// Without samples, the id is a string if the topic's schema allows no number.

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::commands::{
     bench, completions, consume, crash_test, disk, doctor, down, engine, env, faults, group, heal,
     init, logs, ls, metrics, net, node, nodes, ports, produce, repair, reset, run, scenario,
-    search, status, supervise, topic, ui, up, verdict, verify,
+    search, status, supervise, topic, try_schema, ui, up, verdict, verify,
 };
 use super::output::outcome::{CommandResult, Outcome};
 use super::output::printer::{Global, Printer};
@@ -122,6 +122,9 @@ pub enum Command {
     /// Run the supervisor of a cluster (internal)
     #[command(hide = true)]
     Supervise,
+    /// Parse a schema for the Schema Registry (internal)
+    #[command(hide = true)]
+    TrySchema,
     /// Run a node of another engine (internal)
     #[command(hide = true)]
     ExecEngine { spec: std::path::PathBuf },
@@ -193,6 +196,7 @@ pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Version => Ok(version()),
         Command::Node(args) => node::run(printer, &args),
         Command::Supervise => supervise::run(printer),
+        Command::TrySchema => try_schema::run(),
     }
 }
 

@@ -103,7 +103,8 @@ pub async fn run(
         (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));
     let relays = relays.transpose().map_err(system("start the relays"))?;
     let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
-    let registry = registry::start(&prepared.spec).map_err(system("start the Schema Registry"))?;
+    let registry = registry::start(&prepared.spec, spawner.clone())
+        .map_err(system("start the Schema Registry"))?;
     let supervisor = Supervisor::new(
         prepared,
         (relays, clients),

@@ -159,3 +159,28 @@ fn an_error_in_the_security_table_does_not_quote_a_password() {
         "{error}"
     );
 }
+
+#[tokio::test]
+async fn a_schema_that_exhausts_its_parser_is_refused_and_the_registry_goes_on() {
+    let (_user, ports) = start("", "");
+    let registry = RegistryClient::of(&[ports]).unwrap();
+    let with_patterns = |count| {
+        let patterns: Vec<_> = (0..count)
+            .map(|number| serde_json::json!({ "pattern": format!("(a{{300}}){{300}}{number}") }))
+            .collect();
+        SchemaSource {
+            schema_type: Format::Json,
+            schema: serde_json::json!({ "anyOf": patterns }).to_string(),
+            references: Vec::new(),
+        }
+    };
+    let refusal = registry
+        .register("a", &with_patterns(1000))
+        .await
+        .unwrap_err();
+    assert!(
+        refusal.to_string().contains("too much memory or time"),
+        "{refusal}"
+    );
+    registry.register("a", &with_patterns(1)).await.unwrap();
+}

@@ -29,6 +29,7 @@ pub mod search;
 pub mod status;
 pub mod supervise;
 pub mod topic;
+pub mod try_schema;
 pub mod ui;
 pub mod up;
 pub mod verdict;

@@ -136,6 +136,25 @@ impl Spawner {
             .spawn()
     }
 
+    /// Runs `PROGRAM try-schema` with `input` on its stdin, and blocks until it has ended, which it does by itself. Fails
+    /// if the program cannot be executed.
+    pub fn try_schema(&self, input: &[u8]) -> io::Result<ExitStatus> {
+        let mut child = std::process::Command::new(&self.program)
+            .arg("try-schema")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        // If the write fails, the exit status shows it.
+        drop(
+            child
+                .stdin
+                .take()
+                .map(|mut stdin| io::Write::write_all(&mut stdin, input)),
+        );
+        child.wait()
+    }
+
     fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.env("_RJEM_MALLOC_CONF", ALLOCATOR_OPTIONS);

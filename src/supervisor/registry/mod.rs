@@ -32,6 +32,7 @@ use crate::client::admin::BrokerAddresses;
 use crate::model::ClusterSpec;
 use crate::ports::{bind_loopback, http_guard};
 use crate::protocol::schema::{MAX_SCHEMA_BYTES, STACK_BYTES};
+use crate::supervisor::process::spawn::Spawner;
 
 /// With this many requests waiting, the bodies of further ones are not read.
 const MAX_QUEUED: usize = 64;
@@ -47,13 +48,16 @@ struct QueuedRequest {
 
 /// Opens the registry's port, and returns the future that serves it; `None` if the cluster has no registry. Fails if
 /// the port cannot be bound or the thread cannot start.
-pub fn start(spec: &ClusterSpec) -> io::Result<Option<impl Future<Output = ()> + use<>>> {
+pub fn start(
+    spec: &ClusterSpec,
+    spawner: Spawner,
+) -> io::Result<Option<impl Future<Output = ()> + use<>>> {
     let Some(port) = spec.ports.0[0].registry else {
         return Ok(None);
     };
     let listeners = bind_loopback(port).map_err(io::Error::other)?;
     let (queue, requests) = mpsc::channel(MAX_QUEUED);
-    let store = Store::new(BrokerAddresses::direct(&spec.ports.0));
+    let store = Store::new(BrokerAddresses::direct(&spec.ports.0), spawner);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

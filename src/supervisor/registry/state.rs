@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{RegistryError, Result};
 use crate::protocol::schema::{Bundle, Compatibility, Reference, Schema, SchemaSource};
+use crate::supervisor::process::spawn::Spawner;
 
 /// The subject whose config and mode apply to all others.
 pub const GLOBAL: &str = "";
@@ -91,6 +92,8 @@ impl Change {
 pub struct RegistryState {
     pub schemas: BTreeMap<i32, StoredSchema>,
     pub subjects: BTreeMap<String, Subject>,
+    /// Starts the process that tries the schemas of requests.
+    pub spawner: Option<Spawner>,
 }
 
 impl RegistryState {
@@ -163,6 +166,24 @@ impl RegistryState {
         Ok(Bundle::collect(source, &|reference| {
             Some(&self.schemas.get(&reference.id?)?.source)
         })?)
+    }
+
+    /// Parses the schema of a request, after a child process has survived that. Fails if the schema is invalid, or takes
+    /// too much memory, stack or time.
+    pub fn parse_untrusted(&self, source: &SchemaSource) -> Result<Schema> {
+        let bundle = self.bundle(source)?;
+        // If the executable was removed since the start, the registry goes on without the trial.
+        if let Some(spawner) = &self.spawner
+            && !self.schemas.values().any(|known| known.source == *source)
+            && spawner
+                .try_schema(serde_json::json!(bundle).to_string().as_bytes())
+                .is_ok_and(|exit| !exit.success())
+        {
+            return Err(RegistryError::InvalidSchema(
+                "parsing it takes too much memory or time".into(),
+            ));
+        }
+        Ok(bundle.parse()?)
     }
 
     /// Fails if no schema has this id.

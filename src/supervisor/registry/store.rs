@@ -17,6 +17,7 @@ use crate::client::registry::SCHEMAS_TOPIC;
 use crate::model::TopicId;
 use crate::protocol::records::BatchBuilder;
 use crate::protocol::topic::ADMIN_CLIENT;
+use crate::supervisor::process::spawn::Spawner;
 
 /// Longer than a failover of Apache Kafka.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -40,10 +41,13 @@ pub struct Store {
 
 /// Each async method fails if the topic is not available within [`REQUEST_TIMEOUT`].
 impl Store {
-    pub fn new(brokers: BrokerAddresses) -> Self {
+    pub fn new(brokers: BrokerAddresses, spawner: Spawner) -> Self {
         Self {
             brokers,
-            state: RegistryState::default(),
+            state: RegistryState {
+                spawner: Some(spawner),
+                ..RegistryState::default()
+            },
             is_loaded: false,
             topic: None,
             unwritten: VecDeque::new(),

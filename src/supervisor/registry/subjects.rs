@@ -60,7 +60,7 @@ impl SubjectRequest<'_> {
             reference.version = version.number;
             reference.id = Some(version.id);
         }
-        let parsed = self.state.bundle(&source)?.parse()?;
+        let parsed = self.state.parse_untrusted(&source)?;
         let fingerprint = json!([
             source.schema_type,
             parsed.fingerprint(&source.schema, normalization),
@@ -118,7 +118,7 @@ impl SubjectRequest<'_> {
             self.compare(&parsed, &live)?;
         }
         // A Protobuf descriptor is stored as text, which every later request must be able to read.
-        self.state.bundle(&schema.source)?.parse()?;
+        self.state.parse_untrusted(&schema.source)?;
         let id = self.choose_id(&schema)?;
         // A version that a `reset` has kept returns under its number, so that its referrers keep their ids.
         let kept = subject.versions.pop_if(|last| {

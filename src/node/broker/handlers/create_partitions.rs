@@ -14,6 +14,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use super::checks::{check_replicas, duplicates, find_topic};
 use super::{HandlerContext, bounded_timeout, text};
+use crate::client::registry::SCHEMAS_TOPIC;
 use crate::model::{NodeId, NodeSpec};
 use crate::node::cluster::{ApiError, CreateMode, NewPartitions, too_many_partitions};
 use crate::node::metadata::{MetadataImage, TopicImage};
@@ -83,6 +84,8 @@ fn added(topic: &TopicImage, wanted: i32) -> Result<u32, ApiError> {
     let (name, have) = (&topic.name, topic.partitions.len() as u32);
     let message = if topic.is_internal() {
         format!("the number of partitions of {name} is fixed: it decides where a group is stored")
+    } else if name == SCHEMAS_TOPIC {
+        String::from("the topic of the Schema Registry has one partition")
     } else {
         let added = u32::try_from(wanted).unwrap_or(0).saturating_sub(have);
         if added > 0 {

@@ -75,6 +75,25 @@ impl ScenarioRun {
         }
     }
 
+    /// Adds a member to the group of `topic`, and waits until the others have handed partitions over to it. A timeout is
+    /// recorded as a failed check.
+    pub async fn add_member_and_settle(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+        let within = self.progress_timeout();
+        let load = self
+            .workloads
+            .iter_mut()
+            .find(|load| load.topic == topic.number)
+            .expect("the topic is under load");
+        load.rebalance(&self.context, topic);
+        let settled = until_sync("a new member gets its partitions", within, || {
+            load.is_group_settled()
+                .then_some(())
+                .ok_or_else(|| unmet!("the group still rebalances"))
+        })
+        .await;
+        self.expect_in_time(settled)
+    }
+
     /// Tests that the cluster accepts new clients: adds a member to each running consumer group, and starts new
     /// consumer groups and producers.
     ///

@@ -54,6 +54,10 @@ const KNOWN_MEMBER: [i16; 2] = [0, 27];
 /// A static member restarts in some rebalances, and after it has read for this long. A round of `chaos` lasts longer.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 
+/// Before the first fault, a member of a server-assigned group keeps revoked partitions for this long, like a service
+/// that finishes its batch. Its commit then proves that it still owned them, so an early assignment is noticed.
+const SLOW_RELEASE: Duration = Duration::from_millis(500);
+
 /// The [`MemberKind`] of all members of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupKind {
@@ -345,6 +349,12 @@ impl Member {
         last.or(committed).unwrap_or(0)
     }
 
+    fn is_slow_to_release(&self) -> bool {
+        let recorder = &self.context.recorder;
+        self.context.group_kind == GroupKind::ServerAssigned
+            && recorder.with_history(|history| history.faults.is_empty())
+    }
+
     /// Sends a heartbeat and commits what was read since the last commit.
     async fn keep_up(
         &self,
@@ -359,6 +369,10 @@ impl Member {
                     .send_replace(Some(member.membership().generation));
             }
             Err(MembershipError::Seek(_)) => return Err(NextAction::Find),
+            Err(_) if self.is_slow_to_release() && !committed.is_empty() => {
+                tokio::time::sleep(SLOW_RELEASE).await;
+                committed.clear();
+            }
             Err(_) => {}
         }
         // Also commit when a rebalance has begun: the generation is still valid then.

@@ -80,8 +80,22 @@ async fn acked_schema_ids_survive_a_write_without_a_majority_and_a_restart() {
         5,
         "cannot be deleted",
     );
-    user.script("! chronik-dev topic alter _chronik_schemas --config cleanup.policy=delete");
-    user.script("! echo 'schema 1:' | chronik-dev produce _chronik_schemas -K : -Z");
+    for (command, reason) in [
+        ("alter --config cleanup.policy=delete", "cannot be changed"),
+        ("alter --partitions 2", "has one partition"),
+        ("truncate", "InvalidTopic"),
+    ] {
+        user.expect(
+            &format!("chronik-dev topic {command} _chronik_schemas"),
+            5,
+            reason,
+        );
+    }
+    user.expect(
+        "echo 'schema 1:' | chronik-dev produce _chronik_schemas -K : -Z --timeout 3s",
+        1,
+        "InvalidTopic",
+    );
     user.script("chronik-dev kill all; chronik-dev down; chronik-dev up -d");
     for (id, name) in [(first, "int"), (second, "string")] {
         assert_eq!(

@@ -313,7 +313,7 @@ fn to_record(
     fields.collect::<Result<_>>().map(Datum::Record)
 }
 
-/// Takes the first branch that fits, or else the one that the value conversion, as in `{"string": "a"}`.
+/// Takes the first branch that fits, or else the one that the value names, as in `{"string": "a"}`.
 fn to_union(
     json: &Value,
     union: &UnionSchema,

@@ -371,6 +371,7 @@ impl Member {
             Err(MembershipError::Seek(_)) => return Err(NextAction::Find),
             Err(_) if self.is_slow_to_release() && !committed.is_empty() => {
                 tokio::time::sleep(SLOW_RELEASE).await;
+                // So all partitions are committed below, also those without new records.
                 committed.clear();
             }
             Err(_) => {}

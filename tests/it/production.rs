@@ -92,7 +92,7 @@ async fn acked_schema_ids_survive_a_write_without_a_majority_and_a_restart() {
         );
     }
     user.expect(
-        "echo 'schema 1:' | chronik-dev produce _chronik_schemas -K : -Z --timeout 3s",
+        "echo 'schema 1:' | chronik-dev produce _chronik_schemas -K : -Z",
         1,
         "InvalidTopic",
     );

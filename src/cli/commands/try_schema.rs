@@ -1,6 +1,7 @@
 //! `try-schema`: the process in which the Schema Registry tries a schema before it parses the schema itself. The
 //! command is hidden. A stack overflow or a lack of memory cannot be caught, and here it ends no cluster.
 
+use std::os::unix::process::parent_id;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -16,7 +17,9 @@ const MAX_CPU_TIME: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// Parses the [`Bundle`] that stdin has as JSON. Fails if the parser exceeds a limit, but not if the schema is invalid.
+/// Ends early if the supervisor has exited.
 pub fn run() -> CommandResult {
+    let supervisor = parent_id();
     let bundle: Bundle = serde_json::from_reader(std::io::stdin().lock())
         .map_err(|error| Failure::system("cannot read a schema from stdin", &error.into()))?;
     let (sender, ended) = channel();
@@ -25,7 +28,9 @@ pub fn run() -> CommandResult {
         .stack_size(STACK_BYTES)
         .spawn(move || sender.send(bundle.parse().map(drop)))
         .map_err(|error| Failure::system("cannot start a thread", &error))?;
-    while ended.recv_timeout(CHECK_EVERY) == Err(RecvTimeoutError::Timeout) {
+    while ended.recv_timeout(CHECK_EVERY) == Err(RecvTimeoutError::Timeout)
+        && parent_id() == supervisor
+    {
         let usage = ProcessInfo::of(std::process::id());
         if usage.is_some_and(|usage| {
             usage.resident_mib() > MAX_RESIDENT_MIB || usage.cpu_time > MAX_CPU_TIME

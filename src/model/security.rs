@@ -74,7 +74,7 @@ pub struct Security {
     pub directory: PathBuf,
 }
 
-/// What the user has chosen.
+/// The SASL and TLS settings from the command line and the project file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecurityOptions {
     /// Empty without SASL. `env` names the first.

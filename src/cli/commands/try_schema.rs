@@ -3,7 +3,7 @@
 
 use std::os::unix::process::parent_id;
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::platform::ProcessInfo;
@@ -13,13 +13,15 @@ use crate::protocol::schema::{Bundle, STACK_BYTES};
 const MAX_RESIDENT_MIB: u64 = 1024;
 /// The other requests to the registry wait meanwhile.
 const MAX_CPU_TIME: Duration = Duration::from_secs(10);
+/// Ends a parser that is blocked, and so uses no CPU time.
+const MAX_TIME: Duration = Duration::from_mins(1);
 /// macOS does not enforce a limit on memory, so this process watches its own.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// Parses the [`Bundle`] that stdin has as JSON. Fails if the parser exceeds a limit, but not if the schema is invalid.
 /// Ends early if the supervisor has exited.
 pub fn run() -> CommandResult {
-    let supervisor = parent_id();
+    let (supervisor, began) = (parent_id(), Instant::now());
     let bundle: Bundle = serde_json::from_reader(std::io::stdin().lock())
         .map_err(|error| Failure::system("cannot read a schema from stdin", &error.into()))?;
     let (sender, ended) = channel();
@@ -32,9 +34,11 @@ pub fn run() -> CommandResult {
         && parent_id() == supervisor
     {
         let usage = ProcessInfo::of(std::process::id());
-        if usage.is_some_and(|usage| {
-            usage.resident_mib() > MAX_RESIDENT_MIB || usage.cpu_time > MAX_CPU_TIME
-        }) {
+        if began.elapsed() > MAX_TIME
+            || usage.is_some_and(|usage| {
+                usage.resident_mib() > MAX_RESIDENT_MIB || usage.cpu_time > MAX_CPU_TIME
+            })
+        {
             return Err(Failure::usage("the schema takes too much memory or time"));
         }
     }

@@ -172,16 +172,23 @@ impl RegistryState {
     /// too much memory, stack or time.
     pub fn parse_untrusted(&self, source: &SchemaSource) -> Result<Schema> {
         let bundle = self.bundle(source)?;
-        // If the executable was removed since the start, the registry goes on without the trial.
         if let Some(spawner) = &self.spawner
             && !self.schemas.values().any(|known| known.source == *source)
-            && spawner
-                .try_schema(serde_json::json!(bundle).to_string().as_bytes())
-                .is_ok_and(|exit| !exit.success())
         {
-            return Err(RegistryError::InvalidSchema(
-                "parsing it takes too much memory or time".into(),
-            ));
+            match spawner.try_schema(serde_json::json!(bundle).to_string().as_bytes()) {
+                Ok(exit) if exit.success() => {}
+                Ok(_) => {
+                    return Err(RegistryError::InvalidSchema(
+                        "parsing it takes too much memory or time".into(),
+                    ));
+                }
+                // The executable was removed since the start. The registry goes on without the trial.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => {
+                    tracing::warn!(%error, "cannot start the process that tries a schema");
+                    return Err(RegistryError::Internal);
+                }
+            }
         }
         Ok(bundle.parse()?)
     }

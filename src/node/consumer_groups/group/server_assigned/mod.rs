@@ -50,7 +50,7 @@ pub struct AssignedMember {
     pub client_id: String,
     pub client_host: String,
     pub subscription: Subscription,
-    /// What the member has offered in JoinGroup; `None` if it sends ConsumerGroupHeartbeat.
+    /// The assignment protocols from the member's JoinGroup request; `None` if it sends ConsumerGroupHeartbeat.
     pub classic_protocols: Option<Vec<AssignmentProtocol>>,
     pub target: Partitions,
     pub assigned: Partitions,

@@ -1,4 +1,4 @@
-//! What the members of a group subscribe to, and the topics that this stands for.
+//! The subscriptions of group members, and the topics that they match.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;

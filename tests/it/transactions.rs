@@ -274,7 +274,14 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
     assert_eq!(read_from(cluster, leader, partition).await, Ok(before));
     cluster.run(&format!("kill {killed}")).await;
     cluster.run("net heal").await;
-    assert!(others(killed).contains(&coordinator(cluster).await));
+    // The node that was cut off has not seen the kill, and may name the old coordinator for a moment.
+    until("another coordinator", async || {
+        let named = coordinator(cluster).await;
+        (named != killed)
+            .then_some(())
+            .ok_or(format!("{named} is named"))
+    })
+    .await;
     partition
 }
 

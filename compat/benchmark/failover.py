@@ -1,0 +1,113 @@
+"""How long producers with default settings wait when a leader fails."""
+
+import random
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from functools import partial
+
+from applications import command
+from matrix import MATRIX
+from production import until
+from registries import PROGRAMS
+
+from .subject import ROUNDS, client, election_ms, in_turns, running
+
+# For each line of its input, such a program writes the line to all three partitions, and prints it.
+CLIENTS = {"librdkafka": "echo.py", "Java": "Echo.java", "franz-go": "echo.go", "kafkajs": "echo.js"}
+# Seconds between two writes, so that the four clients leave CPU time to the cluster.
+WRITE_PAUSE = 0.01
+WRITES_AFTER_FAULT = 100
+
+
+def write_until(is_over, name, ask):
+    """Returns the time of each value's acks. It goes on after `is_over` is set, to notice a second stall."""
+    acked_at, left = {}, WRITES_AFTER_FAULT
+    while left:
+        time.sleep(WRITE_PAUSE)
+        left -= is_over.is_set()
+        ask(value := f"{name}-{len(acked_at)}")
+        acked_at[value] = time.monotonic()
+    return acked_at
+
+
+def longest_gap(times, since):
+    times = [since, *(at for at in times if at > since)]
+    return max(later - earlier for earlier, later in zip(times, times[1:], strict=False))
+
+
+def partitions(cluster, topic):
+    return cluster.run("topic", "describe", topic)["partitions"]
+
+
+def gaps_in_ms(cluster, inject):
+    """Injects a fault while all clients write. `inject` may return figures of its own."""
+    topic, is_over = f"failover-{random.getrandbits(32):x}", threading.Event()
+    cluster.run("topic", "create", topic, "--partitions", "3")
+    with ThreadPoolExecutor(len(CLIENTS)) as pool, ExitStack() as stack:
+        writers = {}
+        for name, source in CLIENTS.items():
+            ask = stack.enter_context(client(*command(PROGRAMS / source), cluster.bootstrap, topic))
+            ask("first")
+            writers[name] = pool.submit(write_until, is_over, name, ask)
+        # Clients have timers and rate limits of up to five seconds. The fault must not always meet the same phase.
+        time.sleep(random.uniform(5, 6))
+        began = time.monotonic()
+        gaps = inject(cluster, topic)
+        is_over.set()
+        acks = {name: writer.result() for name, writer in writers.items()}
+    cluster.run("heal")
+    cluster.run("up", "-d")
+    until("all replicas are in sync", lambda: all(len(one["isr"]) == 3 for one in partitions(cluster, topic)))
+    expected = {f"{partition}|{value}" for values in acks.values() for value in values for partition in range(3)}
+    missing = expected - set(cluster.read(topic))
+    assert not missing, f"acknowledged records are missing: {sorted(missing)[:10]}"
+    return gaps | {name: 1000 * longest_gap(acked_at.values(), began) for name, acked_at in acks.items()}
+
+
+def measure(subjects, figures, inject, rounds=ROUNDS):
+    used = [one for one in MATRIX if one.name in ("confluent-kafka", *CLIENTS)]
+    figures.notes = [f"Clients: {', '.join(f'{one.name} {one.versions[-1]}' for one in used)}."]
+    with running(subjects) as clusters:
+        for name in in_turns(clusters, rounds):
+            for row, gap in gaps_in_ms(clusters[name], inject).items():
+                figures.add(f"{row}: ms", name, gap)
+
+
+def victim(cluster, topic):
+    """A partition whose leader is not the controller, so that all rounds have the same kind of fault."""
+    controller = cluster.run("status")["leader"]
+    return next(one for one in partitions(cluster, topic) if f"node-{one['leader']}" != controller)
+
+
+def signal_leader(action, cluster, topic):
+    return {"election": election_ms(cluster, action, f"leader:{topic}/{victim(cluster, topic)['partition']}")}
+
+
+def isolate_leader(cluster, topic):
+    leader = str(victim(cluster, topic)["leader"])
+    cluster.run("net", "partition", leader, ",".join({*"123"} - {leader}))
+    return {}
+
+
+def killed(subjects, figures):
+    """Four producers with default settings each write a record to all three partitions, wait for the acks, and
+    pause for 10 ms. Then a leader that is not the controller gets SIGKILL. A client's figure is its longest time
+    without an ack, and `election` is what `chronik-dev kill` reports. The program for kafkajs sends again when that
+    client gives up. Kafka's figures follow from its `broker.session.timeout.ms` of 9 s, so it is not warmed up.
+    """
+    measure(subjects, figures, partial(signal_leader, "kill"))
+    figures.plotted = list(figures.rows)
+
+
+def isolated(subjects, figures):
+    """The same, but the leader is cut off from the other nodes. Clients still reach it."""
+    measure(subjects, figures, isolate_leader)
+
+
+def paused(subjects, figures):
+    """The same with SIGSTOP, measured once. The leader's connections stay open, so each client waits until its
+    own request times out, however soon there is a new leader.
+    """
+    measure(subjects, figures, partial(signal_leader, "pause"), rounds=1)

@@ -1,0 +1,81 @@
+"""Collects measurements, and writes them to a section of docs/performance.md as a table and a plot."""
+
+import inspect
+import os
+import re
+from datetime import date
+from html import escape
+from statistics import median
+
+from registries import HERE
+
+PAGE = HERE.parent / "docs/performance.md"
+COLORS = ["#0072b2", "#999999", "#e69f00", "#009e73"]
+# In pixels.
+LINE, BAR_START, LONGEST_BAR, WIDTH = 20, 120, 440, 660
+
+
+def number(value):
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def cell(values):
+    spread = f" ({number(min(values))} to {number(max(values))})" if len(values) > 1 else ""
+    return number(median(values)) + spread
+
+
+def bar(top, name, values, scale):
+    """The bar ends at the median, and the line spans all values."""
+    low, high = (BAR_START + scale * value for value in (min(values), max(values)))
+    return (
+        f'<rect x="{BAR_START}" y="{top}" width="{max(1, scale * median(values)):.0f}" height="14"/>'
+        f'<path d="M{low:.0f} {top + 7}H{high:.0f}" stroke="black"/>'
+        f'<text x="20" y="{top + 12}" fill="black">{escape(name)}</text>'
+        f'<text x="{high + 6:.0f}" y="{top + 12}" fill="black">{number(median(values))}</text>'
+    )
+
+
+class Figures:
+    def __init__(self):
+        self.rows = {}
+        self.notes = []
+        # The rows that the plot shows.
+        self.plotted = []
+
+    def add(self, row, column, value):
+        self.rows.setdefault(row, {}).setdefault(column, []).append(value)
+
+    def table(self):
+        first, *others = columns = list(next(iter(self.rows.values())))
+        head = ["", *columns, *(f"{first} / {other}" for other in others)]
+        lines = [head, ["---"] * len(head)]
+        for name, row in self.rows.items():
+            ratios = [number(median(row[first]) / median(row[other])) for other in others]
+            lines.append([name, *(cell(row[column]) for column in columns), *ratios])
+        return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+    def plot(self):
+        lines = []
+        for name in self.plotted:
+            row = self.rows[name]
+            lines.append(f'<text x="10" y="{LINE * len(lines) + 22}" font-weight="bold">{escape(name)}</text>')
+            scale = LONGEST_BAR / max(map(max, row.values()))
+            for place, (column, values) in enumerate(row.items()):
+                shapes = bar(LINE * len(lines) + 10, column, values, scale)
+                lines.append(f'<g fill="{COLORS[place % len(COLORS)]}">{shapes}</g>')
+        size = f'width="{WIDTH}" height="{LINE * (len(lines) + 1)}"'
+        head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">'
+        return "\n".join([head, f'<rect {size} fill="white"/>', *lines, "</svg>\n"])
+
+    def publish(self, title, text):
+        """Replaces the section with this title, or appends it."""
+        machine = f"Measured on {date.today()} on {len(os.sched_getaffinity(0))} cores."
+        parts = [f"## {title}", inspect.cleandoc(text), self.table(), " ".join([machine, *self.notes])]
+        print(*parts[2:], sep="\n")
+        if self.plotted:
+            picture = f"pictures/{title.lower().replace(' ', '-')}.svg"
+            (PAGE.parent / picture).write_text(self.plot())
+            parts.insert(2, f"![{title}]({picture})")
+        sections = {section.splitlines()[0]: section.strip() for section in re.split(r"\n(?=## )", PAGE.read_text())}
+        sections[parts[0]] = "\n\n".join(parts)
+        PAGE.write_text("\n\n".join(sections.values()) + "\n")

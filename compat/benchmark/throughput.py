@@ -1,0 +1,89 @@
+"""Records per second, and CPU time for each record."""
+
+import itertools
+from contextlib import ExitStack
+from statistics import median
+
+from engines import NEWEST
+from registries import INSTALLED, maven
+
+from .figures import Figures
+from .subject import Usage, client, in_turns, running
+
+# The command of Throughput.java, and the number of records.
+PRODUCERS = {
+    "producer, default settings": ("default", 100_000),
+    "producer, 256 KiB batches": ("large", 300_000),
+    "one record in flight": ("single", 2_000),
+}
+CONSUMER = "consumer"
+# One pass of the consumer takes less than a second.
+READ_PASSES = 4
+# A rate still rises if the median of the last rounds exceeds that of as many rounds before by this factor.
+RISE, LAST_ROUNDS = 1.05, 3
+MAX_WARM_UP_ROUNDS = 20
+TOPIC_NUMBERS = itertools.count()
+
+
+def rate_row(workload):
+    return f"{workload}: records/s"
+
+
+class Load:
+    """One cluster and its client."""
+
+    def __init__(self, name, cluster, ask):
+        self.name, self.cluster, self.ask = name, cluster, ask
+        self.usage = Usage(cluster)
+
+    def run_round(self, figures):
+        def record(workload, command, count, passes=1):
+            self.usage.wait_until_idle()
+            before, records = self.usage.cpu_seconds(), passes * count
+            seconds = sum(float(self.ask(command, topic, count)) for _ in range(passes))
+            figures.add(rate_row(workload), self.name, records / seconds)
+            figures.add(f"{workload}: CPU µs/record", self.name, (self.usage.cpu_seconds() - before) / records * 1e6)
+
+        for workload, (command, count) in PRODUCERS.items():
+            topic = f"load-{next(TOPIC_NUMBERS)}"
+            self.cluster.run("topic", "create", topic, "--partitions", "3")
+            record(workload, command, count)
+            if command == "large":
+                record(CONSUMER, "read", count, READ_PASSES)
+            else:
+                self.ask("read", topic, count)
+            self.cluster.run("topic", "delete", topic)
+        self.usage.wait_until_idle()
+
+    def warm_up(self):
+        """Returns a sentence for the page."""
+        figures = Figures()
+        for rounds in range(1, MAX_WARM_UP_ROUNDS + 1):
+            self.run_round(figures)
+            series = [figures.rows[rate_row(workload)][self.name] for workload in [*PRODUCERS, CONSUMER]]
+            if rounds >= 2 * LAST_ROUNDS and not any(map(is_rising, series)):
+                return f"Warm-up of `{self.name}`: {rounds} rounds."
+        return f"**The rates of `{self.name}` were still rising after {MAX_WARM_UP_ROUNDS} rounds.**"
+
+
+def is_rising(rates):
+    return median(rates[-LAST_ROUNDS:]) > RISE * median(rates[-2 * LAST_ROUNDS : -LAST_ROUNDS])
+
+
+def measure(subjects, figures):
+    """Three nodes, three partitions, records of 1 KiB, `acks=all`, and one long-lived Java client for each cluster.
+    All clusters have relays between their nodes. chronik-dev syncs before it acknowledges, and Kafka does not.
+    One record in flight has `linger.ms=0`. The consumer reads the large batches from the start, without a group.
+    Every record is read back. CPU time is that of the nodes and the relays. Kafka runs as `--engine kafka` starts
+    it, with a heap of 512 MiB and the parallel collector.
+    """
+    java = maven("kafka-clients")(INSTALLED / f"Java-{NEWEST}", NEWEST)("Throughput.java")
+    with running(subjects) as clusters, ExitStack() as stack:
+        loads = [
+            Load(name, cluster, stack.enter_context(client(*java, cluster.bootstrap)))
+            for name, cluster in clusters.items()
+        ]
+        figures.notes = [f"Client: Java {NEWEST}.", *(load.warm_up() for load in loads)]
+        for load in in_turns(loads):
+            load.run_round(figures)
+    figures.plotted = [rate_row(workload) for workload in [*PRODUCERS, CONSUMER]]

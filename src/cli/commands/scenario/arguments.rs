@@ -11,13 +11,18 @@ use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::output::outcome::Failure;
 use crate::client::producer::Acks;
 use crate::model::{Engine, closest_match, defaults, show_duration};
+use crate::ports::PlanPolicy;
 use crate::scenarios::catalog;
 use crate::scenarios::report::SkippedScenario;
-use crate::scenarios::runner::{RunPlan, Scenario};
+use crate::scenarios::runner::{RunPlan, Scenario, Target};
 use crate::supervisor::ClusterName;
 
 /// Value size in bytes for runs with small segments.
 const SMALL_SIZE: u32 = 16_384;
+/// A run keeps one core busy. Without a second one its delays grow, and they extend its time limits.
+const CORES_PER_JOB: usize = 2;
+/// All runs sync to the same disk.
+const MAX_DEFAULT_JOBS: usize = 4;
 const SEGMENTS: &str = "log.segment.bytes";
 /// The smallest segment size that a node accepts.
 const SMALL_SEGMENTS: &str = "1048576";
@@ -84,6 +89,9 @@ pub struct Args {
     #[arg(long, default_value_t = 1, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub runs: u32,
+    /// Number of runs at the same time, each on a new cluster [default: one for every two cores, at most 4; 1 with --runs]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64), conflicts_with_all = ["cluster", "bootstrap"])]
+    jobs: Option<u16>,
     /// Seed of all random choices [default: random]
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
@@ -177,6 +185,19 @@ impl Args {
     fn all(&self) -> impl Iterator<Item = Scenario> {
         let all = catalog::ALL.iter().copied();
         all.filter(|scenario| self.extended || !scenario.is_extended)
+    }
+
+    /// How many runs execute at the same time. Repeated runs measure a spread, so by default they do not share the machine.
+    pub fn jobs(&self, plan: &RunPlan) -> usize {
+        if !matches!(plan.target, Target::Fresh(_)) || plan.ports != PlanPolicy::Random {
+            return 1;
+        }
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        match self.jobs {
+            Some(jobs) => jobs.into(),
+            None if self.runs > 1 || !plan.engine.is_built_in() => 1,
+            None => (cores / CORES_PER_JOB).clamp(1, MAX_DEFAULT_JOBS),
+        }
     }
 
     /// How long the scenario `chaos` runs. Fails if `--for` is given and `scenarios` includes another scenario.

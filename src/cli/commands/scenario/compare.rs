@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::bar::ProgressLine;
-use super::drive::run_with_progress;
 use super::result_collector::failure_of;
+use super::run_thread::RunThread;
 use crate::cli::commands::bench;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::engine::{EngineArgs, EnginePaths};
@@ -30,6 +30,8 @@ const TIMES: [(&str, Metric); 4] = [
 ];
 /// The best run counts, because a JVM is slow until it has compiled its code.
 const BENCH_RUNS: usize = 5;
+const COLD_START: &str =
+    "This measures a cold start. A JVM becomes several times faster in its first minutes.";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -125,8 +127,9 @@ async fn measure(
             format!("{name}: {}", scenario.name),
             ProgressLine::new(printer),
         );
-        let (ran, interrupted) =
-            run_with_progress((&plan, scenario), &title, &mut bar, signals).await?;
+        let (ran, interrupted) = RunThread::start(plan.clone(), scenario)?
+            .finish(&title, &mut bar, signals)
+            .await?;
         if interrupted {
             return Err(Failure::interrupted());
         }
@@ -225,5 +228,5 @@ fn table(scenario: Scenario, results: &[EngineResult]) -> String {
     row("memory per node", &|result| {
         Some(format!("{} MB", result.memory_mb?))
     });
-    table.text()
+    format!("{}\n\n{COLD_START}", table.text())
 }

@@ -1,24 +1,20 @@
-//! Runs the selected scenarios one after the other and shows their progress. After Ctrl-C, the
-//! running scenario cleans up before the command ends.
+//! Runs the selected scenarios, some at the same time, and reports them in order. After Ctrl-C, the
+//! running scenarios clean up before the command ends.
 
+use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::pin::pin;
-
-use tokio::sync::watch;
 
 use super::arguments::{Args, SizeChoice};
 use super::bar::ProgressLine;
-use super::result_collector::{ResultCollector, result_line, timeline};
+use super::result_collector::{ResultCollector, timeline};
+use super::run_thread::RunThread;
 use crate::cli::output::advice::command;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::summary::header;
 use crate::scenarios::history::RecordingError;
-use crate::scenarios::runner::{
-    ArtifactTarget, CurrentRecorder, RunPlan, RunResult, Scenario, Target, run,
-};
+use crate::scenarios::runner::{ArtifactTarget, RunPlan, Scenario, Target};
 use crate::scenarios::{ScenarioError, catalog};
-use crate::supervisor::TerminationSignals;
 
 /// Runs the scenarios in order. Fails if a run cannot be completed, or a report cannot be written.
 pub async fn run_scenarios(
@@ -31,55 +27,40 @@ pub async fn run_scenarios(
 
     let mut results = ResultCollector::new(plan.seed, args.skipped(&plan));
     let mut bar = ProgressLine::new(printer);
-    'all: for scenario in scenarios {
-        let all_sizes = args.sizes(scenario);
-        let runs = all_sizes.len();
-        for (number, sizes) in all_sizes.into_iter().enumerate() {
+    let mut waiting = scenarios.into_iter().flat_map(|scenario| {
+        args.sizes(scenario)
+            .into_iter()
+            .enumerate()
+            .map(move |(number, sizes)| (scenario, number, sizes))
+    });
+    let (mut running, mut jobs) = (VecDeque::new(), args.jobs(&plan));
+    loop {
+        for (scenario, number, sizes) in waiting.by_ref().take(jobs.saturating_sub(running.len())) {
             let plan = sizes.apply(of_run(args, &plan, (scenario, number, sizes)));
-            let title = title(scenario, number, runs);
-            if number == 0 {
-                bar.print_above(&header(scenario.name, printer.stderr));
-            }
-            let (ran, interrupted) =
-                run_with_progress((&plan, scenario), &title, &mut bar, &mut signals).await?;
-            if scenario == catalog::chaos::SCENARIO {
-                bar.print_above(&timeline(&ran.report));
-            }
-            results.add(args, scenario, ran)?;
-            if interrupted {
-                results.record_interruption();
-                break 'all;
+            running.push_back((scenario, number, RunThread::start(plan, scenario)?));
+        }
+        let Some((scenario, number, thread)) = running.pop_front() else {
+            break;
+        };
+        if number == 0 {
+            bar.print_above(&header(scenario.name, printer.stderr));
+        }
+        let title = title(scenario, number, args.sizes(scenario).len());
+        let (ran, interrupted) = thread.finish(&title, &mut bar, &mut signals).await?;
+        if scenario == catalog::chaos::SCENARIO {
+            bar.print_above(&timeline(&ran.report));
+        }
+        results.add(args, scenario, ran)?;
+        if interrupted {
+            results.record_interruption();
+            jobs = 0;
+            for (.., thread) in &running {
+                thread.interrupt();
             }
         }
     }
     drop(bar);
     Ok(results.into_outcome(printer))
-}
-
-/// Runs one scenario, and shows its progress in `bar` under `title`. Returns the result, and whether a signal such as
-/// Ctrl-C interrupted the run. Fails if the run cannot be set up or recorded.
-pub async fn run_with_progress(
-    (plan, scenario): (&RunPlan, Scenario),
-    title: &str,
-    bar: &mut ProgressLine,
-    signals: &mut TerminationSignals,
-) -> Result<(RunResult, bool), Failure> {
-    bar.reset(title.to_owned());
-    let (stop, stopped) = watch::channel(false);
-    let current_recorder = CurrentRecorder::new(None);
-    let mut running = pin!(run(plan, scenario, stopped, &current_recorder));
-    let ran: RunResult = loop {
-        tokio::select! {
-            ran = &mut running => break ran.map_err(|error| to_failure(&plan.target, error))?,
-            () = signals.next() => drop(stop.send_replace(true)),
-            () = ProgressLine::tick() => {}
-        }
-        if let Some(recorder) = &*current_recorder.borrow() {
-            bar.show(&recorder.progress_snapshot());
-        }
-    };
-    bar.print_above(&result_line(title, &ran.report));
-    Ok((ran, *stop.borrow()))
 }
 
 fn title(scenario: Scenario, number: usize, runs: usize) -> String {

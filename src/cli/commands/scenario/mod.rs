@@ -5,6 +5,7 @@ mod bar;
 pub mod compare;
 mod drive;
 mod result_collector;
+mod run_thread;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,0 +1,87 @@
+//! A run of a scenario on a thread of its own, so that the checker of one run does not delay the clients of another.
+
+use std::thread::JoinHandle;
+
+use tokio::sync::{oneshot, watch};
+
+use super::bar::ProgressLine;
+use super::drive::to_failure;
+use super::result_collector::result_line;
+use crate::cli::context::runtime::block_on;
+use crate::cli::output::outcome::{Exit, Failure};
+use crate::scenarios::runner::{CurrentRecorder, RunPlan, RunResult, Scenario, run};
+use crate::supervisor::TerminationSignals;
+
+/// As much as a main thread has.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Dropping it interrupts the run, and blocks until the run has cleaned up.
+pub struct RunThread {
+    stop: watch::Sender<bool>,
+    recorder: CurrentRecorder,
+    result: oneshot::Receiver<Result<RunResult, Failure>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl RunThread {
+    /// Fails if no thread can be started.
+    pub fn start(plan: RunPlan, scenario: Scenario) -> Result<Self, Failure> {
+        let (stop, stopped) = watch::channel(false);
+        let (ended, result) = oneshot::channel();
+        let recorder = CurrentRecorder::new(None);
+        let shared = recorder.clone();
+        let thread = std::thread::Builder::new()
+            .stack_size(STACK_BYTES)
+            .spawn(move || {
+                let running = async {
+                    run(&plan, scenario, stopped, &shared)
+                        .await
+                        .map_err(|error| to_failure(&plan.target, error))
+                };
+                drop(ended.send(block_on(running)));
+            });
+        let thread = thread.map_err(|error| Failure::system("cannot start a thread", &error))?;
+        Ok(Self {
+            stop,
+            recorder,
+            result,
+            thread: Some(thread),
+        })
+    }
+
+    pub fn interrupt(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Shows the progress in `bar` under `title` until the run ends. Returns its result, and whether it was interrupted, as
+    /// by Ctrl-C. Fails if the run cannot be set up or recorded.
+    pub async fn finish(
+        mut self,
+        title: &str,
+        bar: &mut ProgressLine,
+        signals: &mut TerminationSignals,
+    ) -> Result<(RunResult, bool), Failure> {
+        bar.reset(title.to_owned());
+        let ended = loop {
+            tokio::select! {
+                ended = &mut self.result => break ended,
+                () = signals.next() => self.interrupt(),
+                () = ProgressLine::tick() => {}
+            }
+            if let Some(recorder) = &*self.recorder.borrow() {
+                bar.show(&recorder.progress_snapshot());
+            }
+        };
+        let ran =
+            ended.map_err(|_| Failure::new(Exit::Bug, "BUG", format!("{title} panicked")))??;
+        bar.print_above(&result_line(title, &ran.report));
+        Ok((ran, *self.stop.borrow()))
+    }
+}
+
+impl Drop for RunThread {
+    fn drop(&mut self) {
+        self.interrupt();
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}

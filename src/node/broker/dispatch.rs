@@ -147,13 +147,13 @@ impl RequestTask {
                 let limit = self.context.cluster.spec().settings.fetch_max_bytes();
                 body.max_bytes = body.max_bytes.min(limit as i32);
                 let (response, memory) = fetch::handle(&self.context, head.api_version, body).await;
-                self.respond(head, &ResponseKind::Fetch(response), memory)
+                self.respond(head, ResponseKind::Fetch(response), memory)
             }
             .boxed(),
             body => async move {
                 let client_id = client_id.unwrap_or_default();
                 match self.handle(head.api_version, &client_id, body).await {
-                    Some(response) => self.respond(head, &response, None),
+                    Some(response) => self.respond(head, response, None),
                     None => Reply::Close(format!("api key {} has no handler", head.api_key)),
                 }
             }
@@ -194,7 +194,7 @@ impl RequestTask {
 
     async fn finish_produce(self, head: RequestHead, started: PendingProduce) -> Reply {
         match started.finish(&self.context).await {
-            Ok(Some(response)) => self.respond(head, &ResponseKind::Produce(response), None),
+            Ok(Some(response)) => self.respond(head, ResponseKind::Produce(response), None),
             Ok(None) => {
                 self.done(head);
                 Reply::Nothing
@@ -269,20 +269,24 @@ impl RequestTask {
             ..head
         };
         let response = api_versions::unsupported_version();
-        self.respond(head, &ResponseKind::ApiVersions(response), None)
+        self.respond(head, ResponseKind::ApiVersions(response), None)
     }
 
     fn respond(
         &self,
         head: RequestHead,
-        response: &ResponseKind,
+        response: ResponseKind,
         memory: Option<MemoryPermit>,
     ) -> Reply {
-        match frame::encode_response(&head, response) {
-            Ok(bytes) => {
+        match frame::encode_response_parts(&head, response) {
+            Ok(parts) => {
+                let response = EncodedResponse::new(parts, memory);
                 self.done(head);
-                self.context.stats.bytes_out.add(bytes.len() as u64);
-                Reply::Response(EncodedResponse::new(bytes, memory))
+                self.context
+                    .stats
+                    .bytes_out
+                    .add(response.unsent_bytes() as u64);
+                Reply::Response(response)
             }
             Err(error) => {
                 let why = describe(&error);

@@ -8,22 +8,29 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::limits::MemoryPermit;
 
-/// Maximum number of responses per write. A higher number does not make writes cheaper.
+/// Maximum number of buffers per write. A higher number does not make writes cheaper.
 const SLICES: usize = 32;
 
 #[derive(Debug)]
 pub struct EncodedResponse {
-    /// The frame, including its length prefix.
-    bytes: Bytes,
+    /// The unsent parts of the frame, which begins with its length prefix.
+    parts: VecDeque<Bytes>,
     /// Memory reserved for the response; released when it is completely written.
     memory: Option<MemoryPermit>,
 }
 
 impl EncodedResponse {
-    /// Wraps a response frame, including its length prefix. `memory` is the memory reserved for the response, if any,
+    /// Wraps the parts of a frame, including its length prefix. `memory` is the memory reserved for the response, if any,
     /// and is released once the frame is sent.
-    pub fn new(bytes: Bytes, memory: Option<MemoryPermit>) -> Self {
-        Self { bytes, memory }
+    pub fn new(parts: Vec<Bytes>, memory: Option<MemoryPermit>) -> Self {
+        Self {
+            parts: parts.into(),
+            memory,
+        }
+    }
+
+    pub fn unsent_bytes(&self) -> usize {
+        self.parts.iter().map(Bytes::len).sum()
     }
 }
 
@@ -39,10 +46,10 @@ pub struct ResponseQueue {
 impl ResponseQueue {
     pub fn push(&mut self, response: EncodedResponse) {
         assert!(
-            !response.bytes.is_empty(),
+            response.unsent_bytes() > 0,
             "a response has at least a length prefix"
         );
-        self.bytes += response.bytes.len();
+        self.bytes += response.unsent_bytes();
         self.responses.push_back(response);
     }
 
@@ -76,12 +83,9 @@ impl ResponseQueue {
     }
 
     async fn write_some(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
-        let mut slices = [IoSlice::new(&[]); SLICES];
-        let used = self.responses.len().min(SLICES);
-        for (slice, response) in slices.iter_mut().zip(&self.responses) {
-            *slice = IoSlice::new(&response.bytes);
-        }
-        let written = writer.write_vectored(&slices[..used]).await?;
+        let parts = self.responses.iter().flat_map(|response| &response.parts);
+        let slices: Vec<_> = parts.take(SLICES).map(|part| IoSlice::new(part)).collect();
+        let written = writer.write_vectored(&slices).await?;
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
@@ -92,11 +96,14 @@ impl ResponseQueue {
     fn advance(&mut self, mut written: usize) {
         self.bytes -= written;
         while let Some(first) = self.responses.front_mut() {
-            if written < first.bytes.len() {
-                first.bytes.advance(written);
-                return;
+            while let Some(part) = first.parts.front_mut() {
+                if written < part.len() {
+                    part.advance(written);
+                    return;
+                }
+                written -= part.len();
+                first.parts.pop_front();
             }
-            written -= first.bytes.len();
             self.responses.pop_front();
         }
         assert!(written == 0, "no more is written than there was");
@@ -108,7 +115,7 @@ mod tests {
     use super::*;
 
     fn response(bytes: impl Into<Bytes>) -> EncodedResponse {
-        EncodedResponse::new(bytes.into(), None)
+        EncodedResponse::new(vec![bytes.into(), Bytes::new()], None)
     }
 
     #[test]
@@ -121,7 +128,7 @@ mod tests {
         assert_eq!(queue.unsent_bytes(), 5);
         queue.advance(4);
         assert_eq!(queue.responses.len(), 1);
-        assert_eq!(queue.responses[0].bytes, b"f".as_slice());
+        assert_eq!(queue.responses[0].parts[0], b"f".as_slice());
         queue.advance(1);
         assert!(queue.is_empty());
     }

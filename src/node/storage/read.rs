@@ -30,6 +30,9 @@ use crate::protocol::records::BatchHeader;
 
 /// Maximum number of index rows per read.
 const ROWS_AT_ONCE: u64 = 512;
+/// An entry is read and checked as a whole. One above this size is not read just to fill up a response, because the
+/// next fetch would read it again.
+const LARGE_ENTRY_BYTES: usize = 64 << 10;
 /// A read starts again if entries are removed meanwhile. After this many attempts it fails.
 const ATTEMPTS: usize = 16;
 /// Limits the reads of batches that run at once. Each loads whole entries, which may be far larger than the memory
@@ -237,13 +240,27 @@ impl Reader<'_> {
             }
             let mut next = self.index_of(from)?;
             while !selected.full
-                && let Some(chunk) = self.chunk(next..u64::MAX, selected.remaining_bytes())?
+                && let Some(chunk) =
+                    self.chunk(next..u64::MAX, with_read_ahead(selected.remaining_bytes()))?
             {
                 next += chunk.rows.len() as u64;
                 selected.add_batches(self.log.id, chunk)?;
+                let left = selected.remaining_bytes();
+                if !selected.full
+                    && left <= max_bytes / 2
+                    && self.is_larger(next, left.max(LARGE_ENTRY_BYTES))
+                {
+                    break;
+                }
             }
             Ok(selected.into_bytes())
         })
+    }
+
+    /// Whether the entry at `index` is known to have more than `bytes`.
+    fn is_larger(&self, index: u64, bytes: usize) -> bool {
+        self.rows(index..index + 1)
+            .is_ok_and(|rows| rows[0].length as usize > bytes)
     }
 
     /// The base offset of the first batch in `offsets` with a record since `timestamp`.
@@ -405,4 +422,10 @@ impl Reader<'_> {
         let timestamps = headers.iter().map(|header| header.max_timestamp);
         Ok(timestamps.max().unwrap_or(-1))
     }
+}
+
+/// Adds room for the entries that a response takes only in part. After a second read for them, all batches would have to
+/// be copied into one buffer.
+fn with_read_ahead(bytes: usize) -> usize {
+    bytes.saturating_add(LARGE_ENTRY_BYTES.min(bytes / 16))
 }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::disk::{Disk, DiskFile};
 use super::index_row::{IndexRow, ROW};
@@ -84,8 +84,10 @@ impl SegmentFileCache {
         count: u64,
     ) -> io::Result<Vec<IndexRow>> {
         let file = self.get(&format!("{directory}/{}", segment.index_file_name()))?;
-        let mut bytes = vec![0; count as usize * ROW];
-        file.read_at(&mut bytes, (first_index - segment.first) * ROW as u64)?;
+        let bytes = file.read_new(
+            count as usize * ROW,
+            (first_index - segment.first) * ROW as u64,
+        )?;
         let decode = |(first_index, bytes): (u64, &[u8])| {
             IndexRow::decode(group, bytes)
                 .filter(|row| row.at.index == first_index)
@@ -116,8 +118,7 @@ impl SegmentFileCache {
             let what = format!("{path}: row {index} points past the end of the segment");
             return Err(damaged(what));
         }
-        let mut bytes = BytesMut::zeroed(length as usize);
-        file.read_at(&mut bytes, first.position)?;
+        let bytes = file.read_new(length as usize, first.position)?;
         for row in rows {
             let from = row.position.checked_sub(first.position);
             let to = row.end_position().saturating_sub(first.position) as usize;
@@ -130,7 +131,7 @@ impl SegmentFileCache {
                 return Err(damaged(what));
             }
         }
-        Ok(bytes.freeze())
+        Ok(bytes.into())
     }
 
     fn open(&self) -> MutexGuard<'_, OpenFiles> {

@@ -13,6 +13,7 @@ mod head;
 mod length;
 mod request;
 mod response;
+mod response_parts;
 #[cfg(test)]
 mod tests;
 
@@ -20,3 +21,4 @@ pub use error::FrameError;
 pub use head::{RequestHead, is_transactional, peek};
 pub use request::{Request, decode_request, encode_request};
 pub use response::{decode_response, encode_response};
+pub use response_parts::encode_response_parts;

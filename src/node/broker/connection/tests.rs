@@ -117,7 +117,7 @@ impl Echo {
 }
 
 fn answer(body: &[u8]) -> Reply {
-    Reply::Response(EncodedResponse::new(framed(body).into(), None))
+    Reply::Response(EncodedResponse::new(vec![framed(body).into()], None))
 }
 
 fn framed(body: &[u8]) -> Vec<u8> {

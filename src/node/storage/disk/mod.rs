@@ -25,6 +25,8 @@ use std::sync::Arc;
 use nix::errno::Errno;
 use nix::libc::off_t;
 use nix::sys::uio::pwritev;
+use rustix::buffer::spare_capacity;
+use rustix::io::{pread, retry_on_intr};
 
 use capacity::Capacity;
 pub use capacity::SpaceLevel;
@@ -244,6 +246,25 @@ impl DiskFile {
             .faults
             .inject_before(DiskOperation::Read, &self.path)?;
         self.failed("read", self.file.read_exact_at(buffer, position))
+    }
+
+    /// Reads `length` bytes from byte `position` into new memory. Fails if the file ends earlier, or on an I/O error.
+    ///
+    /// The memory is not zeroed first: for that, the allocator would replace its pages with new ones.
+    pub fn read_new(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
+        self.disk
+            .faults
+            .inject_before(DiskOperation::Read, &self.path)?;
+        let mut bytes = Vec::with_capacity(length);
+        while bytes.len() < length {
+            let next = position + bytes.len() as u64;
+            let read = retry_on_intr(|| pread(&self.file, spare_capacity(&mut bytes), next));
+            if self.failed("read", read.map_err(io::Error::from))? == 0 {
+                return self.failed("read", Err(io::ErrorKind::UnexpectedEof.into()));
+            }
+        }
+        bytes.truncate(length);
+        Ok(bytes)
     }
 
     /// Writes all of `bytes` at byte `position`, without syncing. Fails on an I/O error, such as a full disk.

@@ -89,6 +89,17 @@ pub const PING_EVERY: Duration = Duration::from_millis(50);
 /// A peer counts as down after this time without a ping, or later on a busy machine. This is twenty
 /// times the p99.9 latency of a ping on a loaded machine.
 pub const DEAD_AFTER: Duration = Duration::from_millis(250);
+/// A node becomes idle after this time without an append, a request between nodes or a failure in its cluster.
+pub const IDLE_AFTER: Duration = Duration::from_secs(10);
+/// Interval of an idle node's pings. Their timeout is that of the busiest machine: three times [`DEAD_AFTER`].
+pub const IDLE_PING_EVERY: Duration = Duration::from_millis(500);
+/// An idle node looks at its partitions once in this many ticks. Kafka's log cleaner pauses for 15 s.
+pub const IDLE_PARTITION_TICKS: u64 = 5;
+/// A Metadata request waits this long for a sign of life from the leaders that it would name. A killed process
+/// resets its connections within a few milliseconds.
+pub const LEADER_PROBE_WAIT: Duration = Duration::from_millis(20);
+/// A Metadata request then waits this long for a running election. That is enough for a second candidate.
+pub const ELECTION_WAIT: Duration = Duration::from_millis(200);
 /// Metadata responses list a failed broker for this long, as with Kafka's `broker.session.timeout.ms`. If a group
 /// coordinator vanishes from them before librdkafka has found the next one, its transactions hang (librdkafka #5511).
 pub const FAILED_BROKER_LISTED_FOR: Duration = Duration::from_secs(9);

@@ -50,6 +50,7 @@ impl PeerHandler for PeerRequestRouter {
             | PeerMethod::Await
             | PeerMethod::Repair
             | PeerMethod::CanLead
+            | PeerMethod::Probe
             | PeerMethod::ForwardReadIndex
             | PeerMethod::ForwardBroker
             | PeerMethod::Quorum

@@ -184,15 +184,11 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
         log_ends,
         leaving: leaving.subscribe(),
         leader_lost: cluster.events.leader_lost.subscribe(),
+        ticks: cluster.context.partition_ticks.subscribe(),
     };
-    let gossip = cluster.context.gossip.clone();
+    let (gossip, groups) = (cluster.context.gossip.clone(), cluster.groups.clone());
     let delay = cluster.spec().settings.election_delay();
-    tasks.spawn(run_elections(
-        gossip,
-        cluster.groups.clone(),
-        triggers,
-        delay,
-    ));
+    tasks.spawn(run_elections(gossip, groups, triggers, delay));
     tasks.spawn(run_recovery(cluster.clone()));
     tasks.spawn(reconcile_replicas(cluster.clone()));
     tasks.spawn(run_node_maintenance(cluster.clone(), ticks, noop_term));
@@ -278,6 +274,7 @@ async fn connect(
             leaders,
             peers: links.peers(),
             ticks: ticks.subscribe(),
+            partition_ticks: watch::Sender::new(0),
             images: metadata.image.subscribe(),
             is_metadata_current: watch::Sender::new(false),
             settings: Arc::new(spec.settings.clone()),

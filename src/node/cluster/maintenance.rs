@@ -4,7 +4,7 @@
 //! node's leader announcements, and, on the metadata leader, replaces nodes that have not
 //! initialized their new Raft groups in time. When this node becomes the metadata leader, it
 //! announces that to all nodes. A peer that connects again receives all leader announcements of
-//! this node.
+//! this node. An idle node skips most of this work.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,22 +41,26 @@ pub async fn run_node_maintenance(
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let alive = tokio::select! {
-                    changed = status.changed() => changed.is_ok(),
-                    changed = noop_term.changed() => changed.is_ok(),
-                    changed = peers.changed() => changed.is_ok(),
-                    _ = tick.tick() => {
-                        ticks.send_modify(|count| *count += 1);
-                        cluster.context.gossip.announce_all();
-        cluster.context.gossip.forward_announcements();
-                        cluster.repeat_commit_indexes().await;
-                        if announcer.leads() {
-                            cluster.replace_initializers(&mut replacer);
-                        } else {
-                            replacer = InitializerReplacer::default();
-                        }
-                        true
+            changed = status.changed() => changed.is_ok(),
+            changed = noop_term.changed() => changed.is_ok(),
+            changed = peers.changed() => changed.is_ok(),
+            _ = tick.tick() => {
+                ticks.send_modify(|count| *count += 1);
+                let count = *ticks.borrow();
+                if cluster.is_partition_tick(count) {
+                    cluster.context.partition_ticks.send_replace(count);
+                    cluster.context.gossip.announce_all();
+                    cluster.context.gossip.forward_announcements();
+                    cluster.repeat_commit_indexes().await;
+                    if announcer.leads() {
+                        cluster.replace_initializers(&mut replacer);
+                    } else {
+                        replacer = InitializerReplacer::default();
                     }
-                };
+                }
+                true
+            }
+        };
         if !alive {
             return;
         }
@@ -67,6 +71,12 @@ pub async fn run_node_maintenance(
 }
 
 impl Cluster {
+    fn is_partition_tick(&self, count: u64) -> bool {
+        !self.links.is_idle()
+            || count.is_multiple_of(defaults::IDLE_PARTITION_TICKS)
+            || count.is_multiple_of(self.spec.settings.retention_check_ms().div_ceil(1000))
+    }
+
     /// Sends this node's leader announcements to each peer that has just connected, and the commit
     /// index of each group that this node leads. `updated` has the boot id of each peer that
     /// received them, so that a restarted peer, which has a new boot id, receives them again.

@@ -5,6 +5,7 @@
 
 mod alter_topics;
 mod changes;
+mod failover;
 mod forwarding;
 mod maintenance;
 mod metadata_contact;

@@ -31,10 +31,10 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 /// the replicas elect a leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Once per second, tries to hand the partitions that this node leads back to their preferred leaders. Runs until the
+/// At each partition tick, tries to hand the partitions that this node leads back to their preferred leaders. Runs until the
 /// node shuts down; `shutdown` signals that the shutdown has begun.
 pub async fn run_preferred_leaders(cluster: Cluster, shutdown: watch::Receiver<bool>) {
-    let mut ticks = cluster.context.ticks.clone();
+    let mut ticks = cluster.context.partition_ticks.subscribe();
     let mut returner = PartitionReturner {
         cluster,
         up_since: BTreeMap::new(),

@@ -56,6 +56,15 @@ impl PeerCall for ReportReplicas {
     type Response = NodeReplicas;
 }
 
+/// Asks whether a peer still runs.
+#[derive(Serialize, Deserialize)]
+pub struct Probe;
+
+impl PeerCall for Probe {
+    const METHOD: PeerMethod = PeerMethod::Probe;
+    type Response = ();
+}
+
 /// Asks whether a peer can take over partitions.
 #[derive(Serialize, Deserialize)]
 pub struct CanLead;
@@ -119,6 +128,7 @@ pub async fn handle_request(
             let ReportReplicas(groups) = decode(&payload)?;
             response::<ReportReplicas>(&cluster.answer_recovery(from, groups).await)
         }
+        PeerMethod::Probe => response::<Probe>(&()),
         PeerMethod::CanLead => response::<CanLead>(&can_lead(&cluster)),
         PeerMethod::ForwardReadIndex => {
             let index = cluster.forward_read_index().await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::coordinator::Coordinator;
-use super::limits;
+
 use crate::node::cluster::Cluster;
 use crate::node::coordinator::{self, HostedCoordinators, InternalTopic};
 
@@ -38,12 +38,11 @@ impl GroupCoordinators {
     /// loaded as soon as the replica becomes the leader. Periodically removes committed offsets that have expired or
     /// whose topic was deleted. Returns when the coordinators are closed.
     pub async fn run(&self) {
-        let mut ticks = tokio::time::interval(limits::CLEANUP_EVERY);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
+        ticks.mark_changed();
         let mut expired = Instant::now();
         let cleaning = async {
-            loop {
-                ticks.tick().await;
+            while ticks.changed().await.is_ok() {
                 self.purge_topics().await;
                 self.expire_offsets(&mut expired);
             }

@@ -32,8 +32,5 @@ pub const GROUP_METADATA: usize = 16 << 20;
 /// Maximum bytes of the members' metadata and assignments per partition of `__consumer_offsets`.
 pub const PARTITION_METADATA: usize = 64 << 20;
 
-/// How often to look for new partitions of `__consumer_offsets` and for deleted topics.
-pub const CLEANUP_EVERY: Duration = Duration::from_secs(1);
-
 const _: () = assert!(RECORD < GROUP_METADATA);
 const _: () = assert!(GROUP_METADATA < PARTITION_METADATA);

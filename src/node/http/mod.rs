@@ -50,6 +50,7 @@ fn router(sources: StatusSources) -> Router {
 }
 
 async fn ready(State(sources): State<StatusSources>) -> Response {
+    sources.cluster.links.record_use();
     let readiness = sources.ready.borrow().clone();
     let reason = match readiness.reason() {
         _ if *sources.leaving.borrow() => "leaving".to_owned(),
@@ -71,6 +72,7 @@ fn ready_text(cluster: &Cluster) -> String {
 }
 
 async fn status(State(sources): State<StatusSources>) -> Response {
+    sources.cluster.links.record_use();
     Json(sources.status()).into_response()
 }
 

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::future::OptionFuture;
 use tokio::sync::{mpsc, watch};
 
 use super::GossipSender;
@@ -36,8 +37,6 @@ const THROTTLE_PAUSE: Duration = Duration::from_millis(5);
 /// In a round the election task checks all groups. After a round that is shorter than this, the
 /// task does not pause.
 const SHORT_ROUND: Duration = Duration::from_micros(500);
-/// If no event arrives and no campaign is planned, the task checks all groups after this time.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Events that wake the election task, in addition to changes of peers, leaders and groups.
 pub struct ElectionTriggers {
@@ -46,6 +45,8 @@ pub struct ElectionTriggers {
     pub leaving: watch::Receiver<bool>,
     /// Changes when a group loses its leader.
     pub leader_lost: watch::Receiver<u64>,
+    /// Without another event, the task checks all groups at each of these ticks.
+    pub ticks: watch::Receiver<u64>,
 }
 
 /// Watches this node's Raft groups, and starts an election in each one that loses its leader. Runs until the node shuts
@@ -72,7 +73,8 @@ pub async fn run_elections(
     let mut next_round = earliest;
     loop {
         let wake = elections.campaigns.values().map(Campaign::wake_at).min();
-        let wake = wake.unwrap_or_else(|| Instant::now() + POLL_INTERVAL);
+        let wake =
+            OptionFuture::from(wake.map(|at| tokio::time::sleep_until(at.max(earliest).into())));
         let alive = tokio::select! {
             changed = elections.peers.changed() => changed.is_ok(),
             changed = leaders.changed() => changed.is_ok(),
@@ -83,7 +85,8 @@ pub async fn run_elections(
                 Some(ends) => { elections.receive(ends); true }
                 None => false,
             },
-            () = tokio::time::sleep_until(wake.max(earliest).into()) => true,
+            changed = triggers.ticks.changed() => changed.is_ok(),
+            Some(()) = wake => true,
         };
         if !alive {
             return;

@@ -146,6 +146,7 @@ impl Links {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, LinkError> {
+        self.record_use();
         let link = self.state.links.get(&peer_id);
         let link = link.ok_or(LinkError::Down(peer_id))?;
         let response = async {
@@ -164,6 +165,16 @@ impl Links {
         if let Some(stream) = link.and_then(PeerLink::control_stream) {
             stream.send_one_way(method, group, payload);
         }
+    }
+
+    /// Keeps the cluster from becoming idle, or ends that state. Each request to a peer does so too.
+    pub fn record_use(&self) {
+        self.state.record_use();
+    }
+
+    /// Whether no node was used and no peer has changed its state for `defaults::IDLE_AFTER`.
+    pub fn is_idle(&self) -> bool {
+        self.state.detector().is_idle()
     }
 
     /// Watches the failure detector's view of the peers, such as which are up.

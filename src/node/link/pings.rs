@@ -111,6 +111,9 @@ pub async fn receive(state: Arc<SharedLinks>, stream: TcpStream, permit: OwnedSe
             tracing::warn!(%peer, "malformed ping; closed the peer's ping connection");
             return;
         };
+        if ping.in_use {
+            state.stay_active(&mut state.detector());
+        }
         state.apply(peer, event(ping));
     }
 }

@@ -12,7 +12,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use prost::Message;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -21,7 +21,7 @@ use super::generated::Ping;
 use super::hello::{HelloError, LocalIdentity};
 use super::peer_link::PeerLink;
 use super::{pings, tuning};
-use crate::model::{BootId, NodeId, NodeSpec, defaults};
+use crate::model::{BootId, NodeId, NodeSpec};
 
 pub struct SharedLinks {
     pub identity: LocalIdentity,
@@ -38,6 +38,9 @@ pub struct SharedLinks {
     /// When a task last ran on the node's main threads.
     main_ran_at: Mutex<Instant>,
     last_rejection: Mutex<String>,
+    used_at: Mutex<Instant>,
+    /// Wakes the timer of the failure detector when the node stops being idle.
+    became_active: Notify,
 }
 
 /// Spawns tasks that end when `cancel` is cancelled. `Links::close` waits until all of them have
@@ -121,6 +124,8 @@ impl SharedLinks {
             leaving: AtomicBool::new(false),
             main_ran_at: Mutex::new(Instant::now()),
             last_rejection: Mutex::default(),
+            used_at: Mutex::new(Instant::now()),
+            became_active: Notify::new(),
         })
     }
 
@@ -136,7 +141,7 @@ impl SharedLinks {
         let mut detector = self.detector();
         let effects = detector.handle_event(peer, Instant::now(), event);
         if effects.publish {
-            self.publish(&detector);
+            self.publish(&mut detector);
         }
         if effects.ping {
             self.ping_all(&detector);
@@ -165,7 +170,7 @@ impl SharedLinks {
     /// Logs a warning if the timer fires late by [`tuning::NOTED_LATENESS`] or more.
     pub async fn watch_main_threads(&self) {
         loop {
-            let due = Instant::now() + defaults::PING_EVERY;
+            let due = Instant::now() + self.detector().ping_interval();
             tokio::time::sleep_until(due.into()).await;
             let late = due.elapsed();
             if late >= tuning::NOTED_LATENESS {
@@ -185,7 +190,8 @@ impl SharedLinks {
     pub async fn run_timer(&self) {
         loop {
             let next = self.wake().next;
-            tokio::time::sleep_until(next.into()).await;
+            let _due_or_active =
+                tokio::time::timeout_at(next.into(), self.became_active.notified()).await;
         }
     }
 
@@ -193,7 +199,7 @@ impl SharedLinks {
         let mut detector = self.detector();
         let wake = detector.on_tick(Instant::now());
         if wake.publish {
-            self.publish(&detector);
+            self.publish(&mut detector);
         }
         if wake.ping {
             self.ping_all(&detector);
@@ -206,7 +212,21 @@ impl SharedLinks {
         self.detector.lock().expect("the detector does not panic")
     }
 
-    fn publish(&self, detector: &Detector) {
+    /// Keeps this node from becoming idle, and through its pings all others.
+    pub fn record_use(&self) {
+        *self.used_at.lock().expect("no holder panics") = Instant::now();
+        self.stay_active(&mut self.detector());
+    }
+
+    /// Keeps only this node from becoming idle.
+    pub fn stay_active(&self, detector: &mut Detector) {
+        if detector.stay_active(Instant::now()) {
+            self.became_active.notify_one();
+        }
+    }
+
+    fn publish(&self, detector: &mut Detector) {
+        self.stay_active(detector);
         self.peers.send_if_modified(|table| {
             let new = detector.table();
             log_changes(table, &new);
@@ -226,7 +246,8 @@ impl SharedLinks {
             leaving: self.leaving.load(Ordering::Relaxed),
             ping_senders: self.and_self(detector.ping_senders()),
             reached: self.and_self(detector.reachable_peers()),
-            lateness_ms: detector.max_timer_delay().as_millis() as u64,
+            lateness_ms: detector.reported_delay().as_millis() as u64,
+            in_use: self.used_at.lock().expect("no holder panics").elapsed() < tuning::IN_USE_FOR,
         };
         self.ping.send_replace(Bytes::from(ping.encode_to_vec()));
     }

@@ -30,6 +30,8 @@ pub const NOTED_LATENESS: Duration = Duration::from_millis(100);
 pub const MAX_PING_BYTES: usize = 64 << 10;
 /// A node sends no pings after its main threads have been stuck for this long.
 pub const STUCK_AFTER: Duration = Duration::from_secs(2);
+/// Pings report for this long that their sender was used.
+pub const IN_USE_FOR: Duration = Duration::from_secs(1);
 /// A bulk connection without a call for this long is closed.
 pub const BULK_IDLE: Duration = Duration::from_secs(30);
 /// Limit for the concurrent requests of one connection. Further requests are rejected.

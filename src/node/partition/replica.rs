@@ -11,7 +11,7 @@ use super::applier::{AppliedState, SharedProducers};
 use super::compaction::{Compaction, CompactionThread};
 use super::proposer::{AppendPermission, Proposer};
 use crate::model::configs::TopicConfigs;
-use crate::model::{Bug, NodeId, Settings};
+use crate::model::{Bug, NodeId, Settings, defaults};
 use crate::node::leadership::{Announcer, GossipSender, LeaderTable};
 use crate::node::link::PeerTable;
 use crate::node::metadata::{MetadataImage, TopicImage};
@@ -20,7 +20,7 @@ use crate::node::storage::{RetentionLimits, encode_clock, encode_log_start};
 use crate::node::{now_ms, planted_bugs};
 
 /// Number of ticks (seconds) between two purges of entries that were compacted or deleted.
-const PURGE_TICKS: u64 = 5;
+const PURGE_TICKS: u64 = defaults::IDLE_PARTITION_TICKS;
 
 /// The parts of a node that its replicas use.
 #[derive(Clone)]
@@ -33,6 +33,8 @@ pub struct NodeContext {
     pub peers: watch::Receiver<PeerTable>,
     /// Increases by one every second.
     pub ticks: watch::Receiver<u64>,
+    /// The ticks for work that grows with the number of partitions. An idle node skips most of them.
+    pub partition_ticks: watch::Sender<u64>,
     pub images: watch::Receiver<Arc<MetadataImage>>,
     /// Whether `images` has caught up since this node started or last lost the metadata group. If not, it
     /// may lack a deletion or a loss of records, so replicas take no appends and coordinators do not load.
@@ -111,7 +113,7 @@ impl Replica {
     pub async fn run(mut self, mut proposer: Proposer) {
         let mut status = self.group.watch_status();
         let mut peers = self.context.peers.clone();
-        let mut ticks = self.context.ticks.clone();
+        let mut ticks = self.context.partition_ticks.subscribe();
         let mut is_metadata_current = self.context.is_metadata_current.subscribe();
         let mut noop_term = self.noop_term.clone();
         let mut progress = self.group.watch_progress();
@@ -260,7 +262,7 @@ impl Replica {
         replicas.filter(in_sync).collect()
     }
 
-    /// Runs every second. If this replica leads, updates the log end that it announces to the other
+    /// Runs at each partition tick. If this replica leads, updates the log end that it announces to the other
     /// nodes. Continues compaction, and expires producers and records when that is due.
     fn tick(&mut self, count: u64) {
         self.announcer.update_log_end();

@@ -97,6 +97,7 @@ impl SingleReplica {
             leaders,
             peers: links.peers(),
             ticks: ticks.subscribe(),
+            partition_ticks: watch::Sender::new(0),
             images: watch::Sender::default().subscribe(),
             is_metadata_current: watch::Sender::new(true),
             settings: Arc::new(spec.settings),

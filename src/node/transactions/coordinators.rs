@@ -9,7 +9,6 @@ use kafka_protocol::messages::{
     TransactionalId,
 };
 use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
 
 use super::api::{add_partitions, group_by_topic};
 use super::limits;
@@ -58,8 +57,8 @@ impl TransactionCoordinators {
     /// When a transaction ends, writes its commit or abort markers to its partitions (KIP-98). Failed marker writes are
     /// retried.
     pub async fn run(&self) {
-        let mut ticks = tokio::time::interval(limits::LOOK_EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
+        ticks.mark_changed();
         let ending = async {
             let mut tasks = JoinSet::new();
             loop {
@@ -71,7 +70,7 @@ impl TransactionCoordinators {
                     }
                 }
                 tokio::select! {
-                    _ = ticks.tick() => drop(self.hosted.all()),
+                    Ok(()) = ticks.changed() => drop(self.hosted.all()),
                     () = self.hosted.wait_for_change() => {}
                     Some(_) = tasks.join_next() => {}
                 }

@@ -13,5 +13,3 @@ pub const IDS: usize = 100_000;
 pub const MARKER_WAIT: Duration = Duration::from_secs(6);
 /// Pause before a failed write or marker is repeated.
 pub const RETRY: Duration = Duration::from_millis(100);
-/// How often to look for new partitions of `__transaction_state`.
-pub const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -71,8 +71,8 @@ impl TransactionCoordinators {
     /// Periodically aborts orphaned transactions on the partitions that this node leads. Does not return.
     pub(super) async fn abort_orphans(&self) {
         let mut retry = Retry::default();
-        loop {
-            tokio::time::sleep(limits::LOOK_EVERY).await;
+        let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
+        while ticks.changed().await.is_ok() {
             let result = self
                 .abort_without_marker()
                 .await

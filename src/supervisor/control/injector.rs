@@ -25,7 +25,7 @@ use crate::supervisor::api::{
     ProcessFault,
 };
 use crate::supervisor::probe::{
-    detached_broker_error, metadata_within, node_statuses, wait_until_ports_close,
+    detached_broker_error, end_idle_state, metadata_within, node_statuses, wait_until_ports_close,
 };
 
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
@@ -44,6 +44,16 @@ pub async fn inject(
     faults: Vec<Fault>,
     duration: Option<Duration>,
 ) -> Result<Vec<InjectedFault>, ControlError> {
+    // Nodes notice these faults only by missing pings.
+    let is_silent = |fault: &Fault| {
+        matches!(
+            fault,
+            Fault::Process(_, ProcessFault::Pause) | Fault::Link(_)
+        )
+    };
+    if context.engine.has(Capability::RaftGroups) && faults.iter().any(is_silent) {
+        end_idle_state(&context.current_status()).await;
+    }
     let (before, began) = (context.current_status(), Instant::now());
     let entries = context
         .ask(|answer| Event::Inject {

@@ -1,7 +1,7 @@
 //! Metadata (3): topics, partitions and their leaders, from local state. Creates missing topics if
 //! the client and the cluster allow it.
 //!
-//! The handler waits only if it creates a topic, for at most a second. A partition without a leader
+//! The handler waits for at most a second if it creates a topic, and briefly during a failover. A partition without a leader
 //! is reported with its last known leader epoch: clients get stuck if the epoch of a partition
 //! decreases, or if one epoch has two leaders (KIP-320).
 
@@ -17,7 +17,7 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use super::checks::{check_new_name, cluster_operations, topic_operations};
 use super::view::{ClusterView, broker_id};
 use super::{HandlerContext, text};
-use crate::model::{TopicId, defaults};
+use crate::model::{GroupId, TopicId, defaults};
 use crate::node::cluster::{ApiError, CreateMode, NewTopic};
 use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::node::planted_bugs;
@@ -46,7 +46,26 @@ pub async fn handle(
         names if names.is_empty() => Created::new(),
         names => create(cx, names).await,
     };
+    cx.cluster
+        .wait_for_failover(&named_partitions(&cx.cluster.image(), request))
+        .await;
     respond(&ClusterView::of(&cx.cluster), version, request, &created)
+}
+
+/// Empty for a request for all topics. Tools poll with that, and want to see a partition without a leader.
+fn named_partitions(image: &MetadataImage, request: &MetadataRequest) -> Vec<GroupId> {
+    let topics =
+        request
+            .topics
+            .iter()
+            .flatten()
+            .filter_map(|requested| match requested_name(requested) {
+                Some(name) => image.topic(name),
+                None => image.topic_by_id(TopicId(requested.topic_id)),
+            });
+    topics
+        .flat_map(|topic| (0..topic.partitions.len() as u32).map(|index| topic.group(index)))
+        .collect()
 }
 
 fn to_create(cx: &HandlerContext, request: &MetadataRequest) -> BTreeSet<String> {

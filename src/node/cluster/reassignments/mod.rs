@@ -164,7 +164,7 @@ fn is_settled(partition: &PartitionImage, members: &Members) -> bool {
 pub async fn run_reassignments(cluster: Cluster) {
     let moving = Arc::new(Mutex::new(HashSet::new()));
     let (mut images, mut leaders) = (cluster.watch_image(), cluster.watch_leaders());
-    let mut ticks = cluster.context.ticks.clone();
+    let mut ticks = cluster.context.partition_ticks.subscribe();
     let mut is_tick = false;
     loop {
         let image = Arc::clone(&images.borrow_and_update());

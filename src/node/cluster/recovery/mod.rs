@@ -103,6 +103,7 @@ fn may_be_elected(group: &RaftGroup) -> bool {
 pub async fn run_recovery(cluster: Cluster) {
     let mut peers = cluster.context.peers.clone();
     let mut groups = cluster.groups.watch();
+    let mut ticks = cluster.context.partition_ticks.subscribe();
     let mut recoverer = Recoverer {
         accept_loss: cluster.spec.data_dir.join(ACCEPT_LOSS),
         cluster,
@@ -116,10 +117,12 @@ pub async fn run_recovery(cluster: Cluster) {
         let table = peers.borrow_and_update().clone();
         groups.mark_unchanged();
         let pause = recoverer.pass(&table).await;
+        let is_idle = recoverer.cluster.links.is_idle() && pause == defaults::TICK_EVERY;
         let alive = tokio::select! {
             changed = peers.changed() => changed.is_ok(),
             changed = groups.changed() => changed.is_ok(),
-            () = tokio::time::sleep(pause) => true,
+            changed = ticks.changed(), if is_idle => changed.is_ok(),
+            () = tokio::time::sleep(pause), if !is_idle => true,
         };
         if !alive {
             return;

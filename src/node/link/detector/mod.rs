@@ -14,6 +14,8 @@
 //! unread.
 //!
 //! A HELLO or a ping marks a peer as up again.
+//!
+//! An idle node pings less often, and reports the longest delay that counts. So both ends of a link wait longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -24,11 +26,6 @@ pub use peer_table::{PeerState, PeerTable};
 
 /// A timer delay of up to this is normal and does not extend the ping timeouts.
 const TIMER_GRAIN: Duration = Duration::from_millis(10);
-
-/// If a ping arrives, this node sends its own pings at once if they are due within this time. So
-/// all nodes on one machine ping at the same time, which wakes its CPU once per interval instead of
-/// once per node.
-const IN_STEP: Duration = Duration::from_millis(25);
 
 /// The ping timeout is at least this many times the longest recent delay of a timer.
 const LATENESS_FACTOR: u32 = 3;
@@ -92,6 +89,9 @@ pub struct Detector {
     ping_at: Instant,
     next_wake: Instant,
     lateness: WorstLateness,
+    idle_at: Instant,
+    /// Changes only with a tick or a use, so that each ping announces the interval that follows it.
+    is_idle: bool,
 }
 
 /// The longest delays of this node's timer in the current and the previous period.
@@ -157,6 +157,8 @@ impl Detector {
             peers,
             ping_at: now,
             next_wake: now,
+            idle_at: now + defaults::IDLE_AFTER,
+            is_idle: false,
             lateness: WorstLateness {
                 period_ends: now + LATENESS_PERIOD,
                 current: Duration::ZERO,
@@ -201,7 +203,7 @@ impl Detector {
 
     /// Updates the state of peer `id` with `event`, and returns what the caller must do next. Ignores unknown peers.
     pub fn handle_event(&mut self, id: NodeId, now: Instant, event: PeerEvent) -> PeerEventEffects {
-        let own_lateness = self.max_timer_delay();
+        let own_lateness = self.reported_delay();
         let Some(peer) = self.peers.get_mut(&id) else {
             return PeerEventEffects::default();
         };
@@ -213,9 +215,10 @@ impl Detector {
         let mut effects = peer.on(now, event);
         effects.ping |=
             peer.is_receiving() != was_receiving || peer.receives_from(self.me) != was_reached;
-        effects.ping |= is_ping && now + IN_STEP >= self.ping_at;
+        // Nodes ping at the same time, which wakes the CPU once per interval instead of once per node.
+        effects.ping |= is_ping && now + self.ping_interval() / 2 >= self.ping_at;
         if effects.ping {
-            self.ping_at = now + defaults::PING_EVERY;
+            self.ping_at = now + self.ping_interval();
         }
         effects
     }
@@ -226,6 +229,7 @@ impl Detector {
     pub fn on_tick(&mut self, now: Instant) -> TimerEffects {
         let late = now.saturating_duration_since(self.next_wake);
         self.lateness.add(now, late);
+        self.is_idle = now >= self.idle_at;
         if late > TIMER_GRAIN {
             for peer in self.peers.values_mut() {
                 peer.extend_deadline(now, late);
@@ -237,7 +241,7 @@ impl Detector {
         }
         let ping_due = now >= self.ping_at;
         if ping_due {
-            self.ping_at = now.max(self.ping_at) + defaults::PING_EVERY;
+            self.ping_at = now.max(self.ping_at) + self.ping_interval();
         }
         let alive = self.peers.values().filter(|peer| peer.is_alive());
         let deadline = alive.map(|peer| peer.deadline).min();
@@ -454,6 +458,7 @@ impl PeerEventEffects {
     }
 }
 
+mod idle;
 mod peer_table;
 #[cfg(test)]
 mod tests;

@@ -248,6 +248,7 @@ impl RaftGroup {
         data: Bytes,
         term: u64,
     ) -> Result<impl Future<Output = Result<AppliedEntry, WriteError>> + use<>, WriteError> {
+        self.links.record_use();
         let (responder, waiting) = ProgressResponder::complete_only();
         let sent = self
             .raft

@@ -1,0 +1,79 @@
+//! Holds a Metadata response back while a leader is being replaced.
+//!
+//! A client asks for Metadata a millisecond after it has lost its connection to a leader. If the response names the
+//! dead leader or none, librdkafka asks again only a second later.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use super::Cluster;
+use super::requests::Probe;
+use crate::model::{GroupId, NodeId, Voters, defaults};
+use crate::node::link::PeerState;
+use crate::node::raft::ReplicaNodes;
+
+/// If a leader's last ping is older than this and it has no successor, a short wait will not bring one.
+const RECENT_FAILURE: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Returns when none of `partitions` is about to get a new leader after a failure. Takes one round trip in a healthy
+    /// cluster, and at most [`defaults::LEADER_PROBE_WAIT`] plus [`defaults::ELECTION_WAIT`].
+    pub async fn wait_for_failover(&self, partitions: &[GroupId]) {
+        if !self.spec.settings.election_delay().is_zero() {
+            return;
+        }
+        self.probe_leaders(partitions).await;
+        let (mut peers, mut leaders) = (self.links.peers(), self.watch_leaders());
+        let elected = async {
+            for partition in partitions {
+                while self.is_failing_over(*partition) {
+                    tokio::select! {
+                        Ok(()) = peers.changed() => {}
+                        Ok(()) = leaders.changed() => {}
+                        else => return,
+                    }
+                }
+            }
+        };
+        let _elected_or_late = tokio::time::timeout(defaults::ELECTION_WAIT, elected).await;
+    }
+
+    /// The client may have noticed a kill before this node. The probe of a killed leader ends with the loss of its
+    /// connection, which the peer table then shows.
+    async fn probe_leaders(&self, partitions: &[GroupId]) {
+        let leaders = partitions
+            .iter()
+            .filter_map(|partition| self.leadership(*partition).leader);
+        let peers: BTreeSet<NodeId> = leaders.filter(|leader| *leader != self.spec.node).collect();
+        join_all(
+            peers
+                .into_iter()
+                .map(|peer| self.links.ask(peer, &Probe, defaults::LEADER_PROBE_WAIT)),
+        )
+        .await;
+    }
+
+    /// Whether the leader has just failed, and enough voters are left to elect another one.
+    fn is_failing_over(&self, partition: GroupId) -> bool {
+        let Some(leader) = self.leaders().get(partition).and_then(|info| info.leader) else {
+            return false;
+        };
+        let image = self.image();
+        let peers = self.context.peers.borrow();
+        peers.peers.get(&leader).is_some_and(has_just_failed)
+            && image.partition(partition).is_some_and(|partition| {
+                let voters: Vec<NodeId> = ReplicaNodes::from(partition).all().collect();
+                Voters::uniform(&voters)
+                    .have_majority(|voter| voter != leader && peers.reaches(self.spec.node, voter))
+            })
+    }
+}
+
+fn has_just_failed(peer: &PeerState) -> bool {
+    (peer.alive && !peer.linked)
+        || peer
+            .failed_at
+            .is_some_and(|at| at.elapsed() < RECENT_FAILURE)
+}

@@ -1,0 +1,41 @@
+//! The pace of the pings, which is slower while the cluster is not used.
+
+use std::time::{Duration, Instant};
+
+use super::Detector;
+use crate::model::defaults;
+
+impl Detector {
+    /// Postpones the idle state by [`defaults::IDLE_AFTER`]. Returns true if the node was idle: [`Self::on_tick`] is
+    /// then due at once.
+    pub fn stay_active(&mut self, now: Instant) -> bool {
+        self.idle_at = now + defaults::IDLE_AFTER;
+        if self.is_idle {
+            self.ping_at = now;
+            // A tick that is already overdue must still extend the deadlines.
+            self.next_wake = self.next_wake.min(now);
+        }
+        std::mem::take(&mut self.is_idle)
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.is_idle
+    }
+
+    pub fn ping_interval(&self) -> Duration {
+        if self.is_idle {
+            defaults::IDLE_PING_EVERY
+        } else {
+            defaults::PING_EVERY
+        }
+    }
+
+    /// The timer delay that this node's pings report. Both ends of a link compute the ping timeout from it.
+    pub fn reported_delay(&self) -> Duration {
+        if self.is_idle {
+            defaults::DEAD_AFTER
+        } else {
+            self.max_timer_delay()
+        }
+    }
+}

@@ -5,8 +5,11 @@
 
 use std::time::Instant;
 
+use chronik_dev::client::admin::Admin;
 use chronik_dev::model::{NodeId, defaults};
 use chronik_dev::scenarios::workload::LoadProfile;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde::Deserialize;
 
 use crate::produce;
@@ -270,4 +273,36 @@ async fn a_killed_broker_stays_in_metadata_responses_for_a_grace_period() {
     let stopped = Instant::now();
     until("the stopped broker is no longer listed", lists_two).await;
     assert!(stopped.elapsed() < defaults::FAILED_BROKER_LISTED_FOR / 2);
+}
+
+/// The node waits only briefly, so on a busy machine an attempt can miss the election. Without the wait, all do.
+#[tokio::test]
+async fn the_first_metadata_response_after_a_kill_names_the_new_leader() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic("orders", 1).await;
+    for _ in 0..KILLS {
+        let killed = cluster.leader("orders", 0).await;
+        let pid = cluster.node(killed).await.pid.unwrap();
+        let admin = Admin::connect(cluster.kafka(others(killed)[0]), SOON)
+            .await
+            .unwrap();
+        kill(Pid::from_raw(pid as i32), Signal::SIGKILL).unwrap();
+        let view = admin.metadata(Some(&["orders"])).await.unwrap();
+        if view.topics[0].partitions[0]
+            .leader
+            .is_some_and(|leader| leader != killed)
+        {
+            return;
+        }
+        until("the process is reaped", async || {
+            cluster
+                .node(killed)
+                .await
+                .pid
+                .map_or(Ok(()), |pid| Err(format!("{pid} runs")))
+        })
+        .await;
+        start(&cluster, killed).await;
+    }
+    panic!("each first response named the dead leader or none");
 }

@@ -179,6 +179,22 @@ fn ctrl_c_during_a_scenario_removes_the_cluster_and_exits_with_code_130() {
     assert_eq!(temporary(&user), [""; 0]);
 }
 
+#[test]
+fn ctrl_c_ends_all_runs_that_execute_at_the_same_time_and_starts_no_further_one() {
+    let user = User::new();
+    let mut running = user.spawn(&["scenario", "pause-leader", "--runs=3", "--jobs=2", "--json"]);
+    assert!(running.stderr.any(|line| line.unwrap().contains("paused")));
+    assert_eq!(user.data(&["ls"]).as_array().unwrap().len(), 2);
+    running.signal(Signal::SIGINT);
+    let rest: String = running.stderr.by_ref().map(Result::unwrap).collect();
+    assert!(
+        rest.contains("INTERRUPTED pause-leader 2/3") && !rest.contains("pause-leader 3/3"),
+        "{rest}"
+    );
+    assert_eq!(running.child.wait().unwrap().code(), Some(130));
+    assert_eq!(temporary(&user), [""; 0]);
+}
+
 /// Kills `scenario NAME` with SIGKILL once it has printed `step`, while a fault is active.
 ///
 /// All its processes must exit within a second, also paused and isolated ones. The next command

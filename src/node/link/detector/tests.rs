@@ -365,6 +365,23 @@ fn an_incoming_ping_makes_the_failure_detector_send_the_next_ping_early() {
 }
 
 #[test]
+fn an_idle_node_pings_slowly_and_waits_longer_until_it_is_used_again() {
+    let mut bench = Bench::linked();
+    bench.run(defaults::IDLE_AFTER.as_millis() as u64);
+    assert_eq!(
+        bench.detector.ping_at,
+        bench.now + defaults::IDLE_PING_EVERY
+    );
+    bench.ping(&[2, 3]);
+    assert!(!bench.run(749));
+    assert!(bench.run(1) && !bench.state().alive);
+    assert!(bench.detector.stay_active(bench.now));
+    assert!(bench.detector.on_tick(bench.now).ping);
+    bench.ping(&[2, 3]);
+    assert!(bench.run(250) && !bench.state().alive);
+}
+
+#[test]
 fn a_ping_from_one_peer_does_not_prevent_a_silent_peer_from_being_marked_down() {
     let mut bench = Bench::linked();
     bench.run(200);

@@ -400,3 +400,22 @@ fn storage_statistics_count_the_writes_syncs_and_records_of_the_write_ahead_log(
     assert_eq!(stats.syncs.iter().sum::<u64>(), 2);
     assert_eq!(stats.records, 13, "twelve entries and the log itself");
 }
+
+#[test]
+fn a_read_takes_part_of_a_large_entry_only_while_it_is_less_than_half_full() {
+    let dir = ram_dir();
+    let storage = open(dir.path());
+    let one = batch(1, 1000, 40 << 10);
+    let entry = |index| LogEntry {
+        at: at(1, index),
+        payload: Payload::Data(one.repeat(3).into()),
+    };
+    append(&records(&storage, 1), (0..3).map(entry).collect());
+    storage.close().unwrap();
+    let log = records(&open(dir.path()), 1);
+    let batches_read =
+        |from, limit| log.read_batches(from, 9, limit * one.len()).unwrap().len() / one.len();
+    assert_eq!(batches_read(0, 4), 3);
+    assert_eq!(batches_read(2, 3), 3);
+    assert_eq!(batches_read(0, 6), 6);
+}

@@ -198,3 +198,23 @@ async fn a_schema_that_exhausts_its_parser_is_refused_and_the_registry_goes_on()
     );
     registry.register("a", &with_patterns(1)).await.unwrap();
 }
+
+#[tokio::test]
+async fn the_registry_skips_the_trial_of_a_schema_only_if_the_executable_is_gone() {
+    let user = User::new();
+    user.script(&format!(
+        "cp \"$(command -v chronik-dev)\" copy && ./copy up -d --schema-registry --port-base {}",
+        base()
+    ));
+    let ports = user.data(&["status"])["nodes"][0]["ports"].take();
+    let registry = RegistryClient::of(&[serde_json::from_value(ports).unwrap()]).unwrap();
+    let schema = SchemaSource {
+        schema_type: Format::Json,
+        schema: "{}".to_owned(),
+        references: Vec::new(),
+    };
+    user.script("chmod a-x copy");
+    registry.register("a", &schema).await.unwrap_err();
+    user.script("rm copy");
+    registry.register("a", &schema).await.unwrap();
+}

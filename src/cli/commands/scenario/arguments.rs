@@ -19,9 +19,7 @@ use crate::supervisor::ClusterName;
 
 /// Value size in bytes for runs with small segments.
 const SMALL_SIZE: u32 = 16_384;
-/// A run keeps one core busy. Without a second one its delays grow, and they extend its time limits.
-const CORES_PER_JOB: usize = 2;
-/// All runs sync to the same disk.
+/// A run keeps one core busy, and all runs sync to the same disk.
 const MAX_DEFAULT_JOBS: usize = 4;
 const SEGMENTS: &str = "log.segment.bytes";
 /// The smallest segment size that a node accepts.
@@ -89,7 +87,7 @@ pub struct Args {
     #[arg(long, default_value_t = 1, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub runs: u32,
-    /// Number of runs at the same time, each on a new cluster [default: one for every two cores, at most 4; 1 with --runs]
+    /// Number of runs at the same time, each on a new cluster [default: one for each core, at most 4; 1 with --runs]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64), conflicts_with_all = ["cluster", "bootstrap"])]
     jobs: Option<u16>,
     /// Seed of all random choices [default: random]
@@ -196,7 +194,7 @@ impl Args {
         match self.jobs {
             Some(jobs) => jobs.into(),
             None if self.runs > 1 || !plan.engine.is_built_in() => 1,
-            None => (cores / CORES_PER_JOB).clamp(1, MAX_DEFAULT_JOBS),
+            None => cores.min(MAX_DEFAULT_JOBS),
         }
     }
 

@@ -27,6 +27,9 @@ const CHECKPOINT_AFTER: Duration = Duration::from_secs(5);
 /// segments. Without the delay, the flusher would wake up for single records and take CPU time from
 /// threads that clients wait for.
 const FLUSH_DELAY: Duration = Duration::from_millis(5);
+/// While batches keep arriving, the delay is repeated up to this many times, or until they have [`FLUSH_BYTES`].
+const MAX_FLUSH_DELAYS: usize = 10;
+const FLUSH_BYTES: u64 = 1 << 20;
 /// Bytes of payload that stay in memory after they were written, so that followers and consumers
 /// that keep up never read from a file.
 const CACHED_BYTES: usize = 4 << 20;
@@ -149,8 +152,8 @@ impl Flusher {
         loop {
             match self.next(stored) {
                 Ok(first) => {
-                    self.gather();
-                    self.flush_with(first, stored)?;
+                    let ops = self.gather(first, stored)?;
+                    self.flush_all(ops)?;
                 }
                 Err(RecvTimeoutError::Timeout) => self.checkpoint()?,
                 Err(RecvTimeoutError::Disconnected) => break,
@@ -173,38 +176,54 @@ impl Flusher {
     }
 
     /// Waits for more batches, but not if many bytes are queued or the storage is being closed.
-    fn gather(&self) {
+    fn delay(&self) {
         let queue = &self.shared.queue;
         if queue.has_capacity() && !queue.is_closing() {
             std::thread::park_timeout(FLUSH_DELAY);
         }
     }
 
-    /// Writes a batch and all batches queued after it, up to the next checkpoint. Their entries are
-    /// written together for each log, because a small write costs almost as much as a large one.
-    fn flush_with(&mut self, first: SyncedBatch, stored: &Receiver<SyncedBatch>) -> io::Result<()> {
-        let (mut next, mut ops, mut bytes) = (Some(first), Vec::new(), 0);
-        while let Some(synced) = next.take() {
-            let batch = BatchId {
-                seq: synced.wal_position.seq,
-                unsynced: synced.unsynced,
-            };
-            bytes += synced.ops.iter().map(WriteOp::size_bytes).sum::<u64>();
-            ops.extend(synced.ops.into_iter().map(|op| (op, batch)));
-            self.wal_position = synced.wal_position;
-            if self.dirty_bytes + bytes < self.checkpoint_bytes {
-                next = stored.try_recv().ok();
+    /// Returns the operations of `first` and of the batches that follow soon, up to the next checkpoint. The last synced
+    /// batch is noted after each delay, so a long wait does not hide damage from recovery.
+    fn gather(
+        &mut self,
+        first: SyncedBatch,
+        stored: &Receiver<SyncedBatch>,
+    ) -> io::Result<Vec<(WriteOp, BatchId)>> {
+        let (mut first, mut ops) = (Some(first), Vec::new());
+        let enough = self.checkpoint_bytes.min(self.dirty_bytes + FLUSH_BYTES);
+        for _ in 0..MAX_FLUSH_DELAYS {
+            self.delay();
+            let mut last = None;
+            for synced in first.take().into_iter().chain(stored.try_iter()) {
+                let batch = *last.insert(BatchId {
+                    seq: synced.wal_position.seq,
+                    unsynced: synced.unsynced,
+                });
+                self.dirty_bytes += synced.ops.iter().map(WriteOp::size_bytes).sum::<u64>();
+                self.wal_position = synced.wal_position;
+                ops.extend(synced.ops.into_iter().map(|op| (op, batch)));
+                if self.dirty_bytes >= self.checkpoint_bytes {
+                    break;
+                }
+            }
+            let Some(last) = last else { break };
+            self.segment_writer.note_synced(last)?;
+            if self.dirty_bytes >= enough {
+                break;
             }
         }
+        Ok(ops)
+    }
+
+    /// Writes the entries together for each log, because a small write costs almost as much as a large one.
+    fn flush_all(&mut self, mut ops: Vec<(WriteOp, BatchId)>) -> io::Result<()> {
         // The sort is stable, so the records of each log stay in order.
         ops.sort_by_key(|(op, _)| op.group.id);
         for of_group in ops.chunk_by(|(one, _), (other, _)| one.group.id == other.group.id) {
             self.flush(of_group)?;
         }
-        if let Some((_, last)) = ops.iter().max_by_key(|(_, batch)| batch.seq) {
-            self.segment_writer.note_synced(*last)?;
-        }
-        self.dirty_bytes += bytes;
+        let bytes = ops.iter().map(|(op, _)| op.size_bytes()).sum();
         self.dirty_since.get_or_insert_with(Instant::now);
         self.shared.queue.release(bytes);
         self.shared.disk.capacity.record_write(bytes);

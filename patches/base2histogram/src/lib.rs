@@ -2,24 +2,25 @@
 //!
 //! The published crate of this name builds tables for sixteen bucket widths when the first
 //! histogram is created. This takes time and 25 MB of memory in each node process, for statistics
-//! that only openraft uses. This crate needs half a kilobyte per histogram. It has only the
+//! that only openraft uses. This crate needs at most half a kilobyte per histogram. It has only the
 //! functions that openraft calls. It can be removed when the published crate builds its tables on demand.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// One bucket for zero and one for each bit length of a `u64`.
-const BUCKETS: usize = 65;
-
 /// Counts values by their bit length. `T` is the slot metadata of the published crate, unused here.
 pub struct Histogram<T = ()> {
-    counts: Box<[u64; BUCKETS]>,
+    /// Ends at the highest bucket that was used.
+    counts: Vec<u64>,
     slots: PhantomData<T>,
 }
 
 impl<T> Histogram<T> {
     pub fn new() -> Self {
-        Self { counts: Box::new([0; BUCKETS]), slots: PhantomData }
+        Self {
+            counts: Vec::new(),
+            slots: PhantomData,
+        }
     }
 
     pub fn record(&mut self, value: u64) {
@@ -27,7 +28,11 @@ impl<T> Histogram<T> {
     }
 
     pub fn record_n(&mut self, value: u64, count: u64) {
-        self.counts[bucket(value)] += count;
+        let bucket = bucket(value);
+        if bucket >= self.counts.len() {
+            self.counts.resize(bucket + 1, 0);
+        }
+        self.counts[bucket] += count;
     }
 
     pub fn total(&self) -> u64 {
@@ -79,7 +84,10 @@ impl<T> Default for Histogram<T> {
 
 impl<T> Clone for Histogram<T> {
     fn clone(&self) -> Self {
-        Self { counts: self.counts.clone(), slots: PhantomData }
+        Self {
+            counts: self.counts.clone(),
+            slots: PhantomData,
+        }
     }
 }
 
@@ -135,7 +143,8 @@ impl AsciiChart {
 
     #[must_use]
     pub fn add<T>(mut self, name: impl fmt::Display, histogram: Histogram<T>) -> Self {
-        self.lines.push(format!("{name}: {}", histogram.percentile_stats()));
+        self.lines
+            .push(format!("{name}: {}", histogram.percentile_stats()));
         self
     }
 }

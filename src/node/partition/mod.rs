@@ -140,7 +140,8 @@ pub struct Partition {
     leaders: LeaderTable,
     images: watch::Receiver<Arc<MetadataImage>>,
     producers: SharedProducers,
-    queue: mpsc::Sender<AppendRequest>,
+    /// Boxed, because even an empty channel has room for 32 messages.
+    queue: mpsc::Sender<Box<AppendRequest>>,
     last_rejection: LastRejection,
     /// The leader epoch; `None` while this replica does not lead.
     leading: watch::Receiver<Option<i32>>,
@@ -411,7 +412,7 @@ impl Partition {
 /// A timeout is recorded as a rejection before the next waiting batch can enter the queue. If that
 /// batch is from the same producer, it has a sequence gap and must get a retriable error.
 async fn enqueue(
-    queue: &mpsc::Sender<AppendRequest>,
+    queue: &mpsc::Sender<Box<AppendRequest>>,
     last_rejection: &LastRejection,
     append: AppendRequest,
     deadline: Instant,
@@ -419,7 +420,7 @@ async fn enqueue(
     let mut room = std::pin::pin!(queue.reserve());
     match tokio::time::timeout_at(deadline, room.as_mut()).await {
         Ok(Ok(room)) => {
-            room.send(append);
+            room.send(Box::new(append));
             Ok(())
         }
         Ok(Err(_gone)) => Err(ResponseError::NotLeaderOrFollower),

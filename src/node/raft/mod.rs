@@ -10,6 +10,7 @@ mod group;
 mod groups;
 mod network;
 mod requests;
+mod runtime;
 mod state_machine;
 mod store;
 mod types;

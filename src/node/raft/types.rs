@@ -10,6 +10,7 @@ use openraft::impls::leader_id_std;
 use openraft::{Config, EmptyNode, EntryPayload, Membership, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 
+use crate::node::raft::runtime::RaftRuntime;
 use crate::node::raft::state_machine::ApplyResult;
 use crate::node::storage::{LogEntry, LogPosition, Payload, SavedVote};
 
@@ -37,6 +38,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = EmptyNode,
         LeaderId = leader_id_std::LeaderId<u64, u64>,
+        AsyncRuntime = RaftRuntime,
 );
 
 pub type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
@@ -80,6 +82,8 @@ pub fn raft_config() -> Arc<Config> {
         replication_lag_threshold: u64::MAX,
         max_in_snapshot_log_to_keep: 0,
         purge_batch_size: 1,
+        // These statistics are off, but each group would allocate their buffers.
+        log_stage_capacity: Some(1),
         // Maximum number of entries per request. The log reader limits their size in bytes.
         max_payload_entries: 512,
         // The backoff is reset as soon as the peer reconnects.

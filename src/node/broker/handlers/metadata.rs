@@ -1,9 +1,9 @@
 //! Metadata (3): topics, partitions and their leaders, from local state. Creates missing topics if
 //! the client and the cluster allow it.
 //!
-//! The handler waits for at most a second if it creates a topic, and briefly during a failover. A partition without a leader
-//! is reported with its last known leader epoch: clients get stuck if the epoch of a partition
-//! decreases, or if one epoch has two leaders (KIP-320).
+//! The handler waits for at most a second if it creates a topic, and briefly during a failover. A
+//! partition without a leader is reported with its last known leader epoch: clients get stuck if the
+//! epoch of a partition decreases, or if one epoch has two leaders (KIP-320).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -96,7 +96,7 @@ pub struct Proposer {
     topic: Arc<TopicImage>,
     group: Arc<RaftGroup>,
     producers: SharedProducers,
-    queue: mpsc::Receiver<AppendRequest>,
+    queue: mpsc::Receiver<Box<AppendRequest>>,
     in_flight: VecDeque<Vec<PendingBatch>>,
     commits: FuturesOrdered<CommitFuture>,
     /// Set after an entry has failed, or this replica could not append for a while. Nothing more is
@@ -114,7 +114,7 @@ impl Proposer {
         topic: Arc<TopicImage>,
         group: Arc<RaftGroup>,
         producers: SharedProducers,
-        (queue, last_rejection): (mpsc::Receiver<AppendRequest>, LastRejection),
+        (queue, last_rejection): (mpsc::Receiver<Box<AppendRequest>>, LastRejection),
     ) -> Self {
         Self {
             topic,
@@ -150,7 +150,7 @@ impl Proposer {
         tokio::select! {
             biased;
             Some(result) = self.commits.next() => Some(ProposerEvent::Completed(result)),
-            append = arrival, if has_capacity => append.map(ProposerEvent::Arrived),
+            append = arrival, if has_capacity => append.map(|append| ProposerEvent::Arrived(*append)),
         }
     }
 
@@ -215,7 +215,7 @@ impl Proposer {
                 None => reject(append, ResponseError::NotLeaderOrFollower),
             }
             if entry.bytes.len() + size <= ENTRY_BYTES && entry.records < ENTRY_RECORDS {
-                next = self.queue.try_recv().ok();
+                next = self.queue.try_recv().ok().map(|append| *append);
             }
         }
         if let Some(permission) = permission.filter(|_| !entry.batches.is_empty()) {

@@ -1,6 +1,7 @@
 //! `compare`: runs a scenario and a benchmark on several engines, one after the other.
 
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use super::bar::ProgressLine;
 use super::result_collector::failure_of;
@@ -127,9 +128,11 @@ async fn measure(
             format!("{name}: {}", scenario.name),
             ProgressLine::new(printer),
         );
-        let (ran, interrupted) = RunThread::start(plan.clone(), scenario)?
-            .finish(&title, &mut bar, signals)
+        let stop = watch::Sender::new(false);
+        let ran = RunThread::start(plan.clone(), scenario, stop.clone())?
+            .finish(&title, &mut bar, signals, || Ok(()))
             .await?;
+        let interrupted = *stop.borrow();
         if interrupted {
             return Err(Failure::interrupted());
         }

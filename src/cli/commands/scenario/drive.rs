@@ -4,6 +4,8 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
+use tokio::sync::watch;
+
 use super::arguments::{Args, SizeChoice};
 use super::bar::ProgressLine;
 use super::result_collector::{ResultCollector, timeline};
@@ -16,7 +18,15 @@ use crate::scenarios::history::RecordingError;
 use crate::scenarios::runner::{ArtifactTarget, RunPlan, Scenario, Target};
 use crate::scenarios::{ScenarioError, catalog};
 
-/// Runs the scenarios in order. Fails if a run cannot be completed, or a report cannot be written.
+/// A run that is not reported yet.
+struct StartedRun {
+    scenario: Scenario,
+    /// Counts the runs of one scenario, from 0.
+    number: usize,
+    thread: RunThread,
+}
+
+/// Runs the scenarios. Fails if a run cannot be completed, or a report cannot be written.
 pub async fn run_scenarios(
     printer: &Printer,
     args: &Args,
@@ -33,31 +43,51 @@ pub async fn run_scenarios(
             .enumerate()
             .map(move |(number, sizes)| (scenario, number, sizes))
     });
-    let (mut running, mut jobs) = (VecDeque::new(), args.jobs(&plan));
-    loop {
-        for (scenario, number, sizes) in waiting.by_ref().take(jobs.saturating_sub(running.len())) {
+    let (jobs, stop) = (args.jobs(&plan), watch::Sender::new(false));
+    let mut started = VecDeque::new();
+    let mut start_up_to = |limit: usize, started: &mut VecDeque<StartedRun>| {
+        let running = started.iter().filter(|run| !run.thread.has_ended()).count();
+        let free = if *stop.borrow() {
+            0
+        } else {
+            limit.saturating_sub(running)
+        };
+        for (scenario, number, sizes) in waiting.by_ref().take(free) {
             let plan = sizes.apply(of_run(args, &plan, (scenario, number, sizes)));
-            running.push_back((scenario, number, RunThread::start(plan, scenario)?));
+            let thread = RunThread::start(plan, scenario, stop.clone())?;
+            started.push_back(StartedRun {
+                scenario,
+                number,
+                thread,
+            });
         }
-        let Some((scenario, number, thread)) = running.pop_front() else {
+        Ok::<_, Failure>(())
+    };
+    loop {
+        start_up_to(jobs, &mut started)?;
+        let Some(StartedRun {
+            scenario,
+            number,
+            thread,
+        }) = started.pop_front()
+        else {
             break;
         };
         if number == 0 {
             bar.print_above(&header(scenario.name, printer.stderr));
         }
         let title = title(scenario, number, args.sizes(scenario).len());
-        let (ran, interrupted) = thread.finish(&title, &mut bar, &mut signals).await?;
+        let start_others = || start_up_to(jobs - 1, &mut started);
+        let ran = thread
+            .finish(&title, &mut bar, &mut signals, start_others)
+            .await?;
         if scenario == catalog::chaos::SCENARIO {
             bar.print_above(&timeline(&ran.report));
         }
         results.add(args, scenario, ran)?;
-        if interrupted {
-            results.record_interruption();
-            jobs = 0;
-            for (.., thread) in &running {
-                thread.interrupt();
-            }
-        }
+    }
+    if *stop.borrow() {
+        results.record_interruption();
     }
     drop(bar);
     Ok(results.into_outcome(printer))

@@ -15,7 +15,7 @@ use crate::supervisor::TerminationSignals;
 /// As much as a main thread has.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Dropping it interrupts the run, and blocks until the run has cleaned up.
+/// Dropping it before its end interrupts all runs, and blocks until this one has cleaned up.
 pub struct RunThread {
     stop: watch::Sender<bool>,
     recorder: CurrentRecorder,
@@ -24,9 +24,13 @@ pub struct RunThread {
 }
 
 impl RunThread {
-    /// Fails if no thread can be started.
-    pub fn start(plan: RunPlan, scenario: Scenario) -> Result<Self, Failure> {
-        let (stop, stopped) = watch::channel(false);
+    /// All runs share `stop`, which interrupts them. Fails if no thread can be started.
+    pub fn start(
+        plan: RunPlan,
+        scenario: Scenario,
+        stop: watch::Sender<bool>,
+    ) -> Result<Self, Failure> {
+        let stopped = stop.subscribe();
         let (ended, result) = oneshot::channel();
         let recorder = CurrentRecorder::new(None);
         let shared = recorder.clone();
@@ -49,24 +53,29 @@ impl RunThread {
         })
     }
 
-    pub fn interrupt(&self) {
+    pub fn has_ended(&self) -> bool {
+        !self.result.is_empty()
+    }
+
+    fn interrupt(&self) {
         self.stop.send_replace(true);
     }
 
-    /// Shows the progress in `bar` under `title` until the run ends. Returns its result, and whether it was interrupted, as
-    /// by Ctrl-C. Fails if the run cannot be set up or recorded.
+    /// Shows the progress in `bar` under `title` until the run ends. Calls `on_tick` with each update.
+    /// Fails if the run cannot be set up or recorded.
     pub async fn finish(
         mut self,
         title: &str,
         bar: &mut ProgressLine,
         signals: &mut TerminationSignals,
-    ) -> Result<(RunResult, bool), Failure> {
+        mut on_tick: impl FnMut() -> Result<(), Failure>,
+    ) -> Result<RunResult, Failure> {
         bar.reset(title.to_owned());
         let ended = loop {
             tokio::select! {
                 ended = &mut self.result => break ended,
                 () = signals.next() => self.interrupt(),
-                () = ProgressLine::tick() => {}
+                () = ProgressLine::tick() => on_tick()?,
             }
             if let Some(recorder) = &*self.recorder.borrow() {
                 bar.show(&recorder.progress_snapshot());
@@ -75,13 +84,15 @@ impl RunThread {
         let ran =
             ended.map_err(|_| Failure::new(Exit::Bug, "BUG", format!("{title} panicked")))??;
         bar.print_above(&result_line(title, &ran.report));
-        Ok((ran, *self.stop.borrow()))
+        Ok(ran)
     }
 }
 
 impl Drop for RunThread {
     fn drop(&mut self) {
-        self.interrupt();
+        if !self.result.is_terminated() {
+            self.interrupt();
+        }
         drop(self.thread.take().map(JoinHandle::join));
     }
 }

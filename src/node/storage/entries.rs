@@ -161,6 +161,8 @@ pub struct BatchCollector {
     max_bytes: usize,
     taken: usize,
     pieces: Vec<Bytes>,
+    /// The size of the buffers that `pieces` are slices of.
+    held_bytes: usize,
     /// Whether no more batches fit into the size or the offset range.
     pub full: bool,
 }
@@ -173,6 +175,7 @@ impl BatchCollector {
             max_bytes,
             taken: 0,
             pieces: Vec::new(),
+            held_bytes: 0,
             full: false,
         }
     }
@@ -206,7 +209,10 @@ impl BatchCollector {
                 self.taken += size;
                 part = Some(part.map_or(batch.start, |part| part.start)..batch.end);
             }
-            self.pieces.extend(part.map(|part| piece.slice(part)));
+            if let Some(part) = part {
+                self.held_bytes += piece.len();
+                self.pieces.push(piece.slice(part));
+            }
             if self.full {
                 break;
             }
@@ -215,9 +221,10 @@ impl BatchCollector {
         Ok(())
     }
 
-    /// Returns the collected record batches as one buffer. Copies them only if they are spread over several buffers.
+    /// Returns the collected record batches as one buffer. Copies them only if they are spread over several buffers, or
+    /// fill less than half of one: a response that its client does not read would keep all of it.
     pub fn into_bytes(mut self) -> Bytes {
-        if self.pieces.len() <= 1 {
+        if self.pieces.len() <= 1 && self.held_bytes <= 2 * self.taken {
             return self.pieces.pop().unwrap_or_default();
         }
         let mut all = BytesMut::with_capacity(self.taken);

@@ -248,7 +248,7 @@ impl Reader<'_> {
                 let left = selected.remaining_bytes();
                 if !selected.full
                     && left <= max_bytes / 2
-                    && self.is_larger(next, left.max(LARGE_ENTRY_BYTES))
+                    && self.is_entry_larger_than(next, left.max(LARGE_ENTRY_BYTES))
                 {
                     break;
                 }
@@ -258,7 +258,7 @@ impl Reader<'_> {
     }
 
     /// Whether the entry at `index` is known to have more than `bytes`.
-    fn is_larger(&self, index: u64, bytes: usize) -> bool {
+    fn is_entry_larger_than(&self, index: u64, bytes: usize) -> bool {
         self.rows(index..index + 1)
             .is_ok_and(|rows| rows[0].length as usize > bytes)
     }
@@ -425,7 +425,7 @@ impl Reader<'_> {
 }
 
 /// Adds room for the entries that a response takes only in part. After a second read for them, all batches would have to
-/// be copied into one buffer.
+/// be copied into one buffer. A small read grows by a sixteenth at most.
 fn with_read_ahead(bytes: usize) -> usize {
     bytes.saturating_add(LARGE_ENTRY_BYTES.min(bytes / 16))
 }

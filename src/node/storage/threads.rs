@@ -27,9 +27,9 @@ const CHECKPOINT_AFTER: Duration = Duration::from_secs(5);
 /// segments. Without the delay, the flusher would wake up for single records and take CPU time from
 /// threads that clients wait for.
 const FLUSH_DELAY: Duration = Duration::from_millis(5);
-/// While batches keep arriving, the delay is repeated up to this many times, or until they have [`FLUSH_BYTES`].
+/// While batches keep arriving, the delay is repeated up to this many times, or until they have [`MAX_GATHERED_BYTES`].
 const MAX_FLUSH_DELAYS: usize = 10;
-const FLUSH_BYTES: u64 = 1 << 20;
+const MAX_GATHERED_BYTES: u64 = 1 << 20;
 /// Bytes of payload that stay in memory after they were written, so that followers and consumers
 /// that keep up never read from a file.
 const CACHED_BYTES: usize = 4 << 20;
@@ -191,7 +191,9 @@ impl Flusher {
         stored: &Receiver<SyncedBatch>,
     ) -> io::Result<Vec<(WriteOp, BatchId)>> {
         let (mut first, mut ops) = (Some(first), Vec::new());
-        let enough = self.checkpoint_bytes.min(self.dirty_bytes + FLUSH_BYTES);
+        let enough = self
+            .checkpoint_bytes
+            .min(self.dirty_bytes + MAX_GATHERED_BYTES);
         for _ in 0..MAX_FLUSH_DELAYS {
             self.delay();
             let mut last = None;

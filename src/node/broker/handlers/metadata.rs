@@ -63,7 +63,9 @@ fn named_partitions(image: &MetadataImage, request: &MetadataRequest) -> Vec<Gro
                 Some(name) => image.topic(name),
                 None => image.topic_by_id(TopicId(requested.topic_id)),
             });
+    let topics: BTreeMap<_, _> = topics.map(|topic| (topic.id, topic)).collect();
     topics
+        .values()
         .flat_map(|topic| (0..topic.partitions.len() as u32).map(|index| topic.group(index)))
         .collect()
 }
@@ -181,8 +183,10 @@ impl TopicResponseBuilder<'_> {
     fn answer(&self, request: &MetadataRequest, created: &Created) -> Vec<MetadataResponseTopic> {
         match &request.topics {
             Some(requested) if !(requested.is_empty() && self.version <= EMPTY_MEANS_ALL) => {
+                let mut seen = BTreeSet::new();
                 requested
                     .iter()
+                    .filter(|topic| seen.insert((requested_name(topic), topic.topic_id)))
                     .map(|requested| self.one(requested, created))
                     .collect()
             }
@@ -287,6 +291,13 @@ mod tests {
 
     fn answer(fixture: &Fixture, request: &MetadataRequest) -> MetadataResponse {
         respond(&fixture.view(), 12, request, &Created::new())
+    }
+
+    #[test]
+    fn a_topic_that_is_requested_twice_is_listed_once() {
+        let mut fixture = Fixture::new();
+        fixture.topic("a", 3);
+        assert_eq!(answer(&fixture, &asks(&["a", "b", "a"])).topics.len(), 2);
     }
 
     #[test]

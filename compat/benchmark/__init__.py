@@ -1,6 +1,7 @@
 """Measures this binary beside Apache Kafka, and writes docs/performance.md.
 
-It needs Linux, a quiet machine, and a release build as $CHRONIK_BIN. It fails only if a record is missing.
+It needs Linux, a quiet machine, and a release build as $CHRONIK_BIN.
+No figure makes it fail, but a missing record does.
 
   OTHERS='before=PATH ...'   further binaries of chronik-dev, each with the name of its column
   REVISIONS='HEAD REV ...'   also measures the first build of these commits
@@ -18,6 +19,9 @@ from .figures import Figures
 from .subject import Subject
 
 QUICK = None
+OUR_SETTINGS = ["max.partitions=5000"]
+# Otherwise Kafka keeps the files of each round's topic for a minute.
+KAFKA_SETTINGS = ["log.segment.delete.delay.ms=0"]
 
 
 def run_section(title, measure, subjects):
@@ -30,8 +34,8 @@ def run_section(title, measure, subjects):
 def cases(binary):
     assert "CHRONIK_BIN" in os.environ, "a debug build would be measured; set CHRONIK_BIN to a release build"
     others = (word.split("=", 1) for word in shlex.split(os.environ.get("OTHERS", "")))
-    ours = [Subject("here", binary), *(Subject(name, os.path.abspath(path)) for name, path in others)]
-    with_kafka = [*ours, Subject(f"Kafka {NEWEST}", binary, engine(NEWEST))]
+    ours = [Subject(name, os.path.abspath(path), OUR_SETTINGS) for name, path in [("here", binary), *others]]
+    with_kafka = [*ours, Subject(f"Kafka {NEWEST}", binary, KAFKA_SETTINGS, engine(NEWEST))]
     sections = [
         ("Throughput", throughput.measure, with_kafka),
         ("Killed leader", failover.killed, with_kafka),

@@ -75,18 +75,19 @@ def measure(subjects, figures, inject, rounds=ROUNDS):
                 figures.add(f"{row}: ms", name, gap)
 
 
-def victim(cluster, topic):
+def target_partition(cluster, topic):
     """A partition whose leader is not the controller, so that all rounds have the same kind of fault."""
     controller = cluster.run("status")["leader"]
     return next(one for one in partitions(cluster, topic) if f"node-{one['leader']}" != controller)
 
 
 def signal_leader(action, cluster, topic):
-    return {"election": election_ms(cluster, action, f"leader:{topic}/{victim(cluster, topic)['partition']}")}
+    partition = target_partition(cluster, topic)["partition"]
+    return {"election": election_ms(cluster, action, f"leader:{topic}/{partition}")}
 
 
 def isolate_leader(cluster, topic):
-    leader = str(victim(cluster, topic)["leader"])
+    leader = str(target_partition(cluster, topic)["leader"])
     cluster.run("net", "partition", leader, ",".join({*"123"} - {leader}))
     return {}
 
@@ -94,7 +95,8 @@ def isolate_leader(cluster, topic):
 def killed(subjects, figures):
     """Four producers with default settings each write a record to all three partitions, wait for the acks, and
     pause for 10 ms. Then a leader that is not the controller gets SIGKILL. A client's figure is its longest time
-    without an ack, and `election` is what `chronik-dev kill` reports. The program for kafkajs sends again when that
+    without an ack, with that pause.
+    `election` is what `chronik-dev kill` reports. The program for kafkajs sends again when that
     client gives up. Kafka's figures follow from its `broker.session.timeout.ms` of 9 s, so it is not warmed up.
     """
     measure(subjects, figures, partial(signal_leader, "kill"))

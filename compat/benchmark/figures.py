@@ -19,6 +19,10 @@ def number(value):
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
+def ratio(ours, theirs):
+    return number(ours / theirs) if theirs > 0 else "-"
+
+
 def cell(values):
     spread = f" ({number(min(values))} to {number(max(values))})" if len(values) > 1 else ""
     return number(median(values)) + spread
@@ -50,7 +54,7 @@ class Figures:
         head = ["", *columns, *(f"{first} / {other}" for other in others)]
         lines = [head, ["---"] * len(head)]
         for name, row in self.rows.items():
-            ratios = [number(median(row[first]) / median(row[other])) for other in others]
+            ratios = [ratio(median(row[first]), median(row[other])) for other in others]
             lines.append([name, *(cell(row[column]) for column in columns), *ratios])
         return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 

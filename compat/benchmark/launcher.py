@@ -38,7 +38,8 @@ def sample_idle(clusters, figures, partitions):
 def idle(subjects, figures):
     """Three nodes without clients, from 20 s after the creation of their topics. CPU time is that of all nodes and the
     supervisor. Memory is resident memory. The clusters run at the same time. Kafka is not warmed up here, and its
-    memory follows the size of its heap more than the number of partitions.
+    memory follows the size of its heap more than the number of partitions. The supervisor asks each
+    Kafka node for its state 20 times a second, so Kafka alone would use less CPU time.
     """
     with running(subjects) as clusters:
         for cluster in clusters.values():
@@ -53,7 +54,7 @@ def idle(subjects, figures):
 
 def commands(subjects, figures):
     """`run -- true` starts three nodes, waits until they are ready, and removes them. The elections are those of
-    the metadata leader in an idle cluster.
+    the metadata leader, in a cluster without clients that has just started or has been idle for 20 s.
     """
     for subject in in_turns(subjects, 3 * ROUNDS):
         with timed(figures, "`run -- true`", subject.name):
@@ -61,6 +62,11 @@ def commands(subjects, figures):
         for action in "kill", "pause":
             with subject.cluster() as cluster:
                 figures.add(f"election after `{action}`: ms", subject.name, election_ms(cluster, action, "leader"))
+    for _ in range(ROUNDS):
+        with running(subjects) as clusters:
+            time.sleep(SETTLING)
+            for name, cluster in clusters.items():
+                figures.add("election after `pause`, idle: ms", name, election_ms(cluster, "pause", "leader"))
     for subject in in_turns(subjects):
         with timed(figures, "`scenario all`", subject.name):
             run(subject.binary, "scenario", "all")

@@ -25,12 +25,12 @@ class Subject:
 
     name: str
     binary: str
+    settings: list
     options: list = field(default_factory=list)
 
     def cluster(self):
         cluster = Cluster(self.binary, options=self.options)
-        # By default, Kafka keeps the files of each round's topic for a minute, and we allow fewer partitions.
-        cluster.settings = ["log.segment.delete.delay.ms=0" if self.options else "max.partitions=5000"]
+        cluster.settings = self.settings
         return cluster
 
 

@@ -21,7 +21,8 @@ CONSUMER = "consumer"
 READ_PASSES = 4
 # A rate still rises if the median of the last rounds exceeds that of as many rounds before by this factor.
 RISE, LAST_ROUNDS = 1.05, 3
-MAX_WARM_UP_ROUNDS = 20
+# The minimum keeps one slow round from ending the warm-up early.
+MIN_WARM_UP_ROUNDS, MAX_WARM_UP_ROUNDS = 8, 20
 TOPIC_NUMBERS = itertools.count()
 
 
@@ -41,6 +42,7 @@ class Load:
             self.usage.wait_until_idle()
             before, records = self.usage.cpu_seconds(), passes * count
             seconds = sum(float(self.ask(command, topic, count)) for _ in range(passes))
+            self.usage.wait_until_idle()
             figures.add(rate_row(workload), self.name, records / seconds)
             figures.add(f"{workload}: CPU µs/record", self.name, (self.usage.cpu_seconds() - before) / records * 1e6)
 
@@ -61,7 +63,7 @@ class Load:
         for rounds in range(1, MAX_WARM_UP_ROUNDS + 1):
             self.run_round(figures)
             series = [figures.rows[rate_row(workload)][self.name] for workload in [*PRODUCERS, CONSUMER]]
-            if rounds >= 2 * LAST_ROUNDS and not any(map(is_rising, series)):
+            if rounds >= MIN_WARM_UP_ROUNDS and not any(map(is_rising, series)):
                 return f"Warm-up of `{self.name}`: {rounds} rounds."
         return f"**The rates of `{self.name}` were still rising after {MAX_WARM_UP_ROUNDS} rounds.**"
 
@@ -71,7 +73,7 @@ def is_rising(rates):
 
 
 def measure(subjects, figures):
-    """Three nodes, three partitions, records of 1 KiB, `acks=all`, and one long-lived Java client for each cluster.
+    """Three nodes, three partitions, records of 1 KiB, `acks=all`, and one long-lived JVM for each cluster's clients.
     All clusters have relays between their nodes. chronik-dev syncs before it acknowledges, and Kafka does not.
     One record in flight has `linger.ms=0`. The consumer reads the large batches from the start, without a group.
     Every record is read back. CPU time is that of the nodes and the relays. Kafka runs as `--engine kafka` starts

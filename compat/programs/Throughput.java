@@ -16,7 +16,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** For each line `default|large|single|read TOPIC COUNT` of its input, prints the seconds that it took: BOOTSTRAP. */
 public final class Throughput {
     private static final int RECORD_BYTES = 1024;
-    private static final Duration LONGEST_STALL = Duration.ofSeconds(60);
+    private static final Duration POLL_TIMEOUT = Duration.ofSeconds(60);
     private static final Map<String, Map<String, Object>> SETTINGS =
         Map.of("default", Map.of(), "large", Map.of("batch.size", 256 << 10), "single", Map.of("linger.ms", 0));
 
@@ -60,7 +60,7 @@ public final class Throughput {
             var seen = new BitSet(count);
             long began = System.nanoTime();
             for (int missing = 0; missing < count; missing = seen.nextClearBit(missing)) {
-                var records = consumer.poll(LONGEST_STALL);
+                var records = consumer.poll(POLL_TIMEOUT);
                 if (records.isEmpty()) throw new IllegalStateException("record " + missing + " is missing");
                 for (var record : records) {
                     if (record.value() == null) continue;

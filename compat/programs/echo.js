@@ -1,5 +1,6 @@
 // Writes each line of its input to three partitions, and prints it after the acks: BOOTSTRAP TOPIC.
 const readline = require('node:readline');
+const { setTimeout } = require('node:timers/promises');
 const { Kafka, logLevel } = require('kafkajs');
 
 const [servers, topic] = process.argv.slice(2);
@@ -9,8 +10,7 @@ const producer = new Kafka({ brokers: servers.split(','), logLevel: logLevel.NOT
 // an ack if the partition has no leader.
 async function send(partition, value) {
   const messages = [{ partition, key: String(partition), value }];
-  let acks = [];
-  while (acks.length === 0) acks = await producer.send({ topic, messages }).catch(() => []);
+  while (!(await producer.send({ topic, messages }).catch(console.error))?.length) await setTimeout(10);
 }
 
 producer.connect().then(async () => {

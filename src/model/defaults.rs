@@ -95,11 +95,11 @@ pub const IDLE_AFTER: Duration = Duration::from_secs(10);
 pub const IDLE_PING_EVERY: Duration = Duration::from_millis(500);
 /// An idle node looks at its partitions once in this many ticks. Kafka's log cleaner pauses for 15 s.
 pub const IDLE_PARTITION_TICKS: u64 = 5;
-/// A Metadata request waits this long for a sign of life from the leaders that it would name. A killed process
+/// A Metadata request waits this long for a response from the leaders that it would name. A killed process
 /// resets its connections within a few milliseconds.
-pub const LEADER_PROBE_WAIT: Duration = Duration::from_millis(20);
+pub const LEADER_PROBE_TIMEOUT: Duration = Duration::from_millis(20);
 /// A Metadata request then waits this long for a running election. That is enough for a second candidate.
-pub const ELECTION_WAIT: Duration = Duration::from_millis(200);
+pub const FAILOVER_WAIT_TIMEOUT: Duration = Duration::from_millis(200);
 /// Metadata responses list a failed broker for this long, as with Kafka's `broker.session.timeout.ms`. If a group
 /// coordinator vanishes from them before librdkafka has found the next one, its transactions hang (librdkafka #5511).
 pub const FAILED_BROKER_LISTED_FOR: Duration = Duration::from_secs(9);

@@ -119,19 +119,11 @@ pub async fn add_node_details(status: &mut ClusterStatus) {
     status.leaderless_partitions = leaderless_partitions(&brokers, None, STATUS_TIMEOUT).await;
 }
 
-/// Makes idle nodes ping at their normal pace again, which a request for their readiness does. Ignores nodes that
-/// do not respond at once, because those are not idle.
+/// Makes idle nodes ping at their normal pace again, and waits until they do. Ignores nodes that do not respond in time.
 pub async fn end_idle_state(status: &ClusterStatus) {
     let running = status.nodes.iter().filter(|node| node.state.can_answer());
     let ports = running.filter_map(|node| node.ports.metrics);
-    join_all(ports.map(|port| {
-        http::get(
-            loopback(port),
-            "/health/ready",
-            crate::model::defaults::PING_EVERY,
-        )
-    }))
-    .await;
+    join_all(ports.map(|port| http::get(loopback(port), "/wake", STATUS_TIMEOUT))).await;
 }
 
 /// Requests the status of all running nodes concurrently. Omits nodes that are paused or do not respond in time.

@@ -306,3 +306,28 @@ async fn the_first_metadata_response_after_a_kill_names_the_new_leader() {
     }
     panic!("each first response named the dead leader or none");
 }
+
+#[tokio::test]
+async fn an_idle_cluster_replaces_a_leader_that_another_program_freezes() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic("orders", 1).await;
+    let frozen = cluster.leader("orders", 0).await;
+    // The idle state is defined by this time.
+    tokio::time::sleep(defaults::IDLE_AFTER + 3 * defaults::TICK_EVERY).await;
+    let pid = Pid::from_raw(cluster.node(frozen).await.pid.unwrap() as i32);
+    kill(pid, Signal::SIGSTOP).unwrap();
+    until("another node accepts a record", async || {
+        for node in others(frozen) {
+            if produce::one(cluster.kafka(node), ("orders", 0), b"a", SOON)
+                .await
+                .is_ok()
+            {
+                return Ok(());
+            }
+        }
+        Err("both refuse it".to_owned())
+    })
+    .await;
+    kill(pid, Signal::SIGCONT).unwrap();
+    cluster.in_sync("orders").await;
+}

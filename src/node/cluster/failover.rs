@@ -19,7 +19,7 @@ const RECENT_FAILURE: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Returns when none of `partitions` is about to get a new leader after a failure. Takes one round trip in a healthy
-    /// cluster, and at most [`defaults::LEADER_PROBE_WAIT`] plus [`defaults::ELECTION_WAIT`].
+    /// cluster, and at most [`defaults::LEADER_PROBE_TIMEOUT`] plus [`defaults::FAILOVER_WAIT_TIMEOUT`].
     pub async fn wait_for_failover(&self, partitions: &[GroupId]) {
         if !self.spec.settings.election_delay().is_zero() {
             return;
@@ -37,7 +37,7 @@ impl Cluster {
                 }
             }
         };
-        let _elected_or_late = tokio::time::timeout(defaults::ELECTION_WAIT, elected).await;
+        let _elected_or_late = tokio::time::timeout(defaults::FAILOVER_WAIT_TIMEOUT, elected).await;
     }
 
     /// The client may have noticed a kill before this node. The probe of a killed leader ends with the loss of its
@@ -50,7 +50,7 @@ impl Cluster {
         join_all(
             peers
                 .into_iter()
-                .map(|peer| self.links.ask(peer, &Probe, defaults::LEADER_PROBE_WAIT)),
+                .map(|peer| self.links.ask(peer, &Probe, defaults::LEADER_PROBE_TIMEOUT)),
         )
         .await;
     }

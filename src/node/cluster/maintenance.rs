@@ -71,6 +71,7 @@ pub async fn run_node_maintenance(
 }
 
 impl Cluster {
+    /// Replicas check their retention on ticks of a certain number, so an idle node keeps those too.
     fn is_partition_tick(&self, count: u64) -> bool {
         !self.links.is_idle()
             || count.is_multiple_of(defaults::IDLE_PARTITION_TICKS)

@@ -45,12 +45,12 @@ fn router(sources: StatusSources) -> Router {
         .route("/health/ready", get(ready))
         .route("/status", get(status))
         .route("/metrics", get(metrics))
+        .route("/wake", get(wake))
         .layer(axum::middleware::from_fn(http_guard::local_only))
         .with_state(sources)
 }
 
 async fn ready(State(sources): State<StatusSources>) -> Response {
-    sources.cluster.links.record_use();
     let readiness = sources.ready.borrow().clone();
     let reason = match readiness.reason() {
         _ if *sources.leaving.borrow() => "leaving".to_owned(),
@@ -71,8 +71,11 @@ fn ready_text(cluster: &Cluster) -> String {
     std::iter::once("ready\n".to_owned()).chain(lines).collect()
 }
 
+async fn wake(State(sources): State<StatusSources>) {
+    sources.cluster.links.end_idle_state().await;
+}
+
 async fn status(State(sources): State<StatusSources>) -> Response {
-    sources.cluster.links.record_use();
     Json(sources.status()).into_response()
 }
 

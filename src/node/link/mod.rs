@@ -146,7 +146,10 @@ impl Links {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, LinkError> {
-        self.record_use();
+        // Clients that only refresh their metadata leave the cluster idle.
+        if method != PeerMethod::Probe {
+            self.record_use();
+        }
         let link = self.state.links.get(&peer_id);
         let link = link.ok_or(LinkError::Down(peer_id))?;
         let response = async {
@@ -170,6 +173,18 @@ impl Links {
     /// Keeps the cluster from becoming idle, or ends that state. Each request to a peer does so too.
     pub fn record_use(&self) {
         self.state.record_use();
+    }
+
+    /// Returns when this node has the normal ping timeout for each peer that is up. A peer that does not follow is down
+    /// after the longer timeout, which bounds the wait.
+    pub async fn end_idle_state(&self) {
+        let mut pings = self.state.ping.subscribe();
+        self.record_use();
+        while self.state.detector().has_idle_timeout() {
+            if pings.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Whether no node was used and no peer has changed its state for `defaults::IDLE_AFTER`.

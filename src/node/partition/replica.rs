@@ -19,7 +19,8 @@ use crate::node::raft::RaftGroup;
 use crate::node::storage::{RetentionLimits, encode_clock, encode_log_start};
 use crate::node::{now_ms, planted_bugs};
 
-/// Number of ticks (seconds) between two purges of entries that were compacted or deleted.
+/// Number of ticks (seconds) between two purges of entries that were compacted or deleted. A purge must fall
+/// on a tick that an idle node does not skip.
 const PURGE_TICKS: u64 = defaults::IDLE_PARTITION_TICKS;
 
 /// The parts of a node that its replicas use.

@@ -68,7 +68,7 @@ pub fn is_orphan_query(request: &ListTransactionsRequest) -> bool {
 }
 
 impl TransactionCoordinators {
-    /// Periodically aborts orphaned transactions on the partitions that this node leads. Does not return.
+    /// Periodically aborts orphaned transactions on the partitions that this node leads. Runs until the node shuts down.
     pub(super) async fn abort_orphans(&self) {
         let mut retry = Retry::default();
         let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();

@@ -8,12 +8,14 @@ use tokio::time::Instant;
 use super::election::{ElectionGroup, ElectionMeasurement};
 use super::injector;
 use super::node_waits::{selected_nodes, wait_started};
+use crate::model::Capability;
 use crate::model::NodeId;
 use crate::supervisor::actor::context::ControlContext;
 use crate::supervisor::api::{
     ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode, Fault,
     InjectedFault, NodeAction, NodeState, NodeView, Problem, SelectorContext,
 };
+use crate::supervisor::probe::end_idle_state;
 
 /// Kills, stops, starts, restarts, pauses, resumes or signals the nodes that `request` selects, and waits until that
 /// has taken effect. Fails if the selector cannot be resolved to nodes, a node to start is paused, or the wait times
@@ -32,6 +34,10 @@ pub async fn act(
             Some(reason) => warnings.push(format!("{} {reason}", node.name)),
             None => affected.push(node.id),
         }
+    }
+    if request.action == NodeAction::Pause && context.engine.has(Capability::RaftGroups) {
+        // The injector does this too, but there it would count as time of the election.
+        end_idle_state(&before).await;
     }
     let began = Instant::now();
     let election = ElectionMeasurement::new(group, old_leader, request, &nodes, &before);

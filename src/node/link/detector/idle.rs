@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::Detector;
+use super::{Detector, LATENESS_FACTOR};
 use crate::model::defaults;
 
 impl Detector {
@@ -20,6 +20,13 @@ impl Detector {
 
     pub fn is_idle(&self) -> bool {
         self.is_idle
+    }
+
+    /// Whether a peer that is up still has the ping timeout of the idle state.
+    pub fn has_idle_timeout(&self) -> bool {
+        self.peers.values().any(|peer| {
+            peer.is_alive() && peer.ping_timeout >= defaults::DEAD_AFTER * LATENESS_FACTOR
+        })
     }
 
     pub fn ping_interval(&self) -> Duration {

@@ -15,7 +15,7 @@
 //!
 //! A HELLO or a ping marks a peer as up again.
 //!
-//! An idle node pings less often, and reports the longest delay that counts. So both ends of a link wait longer.
+//! An idle node pings less often, and reports a delay of 250 ms. So both ends of a link use a ping timeout of 750 ms.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -51,6 +51,7 @@ impl PeerHandler for PeerRequestRouter {
             | PeerMethod::Repair
             | PeerMethod::CanLead
             | PeerMethod::Probe
+            | PeerMethod::Leaving
             | PeerMethod::ForwardReadIndex
             | PeerMethod::ForwardBroker
             | PeerMethod::Quorum

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::TaskTracker;
@@ -128,8 +128,13 @@ async fn leave(
         planted_bugs::delay_leader_transfer().await;
         // The broker keeps serving clients while leaderships move.
         tokio::pin!(broker);
+        let transfers = hand_over(
+            &node.cluster.groups,
+            &node.cluster.links,
+            node.cluster.leaders(),
+        );
         tokio::select! {
-            () = hand_over(&node.cluster.groups, &node.cluster.links, node.cluster.leaders()) => {}
+            _ = join(transfers, node.cluster.confirm_shutdown()) => {}
             error = &mut broker => tracing::warn!(error, "the Kafka listeners closed early"),
         }
         stop.send_replace(true);

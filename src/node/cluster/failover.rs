@@ -1,4 +1,4 @@
-//! Holds a Metadata response back while a leader is being replaced.
+//! Holds a Metadata response back while a leader is being replaced, and keeps a shutdown from looking like a failure.
 //!
 //! A client asks for Metadata a millisecond after it has lost its connection to a leader. If the response names the
 //! dead leader or none, librdkafka asks again only a second later.
@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::Cluster;
-use super::requests::Probe;
+use super::requests::{Leaving, Probe};
 use crate::model::{GroupId, NodeId, Voters, defaults};
 use crate::node::link::PeerState;
 use crate::node::raft::ReplicaNodes;
@@ -38,6 +38,17 @@ impl Cluster {
             }
         };
         let _elected_or_late = tokio::time::timeout(defaults::FAILOVER_WAIT_TIMEOUT, elected).await;
+    }
+
+    /// Returns when the peers that are up know that this node shuts down, or after [`defaults::DEAD_AFTER`]. Otherwise they
+    /// would keep listing it as a failed broker.
+    pub async fn confirm_shutdown(&self) {
+        let peers = self.context.peers.borrow().clone();
+        let reached = peers
+            .peers
+            .keys()
+            .filter(|peer| peers.reaches(self.spec.node, **peer));
+        join_all(reached.map(|peer| self.links.ask(*peer, &Leaving, defaults::DEAD_AFTER))).await;
     }
 
     /// The client may have noticed a kill before this node. The probe of a killed leader ends with the loss of its

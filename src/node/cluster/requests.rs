@@ -65,6 +65,15 @@ impl PeerCall for Probe {
     type Response = ();
 }
 
+/// Tells a peer that the sender is shutting down.
+#[derive(Serialize, Deserialize)]
+pub struct Leaving;
+
+impl PeerCall for Leaving {
+    const METHOD: PeerMethod = PeerMethod::Leaving;
+    type Response = ();
+}
+
 /// Asks whether a peer can take over partitions.
 #[derive(Serialize, Deserialize)]
 pub struct CanLead;
@@ -129,6 +138,10 @@ pub async fn handle_request(
             response::<ReportReplicas>(&cluster.answer_recovery(from, groups).await)
         }
         PeerMethod::Probe => response::<Probe>(&()),
+        PeerMethod::Leaving => {
+            cluster.links.mark_leaving(from);
+            response::<Leaving>(&())
+        }
         PeerMethod::CanLead => response::<CanLead>(&can_lead(&cluster)),
         PeerMethod::ForwardReadIndex => {
             let index = cluster.forward_read_index().await;

@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_frame_with_an_unknown_rpc_method_is_rejected() {
-        for method in [-1, PeerMethod::Probe as i32 + 1] {
+        for method in [-1, PeerMethod::Leaving as i32 + 1] {
             let frame = Frame {
                 method,
                 ..Frame::default()

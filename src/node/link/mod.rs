@@ -217,6 +217,11 @@ impl Links {
         self.state.announce_shutdown();
     }
 
+    /// Records that the current process of `peer` is shutting down, so that its exit is no failure.
+    pub fn mark_leaving(&self, peer: NodeId) {
+        self.state.apply(peer, detector::PeerEvent::Leaving);
+    }
+
     /// Closes every connection and waits for the tasks to end, for at most [`CLOSE_DEADLINE`].
     pub async fn close(&self) {
         let tasks = &self.state.tasks;

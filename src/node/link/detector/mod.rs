@@ -46,6 +46,8 @@ pub enum PeerEvent {
     Accepted { boot: BootId },
     /// A control stream that the peer had opened was lost.
     AcceptedLost,
+    /// The peer has announced its shutdown in a request.
+    Leaving,
     Pinged {
         /// The process that sent the ping.
         boot: BootId,
@@ -317,6 +319,9 @@ impl Peer {
             PeerEvent::DialedLost { reason } => self.dialed_lost(now, reason),
             PeerEvent::Accepted { boot } => self.accepted(now, boot),
             PeerEvent::AcceptedLost => self.accepted_lost(now),
+            PeerEvent::Leaving => {
+                PeerEventEffects::published(!std::mem::replace(&mut self.leaving, true))
+            }
             PeerEvent::Pinged {
                 boot,
                 leaving,
@@ -327,6 +332,8 @@ impl Peer {
                 if self.boot != Some(boot) {
                     return PeerEventEffects::default();
                 }
+                // The request may have overtaken this ping.
+                let leaving = leaving || self.leaving;
                 let was = (self.is_alive(), self.leaving);
                 self.mark_up(now);
                 let changed = was != (true, leaving)

@@ -481,3 +481,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_announced_shutdown_holds_until_the_peer_has_a_new_process() {
+    let mut bench = Bench::linked();
+    assert!(bench.on(PeerEvent::Leaving).publish);
+    bench.ping(&[2, 3]);
+    assert!(bench.detector.table().peers[&PEER].leaving);
+    bench.on(PeerEvent::Accepted { boot: BootId(21) });
+    assert!(!bench.detector.table().peers[&PEER].leaving);
+}

@@ -32,8 +32,8 @@ use crate::supervisor::api::ProcessExit;
 
 /// The options of jemalloc in nodes and supervisors: unused memory goes back to the system after one
 /// second. The default is ten seconds, in which a node that creates and deletes many topics grows by
-/// 30 %. A large allocation starts at a page boundary, which saves a page in each partition.
-const ALLOCATOR_OPTIONS: &str = "dirty_decay_ms:1000,cache_oblivious:false";
+/// 30 %.
+const ALLOCATOR_OPTIONS: &str = "dirty_decay_ms:1000";
 const SHELL: &str = "/bin/sh";
 /// Pause between two checks whether a process group is empty.
 const CHECK_GROUP_EVERY: Duration = Duration::from_millis(5);

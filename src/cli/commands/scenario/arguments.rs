@@ -11,7 +11,7 @@ use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::output::outcome::Failure;
 use crate::client::producer::Acks;
 use crate::model::{Engine, closest_match, defaults, show_duration};
-use crate::ports::PlanPolicy;
+use crate::ports::{PlanPolicy, RegistryPort};
 use crate::scenarios::catalog;
 use crate::scenarios::report::SkippedScenario;
 use crate::scenarios::runner::{RunPlan, Scenario, Target};
@@ -187,13 +187,20 @@ impl Args {
 
     /// How many runs execute at the same time. Repeated runs measure a spread, so by default they do not share the machine.
     pub fn jobs(&self, plan: &RunPlan) -> usize {
-        if !matches!(plan.target, Target::Fresh(_)) || plan.ports != PlanPolicy::Random {
+        let Target::Fresh(nodes) = plan.target else {
+            return 1;
+        };
+        if plan.ports != PlanPolicy::Random
+            || matches!(plan.features.registry, Some(RegistryPort::Fixed(_)))
+        {
             return 1;
         }
+        // Such runs need several cores to keep their time limits.
+        let is_heavy = cfg!(debug_assertions) || nodes > 3 || !plan.engine.is_built_in();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         match self.jobs {
             Some(jobs) => jobs.into(),
-            None if self.runs > 1 || !plan.engine.is_built_in() => 1,
+            None if self.runs > 1 || is_heavy => 1,
             None => cores.min(MAX_DEFAULT_JOBS),
         }
     }

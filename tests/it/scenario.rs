@@ -183,7 +183,7 @@ fn ctrl_c_during_a_scenario_removes_the_cluster_and_exits_with_code_130() {
 fn ctrl_c_ends_all_runs_that_execute_at_the_same_time_and_starts_no_further_one() {
     let user = User::new();
     let mut running = user.spawn(&["scenario", "pause-leader", "--runs=3", "--jobs=2", "--json"]);
-    assert!(running.stderr.any(|line| line.unwrap().contains("paused")));
+    assert!(running.stderr.any(|line| line.unwrap().contains("1/3")));
 
     running.signal(Signal::SIGINT);
     let rest: String = running.stderr.by_ref().map(Result::unwrap).collect();
@@ -193,6 +193,25 @@ fn ctrl_c_ends_all_runs_that_execute_at_the_same_time_and_starts_no_further_one(
     );
     assert_eq!(running.child.wait().unwrap().code(), Some(130));
     assert_eq!(temporary(&user), [""; 0]);
+}
+
+#[test]
+fn the_reports_show_no_pass_before_the_last_run_has_ended() {
+    let user = User::new();
+    let directory = format!("--report={}", user.path("report").display());
+    let mut running = user.spawn(&["scenario", "clean-startup", "pause-leader", &directory]);
+    assert!(
+        running
+            .stderr
+            .any(|line| line.unwrap().contains("pause-leader: "))
+    );
+    let read = |name| std::fs::read_to_string(user.path("report").join(name)).unwrap();
+    let report: serde_json::Value = serde_json::from_str(&read("report.json")).unwrap();
+    assert_eq!(report["passed"], 1);
+    assert_eq!(report["verdict"], "interrupted");
+    assert!(read("junit.xml").contains("<error "));
+    running.signal(Signal::SIGINT);
+    running.child.wait().unwrap();
 }
 
 /// Kills `scenario NAME` with SIGKILL once it has printed `step`, while a fault is active.

@@ -33,6 +33,13 @@ pub fn junit(report: &Report) -> String {
             document.add_test_suite(suite(&name, run));
         }
     }
+    if report.interrupted && report.number_of(Conclusion::Interrupted) == 0 {
+        let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
+        status.set_message("the command has not completed all its runs");
+        let mut remaining = TestSuite::new("remaining runs");
+        remaining.add_test_case(TestCase::new("verdict", status));
+        document.add_test_suite(remaining);
+    }
     document.to_string().expect("writing to memory cannot fail")
 }
 

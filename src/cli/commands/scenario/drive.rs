@@ -36,6 +36,8 @@ pub async fn run_scenarios(
     let mut signals = termination_signals()?;
 
     let mut results = ResultCollector::new(plan.seed, args.skipped(&plan));
+    // Replaces the reports of an earlier command.
+    results.write(args)?;
     let mut bar = ProgressLine::new(printer);
     let mut waiting = scenarios.into_iter().flat_map(|scenario| {
         args.sizes(scenario)
@@ -86,8 +88,8 @@ pub async fn run_scenarios(
         }
         results.add(args, scenario, ran)?;
     }
-    if *stop.borrow() {
-        results.record_interruption();
+    if !*stop.borrow() {
+        results.complete(args, jobs)?;
     }
     drop(bar);
     Ok(results.into_outcome(printer))

@@ -27,7 +27,8 @@ impl ResultCollector {
                 seed,
                 scenarios: Vec::new(),
                 skipped,
-                interrupted: false,
+                // The files must not show a pass if the command ends before its last run.
+                interrupted: true,
             },
             warnings: Vec::new(),
         }
@@ -46,6 +47,11 @@ impl ResultCollector {
         self.warnings
             .extend(run_result.warnings.into_iter().map(named));
         self.file(name, run_result.report);
+        self.write(args)
+    }
+
+    /// Writes the report and the JUnit file if they were requested. Fails on a write error.
+    pub fn write(&self, args: &Args) -> Result<(), Failure> {
         if let Some(directory) = &args.report {
             let written = report::write(directory, &self.report);
             let doing = || format!("cannot write the report in {}", directory.display());
@@ -69,9 +75,21 @@ impl ResultCollector {
         }
     }
 
-    /// Notes in the report that the user stopped the command early.
-    pub fn record_interruption(&mut self) {
-        self.report.interrupted = true;
+    /// Notes in the reports that all runs have ended, of which up to `jobs` ran at the same time. Fails on a write error.
+    pub fn complete(&mut self, args: &Args, jobs: usize) -> Result<(), Failure> {
+        self.report.interrupted = false;
+        let runs: usize = self
+            .report
+            .scenarios
+            .iter()
+            .map(|scenario| scenario.runs.len())
+            .sum();
+        if jobs.min(runs) > 1 && self.report.conclusion() != Conclusion::Pass {
+            self.warnings.push(
+                "runs shared the machine; if a time limit was missed, try --jobs 1".to_owned(),
+            );
+        }
+        self.write(args)
     }
 
     /// Returns the outcome of the `scenario` command: the summary of all runs, the warnings and any failure. Prints

@@ -105,7 +105,7 @@ pub const BROKER: &[ConfigKey] = &[
     long(
         "log.cleaner.backoff.ms",
         Text("15000"),
-        "each log is checked once a second",
+        "each log is checked every one to five seconds",
     )
     .ignored()
     .dynamic(),

@@ -229,7 +229,7 @@ pub const TOPIC: &[ConfigKey] = &[
         "segment.bytes",
         (Int, AllowedValues::Between(14, INT_MAX)),
         Computed(|scope| scope.settings.segment_bytes().to_string()),
-        "Size in bytes at which a segment is sealed, checked once a second. Never more than log.segment.bytes was when the cluster started.",
+        "Size in bytes at which a segment is sealed, checked every one to five seconds. Never more than log.segment.bytes was when the cluster started.",
     )
     .on_brokers_between(1 << 20, 1 << 40)
     .defaulting_to("log.segment.bytes"),
@@ -253,7 +253,7 @@ pub const TOPIC: &[ConfigKey] = &[
         "segment.ms",
         (Long, AllowedValues::Between(1, i64::MAX)),
         Computed(|scope| scope.settings.roll_ms().to_string()),
-        "Age in milliseconds at which a segment is sealed, checked once a second.",
+        "Age in milliseconds at which a segment is sealed, checked every one to five seconds.",
     )
     .defaulting_if_set("log.roll.ms"),
     ConfigKey::new(

@@ -50,6 +50,9 @@ use crate::supervisor::{ControlError, ControlErrorCode, Features, NodeAction, Se
 use expectations::missed_deadline;
 use target::TargetCluster;
 
+/// After Ctrl-C, our own cluster may take this long to complete its start. The run can then remove it before it ends.
+const INTERRUPTED_START_TIMEOUT: Duration = Duration::from_secs(5);
+
 pub use expectations::IN_FLIGHT;
 pub use moves::{Mover, Placement};
 pub use scenario::{Need, Scenario};
@@ -199,9 +202,15 @@ pub async fn run(
     let plan = &with_settings(plan, scenario);
     current_recorder.send_replace(Some(recorder.clone()));
     recorder.set_step("starting the cluster");
+    let abandoned = async {
+        drop(interrupt.wait_for(|stop| *stop).await);
+        if plan.engine.is_built_in() && matches!(plan.target, Target::Fresh(_)) {
+            tokio::time::sleep(INTERRUPTED_START_TIMEOUT).await;
+        }
+    };
     let opened = tokio::select! {
         biased;
-        _stopped = interrupt.wait_for(|stop| *stop) => None,
+        () = abandoned => None,
         opened = TargetCluster::open(plan, &recorder) => Some(opened),
     };
     let cluster = match opened {

@@ -50,14 +50,14 @@ use crate::supervisor::{ControlError, ControlErrorCode, Features, NodeAction, Se
 use expectations::missed_deadline;
 use target::TargetCluster;
 
-/// After Ctrl-C, our own cluster may take this long to complete its start. The run can then remove it before it ends.
-const INTERRUPTED_START_TIMEOUT: Duration = Duration::from_secs(5);
-
 pub use expectations::IN_FLIGHT;
 pub use moves::{Mover, Placement};
 pub use scenario::{Need, Scenario};
 pub use scenario_run::ScenarioRun;
 pub use target::Target;
+
+/// After Ctrl-C, our own cluster may take this long to complete its start. The run can then remove it before it ends.
+const INTERRUPTED_START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Minimum number of segments that each partition seals in a run with small segments.
 const SEALED: u64 = 5;

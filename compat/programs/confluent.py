@@ -4,11 +4,15 @@ import os
 import select
 import sys
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition, libversion
 from confluent_kafka.admin import AdminClient, NewTopic
 
 SERVERS = {"bootstrap.servers": sys.argv[1], "log_level": 0}
 READ = {"auto.offset.reset": "earliest", "enable.auto.commit": False, "isolation.level": "read_committed"}
+# Since 2.10 the client returns to the bootstrap servers when all its connections are down. Then a consumer can
+# deadlock (librdkafka's issue 5476), and a producer can wait for a coordinator's closed handle (5511).
+if libversion()[1] >= 0x020A0000:
+    SERVERS["metadata.recovery.strategy"] = "none"
 if "GROUP_PROTOCOL" in os.environ:
     READ["group.protocol"] = os.environ["GROUP_PROTOCOL"]
 with open(os.environ.get("KAFKA_LIBRDKAFKA_CONFIG", os.devnull)) as properties:

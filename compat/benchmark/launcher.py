@@ -78,7 +78,7 @@ def cpu_seconds_of_children():
 
 
 def first_build(revisions, figures):
-    """`cargo build --release` in a fresh clone, without the time for downloads."""
+    """`cargo build --release` in a fresh clone. CPU time is the sum over all cores."""
     for revision in revisions:
         commit = run("git", "rev-parse", "--short", revision, cwd=HERE).strip()
         with tempfile.TemporaryDirectory(prefix="compat-") as folder:
@@ -86,7 +86,6 @@ def first_build(revisions, figures):
             run("git", "checkout", "--quiet", commit, cwd=folder)
             run("cargo", "fetch", "--locked", cwd=folder)
             before = cpu_seconds_of_children()
-            with timed(figures, "elapsed", commit):
-                run("cargo", "build", "--release", "--locked", "--target-dir", "target", cwd=folder)
+            run("cargo", "build", "--release", "--locked", "--target-dir", "target", cwd=folder)
             figures.add("CPU time: s", commit, cpu_seconds_of_children() - before)
             figures.add("binary: MB", commit, os.path.getsize(f"{folder}/target/release/chronik-dev") / 1e6)

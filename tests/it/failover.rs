@@ -331,3 +331,22 @@ async fn an_idle_cluster_replaces_a_leader_that_another_program_freezes() {
     kill(pid, Signal::SIGCONT).unwrap();
     cluster.in_sync("orders").await;
 }
+
+#[tokio::test]
+async fn a_selector_waits_for_the_running_election_of_a_partition() {
+    let cluster = Cluster::up_with(Data::Ephemeral, &["election.delay.ms=1000"]).await;
+    cluster.create_topic("orders", 1).await;
+    let killed = cluster.leader("orders", 0).await;
+    let pid = cluster.node(killed).await.pid.unwrap();
+    kill(Pid::from_raw(pid as i32), Signal::SIGKILL).unwrap();
+    for node in others(killed) {
+        until("the dead leader is no longer named", async || {
+            let view = cluster.view(node).await?;
+            (view.leader("orders", 0) != Some(killed))
+                .then_some(())
+                .ok_or_else(|| format!("{view:?}"))
+        })
+        .await;
+    }
+    cluster.run("kill leader:orders/0").await;
+}

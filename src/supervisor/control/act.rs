@@ -25,8 +25,8 @@ pub async fn act(
     request: &ActionRequest,
 ) -> Result<ActionResult, ControlError> {
     let group = ElectionGroup::from_selector(&request.select);
+    let old_leader = group.leader(&context.current_status()).await;
     let before = context.current_status();
-    let old_leader = group.leader(&before).await;
     let nodes = resolve(request, &before, old_leader)?;
     let (mut affected, mut warnings) = (Vec::new(), Vec::new());
     for node in selected_nodes(&before, &nodes) {

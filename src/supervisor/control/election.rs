@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::client::admin::PartitionView;
 use crate::model::{NodeId, NodePorts};
 use crate::supervisor::api::{ActionRequest, ClusterStatus, NodeAction, NodeView, Selector};
 use crate::supervisor::probe;
@@ -17,6 +18,9 @@ use crate::supervisor::probe;
 /// How long to wait for a new leader after a paused leader has been resumed (`pause --for`). If the
 /// other nodes elected one during the pause, they report it within this time.
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a selector waits for a partition's leader. There is none for a moment when a node that has
+/// restarted gets its partitions back.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between two rounds of Metadata requests.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
@@ -50,14 +54,26 @@ impl ElectionGroup {
         match self {
             Self::Metadata => metadata_leader(status),
             Self::Partition { topic, partition } => {
-                for ports in answering(status, &[]) {
-                    if let Some(leader) = ask(ports, topic, *partition).await {
-                        return Some(leader);
-                    }
-                }
-                None
+                partition_leader(status, topic, *partition).await
             }
         }
+    }
+}
+
+async fn partition_leader(status: &ClusterStatus, topic: &str, partition: u32) -> Option<NodeId> {
+    let deadline = Instant::now() + TRANSFER_TIMEOUT;
+    loop {
+        let mut exists = false;
+        for ports in answering(status, &[]) {
+            match ask(ports, topic, partition).await {
+                Some(found) if found.leader.is_some() => return found.leader,
+                found => exists |= found.is_some(),
+            }
+        }
+        if !exists || Instant::now() >= deadline {
+            return None;
+        }
+        sleep(ASK_AGAIN).await;
     }
 }
 
@@ -74,14 +90,13 @@ fn answering<'a>(
     status.nodes.iter().filter(answers).map(|node| node.ports)
 }
 
-async fn ask(ports: NodePorts, topic: &str, partition: u32) -> Option<NodeId> {
+async fn ask(ports: NodePorts, topic: &str, partition: u32) -> Option<PartitionView> {
     let view = probe::metadata(ports.kafka, &[topic]).await.ok()?;
-    let found = view.topics.iter().find(|found| found.name == topic)?;
-    let partition = found
+    let found = view.topics.into_iter().find(|found| found.name == topic)?;
+    found
         .partitions
-        .iter()
-        .find(|found| found.index == partition)?;
-    partition.leader
+        .into_iter()
+        .find(|found| found.index == partition)
 }
 
 /// Measures the election that an action may cause.
@@ -190,7 +205,8 @@ impl ElectionMeasurement {
         loop {
             let status = Arc::clone(&status.borrow());
             for ports in answering(&status, &self.affected) {
-                if let Some(leader) = other(ask(ports, topic, *partition).await) {
+                let found = ask(ports, topic, *partition).await;
+                if let Some(leader) = other(found.and_then(|found| found.leader)) {
                     return Some(leader);
                 }
             }

@@ -210,8 +210,33 @@ fn the_reports_show_no_pass_before_the_last_run_has_ended() {
     assert_eq!(report["passed"], 1);
     assert_eq!(report["verdict"], "interrupted");
     assert!(read("junit.xml").contains("<error "));
+    assert!(!user.path("report/history.jsonl").exists());
     running.signal(Signal::SIGINT);
     running.child.wait().unwrap();
+}
+
+#[test]
+fn a_command_that_fails_early_leaves_no_pass_of_an_earlier_command() {
+    let user = User::new();
+    let (directory, junit) = (user.path("report"), user.path("results.xml"));
+    let report = format!("--report={}", directory.display());
+    let both = format!("{report} --junit={}", junit.display());
+    let exit_code = |words: &str| user.json(&words.split(' ').collect::<Vec<_>>()).0;
+    for failing in [
+        format!("verdict {report} --cluster=missing"),
+        format!("run {report} --set=mistyped=1 --json -- true"),
+        format!("crash-test {report} --json -- true"),
+        format!("scenario mistyped {both}"),
+    ] {
+        assert_eq!(exit_code(&format!("scenario clean-startup {both}")), 0);
+        assert_ne!(exit_code(&failing), 0, "{failing}");
+        let left: Vec<_> = std::fs::read_dir(&directory)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name())
+            .collect();
+        assert_eq!(left, ["clean-startup"], "{failing}");
+    }
+    assert_eq!(std::fs::read_to_string(junit).unwrap(), "");
 }
 
 /// Kills `scenario NAME` with SIGKILL once it has printed `step`, while a fault is active.

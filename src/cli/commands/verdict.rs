@@ -18,7 +18,7 @@ use crate::scenarios::application::report::{ApplicationReport, NOT_VISIBLE};
 use crate::scenarios::application::rule::Rule;
 use crate::scenarios::application::{Recording, VerdictOptions, verdict};
 use crate::scenarios::checker::Conclusion;
-use crate::scenarios::report::{application_html, application_junit};
+use crate::scenarios::report::{application_html, application_junit, remove_verdict};
 use crate::supervisor::escape;
 
 pub const RECORDING_EXTENSION: &str = "msgpack";
@@ -97,11 +97,25 @@ impl VerdictArgs {
 /// Runs the `verdict` command, which checks the recorded client traffic and reports the result. Fails if the cluster is
 /// not running or records no traffic, or its topics cannot be read.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+    remove_old_report(args.verdict.report.as_deref())?;
     let report = block_on(check(
         &args.cluster.choose(printer)?,
         &args.verdict.options(),
     ))?;
     Ok(outcome(printer, &report, args.verdict.report.as_deref()))
+}
+
+/// Removes an earlier verdict from the directory of `--report`. A command calls this before anything that can fail.
+pub fn remove_old_report(directory: Option<&Path>) -> Result<(), Failure> {
+    let Some(directory) = directory.filter(|path| path.is_dir()) else {
+        return Ok(());
+    };
+    remove_verdict(directory).map_err(|source| {
+        Failure::system(
+            format!("cannot replace the report in {}", directory.display()),
+            &source,
+        )
+    })
 }
 
 /// Checks the recorded client traffic for problems in the user's application, and returns the report. Fails if the

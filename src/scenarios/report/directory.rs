@@ -20,6 +20,15 @@ use super::{full_report, html, junit};
 use crate::model::NodeId;
 use crate::scenarios::checker::Conclusion;
 
+/// The files of a report's directory from which a reader or `verify` takes a verdict.
+const VERDICT_FILES: [&str; 5] = [
+    "report.json",
+    "junit.xml",
+    "report.html",
+    "history.jsonl",
+    "recording.msgpack",
+];
+
 /// The logs and data directories of the nodes in a run. Paths that do not exist are skipped.
 #[derive(Debug, Clone, Default)]
 pub struct NodeFiles {
@@ -38,18 +47,26 @@ pub fn write(dir: &Path, report: &Report) -> io::Result<()> {
     replace(&dir.join("junit.xml"), &junit(report))?;
     replace(&dir.join("report.html"), &html(report))?;
     let history = dir.join("history.jsonl");
-    match only_run(report).map(|run| &run.kept) {
-        Some(Some(kept)) => link(&kept.join("history.jsonl"), &history),
-        Some(None) => Ok(()),
-        // The history of the first run would pass `verify`, whatever became of the others.
+    match only_run(report).and_then(|run| run.kept.as_ref()) {
+        Some(kept) => link(&kept.join("history.jsonl"), &history),
         None => remove(&history),
     }
 }
 
+/// Removes the verdict of an earlier command from `dir`, which need not exist. Otherwise an old pass would remain
+/// if this command ends early. Tries all files, and returns the first error.
+pub fn remove_verdict(dir: &Path) -> io::Result<()> {
+    VERDICT_FILES
+        .map(|name| remove(&dir.join(name)))
+        .into_iter()
+        .collect()
+}
+
+/// `None` while other runs may follow: the first history would pass `verify`, whatever became of them.
 fn only_run(report: &Report) -> Option<&RunReport> {
     let mut runs = report.scenarios.iter().flat_map(|one| &one.runs);
     let first = runs.next();
-    first.filter(|_| runs.next().is_none())
+    first.filter(|run| runs.next().is_none() && run.conclusion == report.conclusion())
 }
 
 /// Creates a hard link `name` to `file`, or a copy if that fails. Replaces an existing file.
@@ -77,6 +94,10 @@ fn run_directory(dir: &Path, scenario: &str, number: usize) -> PathBuf {
 /// the run, so that a killed run still leaves a history. Fails if `dir` cannot be written.
 pub fn create_history(dir: &Path, scenario: &str, number: usize) -> io::Result<File> {
     let directory = run_directory(dir, scenario, number);
+    // The data of an earlier run must not be taken for this one's.
+    if directory.join("history.jsonl").exists() {
+        std::fs::remove_dir_all(&directory)?;
+    }
     make(&directory)?;
     create(&directory.join("history.jsonl"))
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cli::commands::bench::acks_parser;
+use crate::cli::commands::verdict::remove_old_report;
 use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::output::outcome::Failure;
@@ -134,6 +135,10 @@ fn unknown(name: &str, error: &impl ToString) -> Failure {
     suggestion.into_iter().fold(failure, Failure::hint)
 }
 
+fn cannot_write(path: &Path, source: &std::io::Error) -> Failure {
+    Failure::system(format!("cannot write {}", path.display()), source)
+}
+
 /// Checks that a file can be written, and leaves it as it was.
 fn check_file(file: &Path) -> std::io::Result<()> {
     let existed = file.exists();
@@ -247,22 +252,29 @@ impl Args {
         sizes.repeat(self.runs as usize)
     }
 
+    /// Removes earlier verdicts from `--report` and `--junit`. If one of them fails, the other is still removed.
+    pub fn remove_old_reports(&self) -> Result<(), Failure> {
+        let removed = remove_old_report(self.report.as_deref());
+        // The path may be a link or a mount point, so the file is only emptied.
+        if let Some(file) = self.junit.as_ref().filter(|path| path.is_file()) {
+            std::fs::write(file, "").map_err(|source| cannot_write(file, &source))?;
+        }
+        removed
+    }
+
     /// Checks in advance that the paths given by `--report` and `--junit` are writable, and fails if one is not.
     /// Creates the `--report` directory if it is missing.
     pub fn check_outputs(&self) -> Result<(), Failure> {
-        let failed = |path: &Path, source| {
-            Failure::system(format!("cannot write {}", path.display()), &source)
-        };
         if let Some(directory) = &self.report {
             let made = DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
                 .create(directory);
             made.and_then(|()| check_file(&directory.join("report.json")))
-                .map_err(|source| failed(directory, source))?;
+                .map_err(|source| cannot_write(directory, &source))?;
         }
         if let Some(file) = &self.junit {
-            check_file(file).map_err(|source| failed(file, source))?;
+            check_file(file).map_err(|source| cannot_write(file, &source))?;
         }
         Ok(())
     }

@@ -36,7 +36,6 @@ pub async fn run_scenarios(
     let mut signals = termination_signals()?;
 
     let mut results = ResultCollector::new(plan.seed, args.skipped(&plan));
-    // Replaces the reports of an earlier command.
     results.write(args)?;
     let mut bar = ProgressLine::new(printer);
     let mut waiting = scenarios.into_iter().flat_map(|scenario| {

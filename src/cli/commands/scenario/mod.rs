@@ -32,6 +32,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.list {
         return Ok(list(printer.stdout));
     }
+    args.remove_old_reports()?;
     let engine = engine(printer, args)?;
     let target = block_on(target(printer, args, &engine))?;
     let mut plan = RunPlan::new(target, engine, user_dirs());

@@ -58,6 +58,12 @@ fn the_report_directory_contains_html_json_and_junit_reports_the_history_and_nod
     let reported: serde_json::Value =
         serde_json::from_slice(&fs::read(dir.join("report.json")).unwrap()).unwrap();
     assert_eq!(reported["scenarios"][0]["report"], run.to_str().unwrap());
+
+    create_history(&dir, "leader-failover", 1).unwrap();
+    assert!(
+        !run.join("data").exists(),
+        "the next command keeps old data"
+    );
 }
 
 #[test]

@@ -348,5 +348,6 @@ async fn a_selector_waits_for_the_running_election_of_a_partition() {
         })
         .await;
     }
-    cluster.run("kill leader:orders/0").await;
+    let (second, _) = to_leader(&cluster, "kill").await;
+    assert_ne!(second, killed);
 }

@@ -216,27 +216,44 @@ fn the_reports_show_no_pass_before_the_last_run_has_ended() {
 }
 
 #[test]
-fn a_command_that_fails_early_leaves_no_pass_of_an_earlier_command() {
+fn a_command_that_fails_early_removes_its_old_reports_and_no_other_file() {
     let user = User::new();
-    let (directory, junit) = (user.path("report"), user.path("results.xml"));
+    let directory = user.path("report");
+    std::fs::create_dir(&directory).unwrap();
     let report = format!("--report={}", directory.display());
-    let both = format!("{report} --junit={}", junit.display());
-    let exit_code = |words: &str| user.json(&words.split(' ').collect::<Vec<_>>()).0;
-    for failing in [
-        format!("verdict {report} --cluster=missing"),
-        format!("run {report} --set=mistyped=1 --json -- true"),
-        format!("crash-test {report} --json -- true"),
-        format!("scenario mistyped {both}"),
+    let junit = format!("--junit={}", directory.join("other.xml").display());
+    let old = [
+        "history.jsonl",
+        "junit.xml",
+        "other.xml",
+        "recording.msgpack",
+        "report.html",
+        "report.json",
+    ];
+    let left_by = |words: &[&str]| {
+        for name in old {
+            std::fs::write(directory.join(name), "pass").unwrap();
+        }
+        assert_ne!(user.json(words).0, 0, "{words:?}");
+        let is_left =
+            |name: &&str| std::fs::read(directory.join(name)).is_ok_and(|text| text == b"pass");
+        old.into_iter().filter(is_left).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        left_by(&["scenario", "mistyped", &report, &junit]),
+        ["recording.msgpack"]
+    );
+    for words in [
+        &["verdict", &report, "--cluster=missing"][..],
+        &["run", &report, "--set=mistyped=1", "--json", "--", "true"],
+        &["crash-test", &report, "--json", "--", "true"],
     ] {
-        assert_eq!(exit_code(&format!("scenario clean-startup {both}")), 0);
-        assert_ne!(exit_code(&failing), 0, "{failing}");
-        let left: Vec<_> = std::fs::read_dir(&directory)
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name())
-            .collect();
-        assert_eq!(left, ["clean-startup"], "{failing}");
+        assert_eq!(
+            left_by(words),
+            ["history.jsonl", "other.xml", "report.json"],
+            "{words:?}"
+        );
     }
-    assert_eq!(std::fs::read_to_string(junit).unwrap(), "");
 }
 
 /// Kills `scenario NAME` with SIGKILL once it has printed `step`, while a fault is active.

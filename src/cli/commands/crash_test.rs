@@ -98,7 +98,7 @@ fn round_parser() -> impl TypedValueParser<Value = Round> {
 /// Runs the `crash-test` command: starts a cluster and tests the user's service against it under a series of faults.
 /// Fails if the cluster or the service does not start. A failed test is reported in the result, not as an error.
 pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
-    verdict::remove_old_report(args.verdict.report.as_deref())?;
+    args.verdict.remove_old_report()?;
     // Removes the clusters of killed commands. An error is ignored: old clusters do no harm.
     drop(remove_abandoned(&user_dirs()));
     let mut project = args.options.load_project()?;

@@ -77,7 +77,7 @@ pub struct Args {
 /// Runs the `run` command: starts a temporary cluster, executes the user's program against it, and stops the cluster.
 /// Fails if the cluster or the program cannot be started, or the cluster does not stop.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    verdict::remove_old_report(args.verdict.report.as_deref())?;
+    args.verdict.remove_old_report()?;
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(remove_abandoned(&user_dirs()));
     let project = args.options.load_project()?;

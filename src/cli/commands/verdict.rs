@@ -18,10 +18,11 @@ use crate::scenarios::application::report::{ApplicationReport, NOT_VISIBLE};
 use crate::scenarios::application::rule::Rule;
 use crate::scenarios::application::{Recording, VerdictOptions, verdict};
 use crate::scenarios::checker::Conclusion;
-use crate::scenarios::report::{application_html, application_junit, remove_verdict};
+use crate::scenarios::report::{application_html, application_junit};
 use crate::supervisor::escape;
 
 pub const RECORDING_EXTENSION: &str = "msgpack";
+const RECORDING: &str = "recording.msgpack";
 const JUNIT: &str = "junit.xml";
 const PAGE: &str = "report.html";
 
@@ -83,6 +84,10 @@ impl VerdictArgs {
             || !self.allow.is_empty()
     }
 
+    pub fn remove_old_report(&self) -> Result<(), Failure> {
+        remove_old_report(self.report.as_deref(), &[JUNIT, PAGE, RECORDING])
+    }
+
     pub fn options(&self) -> VerdictOptions {
         VerdictOptions {
             rules: self.expect.clone(),
@@ -97,7 +102,7 @@ impl VerdictArgs {
 /// Runs the `verdict` command, which checks the recorded client traffic and reports the result. Fails if the cluster is
 /// not running or records no traffic, or its topics cannot be read.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    remove_old_report(args.verdict.report.as_deref())?;
+    args.verdict.remove_old_report()?;
     let report = block_on(check(
         &args.cluster.choose(printer)?,
         &args.verdict.options(),
@@ -105,16 +110,14 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     Ok(outcome(printer, &report, args.verdict.report.as_deref()))
 }
 
-/// Removes an earlier verdict from the directory of `--report`. A command calls this before anything that can fail.
-pub fn remove_old_report(directory: Option<&Path>) -> Result<(), Failure> {
-    let Some(directory) = directory.filter(|path| path.is_dir()) else {
-        return Ok(());
-    };
-    remove_verdict(directory).map_err(|source| {
-        Failure::system(
-            format!("cannot replace the report in {}", directory.display()),
-            &source,
-        )
+/// Removes the files that a command will write to the directory of `--report`. It calls this before anything that
+/// can fail, so that an earlier command's pass does not remain.
+pub fn remove_old_report(directory: Option<&Path>, names: &[&str]) -> Result<(), Failure> {
+    let files = names.iter().filter_map(|name| Some(directory?.join(name)));
+    files.filter(|file| file.is_file()).try_for_each(|file| {
+        std::fs::remove_file(&file).map_err(|source| {
+            Failure::system(format!("cannot remove the old {}", file.display()), &source)
+        })
     })
 }
 
@@ -143,14 +146,8 @@ pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<
         match std::fs::create_dir_all(directory)
             .and_then(|()| std::fs::write(&path, application_html(report)))
             .and_then(|()| std::fs::write(directory.join(JUNIT), application_junit(report)))
-            .and_then(|()| {
-                std::fs::write(
-                    directory
-                        .join("recording")
-                        .with_extension(RECORDING_EXTENSION),
-                    report.recording.encode(),
-                )
-            }) {
+            .and_then(|()| std::fs::write(directory.join(RECORDING), report.recording.encode()))
+        {
             Ok(()) => page = Some(path.display().to_string()),
             Err(error) => warnings.push(format!("cannot write {}: {error}", path.display())),
         }

@@ -20,14 +20,8 @@ use super::{full_report, html, junit};
 use crate::model::NodeId;
 use crate::scenarios::checker::Conclusion;
 
-/// The files of a report's directory from which a reader or `verify` takes a verdict.
-const VERDICT_FILES: [&str; 5] = [
-    "report.json",
-    "junit.xml",
-    "report.html",
-    "history.jsonl",
-    "recording.msgpack",
-];
+/// The files that [`write()`] creates.
+pub const REPORT_FILES: [&str; 4] = ["report.json", "junit.xml", "report.html", "history.jsonl"];
 
 /// The logs and data directories of the nodes in a run. Paths that do not exist are skipped.
 #[derive(Debug, Clone, Default)]
@@ -53,20 +47,13 @@ pub fn write(dir: &Path, report: &Report) -> io::Result<()> {
     }
 }
 
-/// Removes the verdict of an earlier command from `dir`, which need not exist. Otherwise an old pass would remain
-/// if this command ends early. Tries all files, and returns the first error.
-pub fn remove_verdict(dir: &Path) -> io::Result<()> {
-    VERDICT_FILES
-        .map(|name| remove(&dir.join(name)))
-        .into_iter()
-        .collect()
-}
-
-/// `None` while other runs may follow: the first history would pass `verify`, whatever became of them.
+/// `None` for a pass that other runs may follow: its history would pass `verify`, whatever became of them.
 fn only_run(report: &Report) -> Option<&RunReport> {
     let mut runs = report.scenarios.iter().flat_map(|one| &one.runs);
     let first = runs.next();
-    first.filter(|run| runs.next().is_none() && run.conclusion == report.conclusion())
+    first.filter(|run| {
+        runs.next().is_none() && !(report.interrupted && run.conclusion == Conclusion::Pass)
+    })
 }
 
 /// Creates a hard link `name` to `file`, or a copy if that fails. Replaces an existing file.
@@ -94,9 +81,11 @@ fn run_directory(dir: &Path, scenario: &str, number: usize) -> PathBuf {
 /// the run, so that a killed run still leaves a history. Fails if `dir` cannot be written.
 pub fn create_history(dir: &Path, scenario: &str, number: usize) -> io::Result<File> {
     let directory = run_directory(dir, scenario, number);
-    // The data of an earlier run must not be taken for this one's.
-    if directory.join("history.jsonl").exists() {
-        std::fs::remove_dir_all(&directory)?;
+    // The files of an earlier run must not be taken for this one's.
+    for old in ["logs", "data"].map(|name| directory.join(name)) {
+        if old.is_dir() {
+            std::fs::remove_dir_all(old)?;
+        }
     }
     make(&directory)?;
     create(&directory.join("history.jsonl"))

@@ -17,7 +17,7 @@ mod tests;
 mod text;
 mod timeline_data;
 
-pub use directory::{NodeFiles, create_history, remove_verdict, save_node_files, write};
+pub use directory::{NodeFiles, REPORT_FILES, create_history, save_node_files, write};
 pub use html::{application_html, html};
 pub use json::{full_report, json_summary};
 pub use junit::{application_junit, junit};

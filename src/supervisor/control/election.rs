@@ -20,7 +20,7 @@ use crate::supervisor::probe;
 const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a selector waits for a partition's leader. There is none for a moment when a node that has
 /// restarted gets its partitions back.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between two rounds of Metadata requests.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
@@ -61,9 +61,9 @@ impl ElectionGroup {
 }
 
 async fn partition_leader(status: &ClusterStatus, topic: &str, partition: u32) -> Option<NodeId> {
-    let deadline = Instant::now() + TRANSFER_TIMEOUT;
+    let deadline = Instant::now() + LEADERLESS_TIMEOUT;
+    let mut exists = false;
     loop {
-        let mut exists = false;
         for ports in answering(status, &[]) {
             match ask(ports, topic, partition).await {
                 Some(found) if found.leader.is_some() => return found.leader,

@@ -14,7 +14,7 @@ use crate::client::producer::Acks;
 use crate::model::{Engine, closest_match, defaults, show_duration};
 use crate::ports::{PlanPolicy, RegistryPort};
 use crate::scenarios::catalog;
-use crate::scenarios::report::SkippedScenario;
+use crate::scenarios::report::{REPORT_FILES, SkippedScenario};
 use crate::scenarios::runner::{RunPlan, Scenario, Target};
 use crate::supervisor::ClusterName;
 
@@ -254,7 +254,7 @@ impl Args {
 
     /// Removes earlier verdicts from `--report` and `--junit`. If one of them fails, the other is still removed.
     pub fn remove_old_reports(&self) -> Result<(), Failure> {
-        let removed = remove_old_report(self.report.as_deref());
+        let removed = remove_old_report(self.report.as_deref(), &REPORT_FILES);
         // The path may be a link or a mount point, so the file is only emptied.
         if let Some(file) = self.junit.as_ref().filter(|path| path.is_file()) {
             std::fs::write(file, "").map_err(|source| cannot_write(file, &source))?;

@@ -18,8 +18,8 @@ PROGRAMS = HERE / "programs"
 ONE_AT_A_TIME = threading.Lock()
 
 
-def run(*words, **options):
-    result = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=1800, **options)
+def run(*words, timeout=1800, **options):
+    result = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout, **options)
     assert result.returncode == 0, f"{' '.join(map(str, words))}:\n{result.stdout[-2000:]}{result.stderr[-4000:]}"
     return result.stdout
 

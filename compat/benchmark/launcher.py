@@ -12,6 +12,8 @@ from .subject import ROUNDS, Usage, election_ms, in_turns, running
 FEW, MANY = 10, 1000
 # The seconds after a topic's creation that do not count as idle, and the seconds of one sample.
 SETTLING, SAMPLE = 20, 5
+# In seconds. A build with link-time optimization needs most of an hour on one core.
+BUILD_TIMEOUT = 3 * 3600
 
 
 @contextmanager
@@ -86,6 +88,6 @@ def first_build(revisions, figures):
             run("git", "checkout", "--quiet", commit, cwd=folder)
             run("cargo", "fetch", "--locked", cwd=folder)
             before = cpu_seconds_of_children()
-            run("cargo", "build", "--release", "--locked", "--target-dir", "target", cwd=folder)
+            run("cargo", "build", "--release", "--locked", "--target-dir", "target", cwd=folder, timeout=BUILD_TIMEOUT)
             figures.add("CPU time: s", commit, cpu_seconds_of_children() - before)
             figures.add("binary: MB", commit, os.path.getsize(f"{folder}/target/release/chronik-dev") / 1e6)

@@ -149,7 +149,10 @@ pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<
             .and_then(|()| std::fs::write(directory.join(RECORDING), report.recording.encode()))
         {
             Ok(()) => page = Some(path.display().to_string()),
-            Err(error) => warnings.push(format!("cannot write {}: {error}", path.display())),
+            Err(error) => warnings.push(format!(
+                "cannot write the report in {}: {error}",
+                directory.display()
+            )),
         }
     }
     let text = text(report, page.as_deref(), printer.stdout);

@@ -88,7 +88,10 @@ pub fn create_history(dir: &Path, scenario: &str, number: usize) -> io::Result<F
         }
     }
     make(&directory)?;
-    create(&directory.join("history.jsonl"))
+    // The old file may have another link, under which a user keeps it.
+    let history = directory.join("history.jsonl");
+    remove(&history)?;
+    create(&history)
 }
 
 /// Copies the node logs of one scenario run into the report directory `dir`, and stores their location in `run`. If the

@@ -59,7 +59,11 @@ fn the_report_directory_contains_html_json_and_junit_reports_the_history_and_nod
         serde_json::from_slice(&fs::read(dir.join("report.json")).unwrap()).unwrap();
     assert_eq!(reported["scenarios"][0]["report"], run.to_str().unwrap());
 
+    let saved = dir.join("saved.jsonl");
+    fs::rename(dir.join("history.jsonl"), &saved).unwrap();
+    fs::write(&saved, "old").unwrap();
     create_history(&dir, "leader-failover", 1).unwrap();
+    assert_eq!(fs::read_to_string(saved).unwrap(), "old");
     assert!(
         !run.join("data").exists(),
         "the next command keeps old data"

@@ -1,9 +1,10 @@
 """How long producers with default settings wait when a leader fails."""
 
+import math
 import random
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from functools import partial
 
@@ -19,6 +20,8 @@ CLIENTS = {"librdkafka": "echo.py", "Java": "Echo.java", "franz-go": "echo.go", 
 # Seconds between two writes, so that the four clients leave CPU time to the cluster.
 WRITE_PAUSE = 0.01
 WRITES_AFTER_FAULT = 100
+# In seconds, and longer than the request timeout of any client. Some clients stay with a failed leader for minutes.
+LONGEST_FAULT = 75
 
 
 def write_until(is_over, name, ask):
@@ -42,7 +45,10 @@ def partitions(cluster, topic):
 
 
 def gaps_in_ms(cluster, inject):
-    """Injects a fault while all clients write. `inject` may return figures of its own."""
+    """Injects a fault while all clients write. `inject` may return figures of its own.
+
+    The gap of a client is infinite if it still waits when the fault ends.
+    """
     topic, is_over = f"failover-{random.getrandbits(32):x}", threading.Event()
     cluster.run("topic", "create", topic, "--partitions", "3")
     with ThreadPoolExecutor(len(CLIENTS)) as pool, ExitStack() as stack:
@@ -56,14 +62,17 @@ def gaps_in_ms(cluster, inject):
         began = time.monotonic()
         gaps = inject(cluster, topic)
         is_over.set()
+        waiting = wait(writers.values(), LONGEST_FAULT).not_done
+        cluster.run("heal")
+        cluster.run("up", "-d")
         acks = {name: writer.result() for name, writer in writers.items()}
-    cluster.run("heal")
-    cluster.run("up", "-d")
     until("all replicas are in sync", lambda: all(len(one["isr"]) == 3 for one in partitions(cluster, topic)))
     expected = {f"{partition}|{value}" for values in acks.values() for value in values for partition in range(3)}
     missing = expected - set(cluster.read(topic))
     assert not missing, f"acknowledged records are missing: {sorted(missing)[:10]}"
-    return gaps | {name: 1000 * longest_gap(acked_at.values(), began) for name, acked_at in acks.items()}
+    for name, writer in writers.items():
+        gaps[name] = math.inf if writer in waiting else 1000 * longest_gap(acks[name].values(), began)
+    return gaps
 
 
 def measure(subjects, figures, inject, rounds=ROUNDS):
@@ -104,12 +113,14 @@ def killed(subjects, figures):
 
 
 def isolated(subjects, figures):
-    """The same, but the leader is cut off from the other nodes. Clients still reach it."""
+    """The same, but the leader is cut off from the other nodes. Clients still reach it.
+    `stalled` means that the client still waited when the fault was ended after 75 s.
+    """
     measure(subjects, figures, isolate_leader)
 
 
 def paused(subjects, figures):
-    """The same with SIGSTOP, measured once. The leader's connections stay open, so each client waits until its
-    own request times out, however soon there is a new leader.
+    """The same with SIGSTOP, measured once. The leader's connections stay open, so each client waits at least
+    until its own request times out, however soon there is a new leader.
     """
     measure(subjects, figures, partial(signal_leader, "pause"), rounds=1)

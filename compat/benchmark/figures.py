@@ -1,10 +1,12 @@
 """Collects measurements, and writes them to a section of docs/performance.md as a table and a plot."""
 
 import inspect
+import math
 import os
 import re
 from datetime import date
 from html import escape
+from itertools import chain
 from statistics import median
 
 from registries import HERE
@@ -16,23 +18,25 @@ LINE, BAR_START, LONGEST_BAR, WIDTH = 20, 120, 440, 660
 
 
 def number(value):
+    if value == math.inf:
+        return "stalled"
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
 def ratio(ours, theirs):
-    return number(ours / theirs) if theirs > 0 else "-"
+    return number(ours / theirs) if ours < math.inf and 0 < theirs < math.inf else "-"
 
 
 def cell(values):
-    spread = f" ({number(min(values))} to {number(max(values))})" if len(values) > 1 else ""
+    spread = f" ({number(min(values))} to {number(max(values))})" if min(values) < max(values) else ""
     return number(median(values)) + spread
 
 
 def bar(top, name, values, scale):
     """The bar ends at the median, and the line spans all values."""
-    low, high = (BAR_START + scale * value for value in (min(values), max(values)))
+    low, middle, high = (BAR_START + min(LONGEST_BAR, scale * pick(values)) for pick in (min, median, max))
     return (
-        f'<rect x="{BAR_START}" y="{top}" width="{max(1, scale * median(values)):.0f}" height="14"/>'
+        f'<rect x="{BAR_START}" y="{top}" width="{max(1, middle - BAR_START):.0f}" height="14"/>'
         f'<path d="M{low:.0f} {top + 7}H{high:.0f}" stroke="black"/>'
         f'<text x="20" y="{top + 12}" fill="black">{escape(name)}</text>'
         f'<text x="{high + 6:.0f}" y="{top + 12}" fill="black">{number(median(values))}</text>'
@@ -63,7 +67,7 @@ class Figures:
         for name in self.plotted:
             row = self.rows[name]
             lines.append(f'<text x="10" y="{LINE * len(lines) + 22}" font-weight="bold">{escape(name)}</text>')
-            scale = LONGEST_BAR / max(map(max, row.values()))
+            scale = LONGEST_BAR / max(filter(math.isfinite, chain(*row.values())), default=1)
             for place, (column, values) in enumerate(row.items()):
                 shapes = bar(LINE * len(lines) + 10, column, values, scale)
                 lines.append(f'<g fill="{COLORS[place % len(COLORS)]}">{shapes}</g>')

@@ -22,7 +22,7 @@ PAIRS = [
         "--expect=orders -> invoices",
     ),
     ("java/Payments.java", "java/PaymentsIgnoresErrors.java", "unacked", "network-partition"),
-    ("go/shipping.go", "node/shipping_without_idempotence.js", "duplicate", "lost-responses", "--strict"),
+    ("go/shipping.go", "node/shipping_without_idempotence.js", "duplicate", "lost-produce-response", "--strict"),
 ]
 RECORDS = list(range(10))
 QUICK = "(billing|Ignores|without).* run 1|librdkafka net"

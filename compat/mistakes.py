@@ -35,7 +35,7 @@ MISTAKES = [
     Mistake("sqlite", "kill-after-offset-commit", rule=f"orders -> exec:python3 '{CATALOG}/sqlite/ids.py'"),
     Mistake("no-flush", "sigterm"),
     Mistake("revoke", "second-instance"),
-    Mistake("ignored-errors", "kill-before-produce|leader-outage"),
+    Mistake("ignored-errors", "kill-before-produce|leader-kill"),
     Mistake("latest", "no-offsets"),
     Mistake("at-least-once", "kill-(before|after)-produce", "repeated-output", ONCE),
     Mistake("offsets-outside", "kill-before-(txn-)?offset-commit", "repeated-output", ONCE),

@@ -1,5 +1,9 @@
-//! Runs the command line and returns its exit code.
+//! The `chronik-dev` binary: arguments and printing. It may use every other crate of the workspace.
+//!
+//! ARCHITECTURE.md draws the crates.
+
+mod cli;
 
 fn main() -> std::process::ExitCode {
-    chronik_dev::main()
+    cli::main()
 }

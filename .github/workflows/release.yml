@@ -32,9 +32,6 @@ jobs:
         with:
           node-version: 22
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - name: Let jemalloc run on kernels with pages of up to 64 KiB
-        if: runner.os == 'Linux' && runner.arch == 'ARM64'
-        run: echo JEMALLOC_SYS_WITH_LG_PAGE=16 >> "$GITHUB_ENV"
       - name: Build the packages, install them and start a cluster from each
         run: compat/run packages
         env:

@@ -80,7 +80,7 @@ def cpu_seconds_of_children():
 
 
 def first_build(revisions, figures):
-    """`cargo build --release` in a fresh clone. CPU time is the sum over all cores."""
+    """`cargo build --release`, the build of `cargo install`, in a fresh clone. CPU time is the sum over all cores."""
     for revision in revisions:
         commit = run("git", "rev-parse", "--short", revision, cwd=HERE).strip()
         with tempfile.TemporaryDirectory(prefix="compat-") as folder:

@@ -3,7 +3,7 @@
 #![no_main]
 
 use bytes::Bytes;
-use chronik_dev::protocol::records::{
+use chronik_protocol::records::{
     BatchBuilder, Compression, HEADER_LEN, filter, recompress, records, validate_for_append,
     validate_records, verify, write_checksum,
 };

@@ -3,7 +3,7 @@
 #![no_main]
 
 use bytes::Bytes;
-use chronik_dev::protocol::frame;
+use chronik_protocol::frame;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let _ = frame::is_transactional(bytes);

@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_dev::damage_and_recover(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| chronik_node::damage_and_recover(bytes));

@@ -3,6 +3,7 @@
 //! Command and flag names are a stable interface, because scripts use them. The arguments of a
 //! command are in its own file.
 
+use chronik_supervisor::NodeAction;
 use clap::{CommandFactory, Parser, Subcommand};
 use serde_json::json;
 
@@ -13,7 +14,6 @@ use super::commands::{
 };
 use super::output::outcome::{CommandResult, Outcome};
 use super::output::printer::{Global, Printer};
-use crate::supervisor::NodeAction;
 
 /// A real, Raft-replicated, Kafka-compatible cluster on this machine.
 #[derive(Debug, Parser)]

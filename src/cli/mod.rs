@@ -12,6 +12,8 @@ mod output;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
+use arguments::Arguments;
+use chronik_supervisor::{reset_inherited_signals, run_as_init};
 use clap::{CommandFactory, FromArgMatches};
 
 use self::commands::down;
@@ -19,8 +21,6 @@ use self::context::open_files;
 use self::output::outcome::Exit;
 use self::output::printer::Printer;
 use self::output::{environment, render};
-use crate::supervisor::{reset_inherited_signals, run_as_init};
-use arguments::Arguments;
 
 /// Runs the command in this process's arguments and returns its exit code; 70 after a panic.
 pub fn main() -> ExitCode {

@@ -142,7 +142,7 @@ pub async fn connect_to_controller(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::fake::FakeCluster;
+    use crate::fake::FakeCluster;
 
     const SOON: Duration = Duration::from_secs(5);
 

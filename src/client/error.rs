@@ -3,11 +3,10 @@
 //! Each variant says whether the request may have had an effect. The caller needs to know that more
 //! than which system call failed.
 
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use kafka_protocol::error::ResponseError;
 

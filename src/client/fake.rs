@@ -8,6 +8,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
+use chronik_model::defaults::MAX_FRAME_BYTES;
+use chronik_protocol::frame::{decode_request, encode_response};
+use chronik_protocol::records::{patch, validate_for_append};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -29,10 +32,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-
-use crate::model::defaults::MAX_FRAME_BYTES;
-use crate::protocol::frame::{decode_request, encode_response};
-use crate::protocol::records::{patch, validate_for_append};
 
 /// Batches per producer id that a broker remembers, to detect duplicates.
 const REMEMBERED: usize = 5;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use chronik_model::security::OWN_MECHANISM;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::Request;
 use hyper::body::Incoming;
@@ -20,7 +21,6 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::profiles::BrokerProfile;
-use crate::model::security::OWN_MECHANISM;
 
 /// Maximum size of a response body, far above any `/metrics` page of a node.
 pub const MAX_BODY: usize = 16 << 20;
@@ -220,9 +220,10 @@ async fn body(addr: SocketAddr, incoming: Incoming) -> Result<Bytes, HttpError> 
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
+
+    use super::*;
 
     const SOON: Duration = Duration::from_secs(5);
 

@@ -4,6 +4,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use chronik_protocol::records::{Header, Record};
 use indexmap::IndexMap;
 use serde::Deserialize;
 use serde::de::Error;
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::partitioner;
 use super::producer::NewRecord;
-use crate::protocol::records::{Header, Record};
 
 /// Converts a record to an object with `partition`, `offset`, `timestamp`, `key`, `value` and `headers`.
 pub fn to_json(partition: u32, record: &Record) -> Value {

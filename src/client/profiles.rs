@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use chronik_model::security::{Secret, Security};
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 
 use super::ClientError;
 use super::tls::Transport;
-use crate::model::security::{Secret, Security};
 
 static PROFILES: RwLock<BTreeMap<SocketAddr, BrokerProfile>> = RwLock::new(BTreeMap::new());
 static OBSERVERS: RwLock<BTreeMap<SocketAddr, Arc<dyn ResponseObserver>>> =

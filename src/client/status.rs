@@ -3,12 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use chronik_model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use super::admin::{Admin, ClusterView, topic_name};
 use super::http::HttpConnection;
-use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
 
 /// Replica ids in ListOffsets. A consumer gets the high watermark, from the leader only. Kafka's
 /// debugging id gets the log end, from any replica.

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
+use chronik_model::security::{
+    GeneratedCertificates, OWN_SERVER_NAME, Security, SecurityOptions, TlsIdentity,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
@@ -13,10 +16,6 @@ use tokio_rustls::rustls::server::{
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-
-use crate::model::security::{
-    GeneratedCertificates, OWN_SERVER_NAME, Security, SecurityOptions, TlsIdentity,
-};
 
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 

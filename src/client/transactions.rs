@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_protocol::records::TransactionResult;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -14,7 +15,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::admin::{ProducerIdentity, group_id, topic_name};
 use super::api::{Api, InVersion};
-use crate::protocol::records::TransactionResult;
 
 /// How producers and brokers agree on what belongs to a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

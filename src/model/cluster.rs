@@ -156,7 +156,6 @@ pub struct ClientListener {
     /// Node 1 first. Empty until the ports are reserved.
     pub ports: Vec<u16>,
     /// Whether the nodes advertise their own ports, so that a client that starts at one of them passes no relay.
-    #[serde(default)]
     pub can_be_bypassed: bool,
 }
 

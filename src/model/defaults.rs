@@ -24,10 +24,11 @@ pub const MAX_KAFKA_PORT: u16 = u16::MAX - WILDCARD_PORT_OFFSET;
 /// prints a notice.
 pub const MAX_RELAYED_NODES: usize = 16;
 
+/// The most threads that a node's runtime gets by default. More would only wake each other more often.
+pub const MAX_NODE_THREADS: usize = 4;
+
 /// As in Kafka, so that the records of an auto-created topic keep their order.
 pub const NUM_PARTITIONS: u32 = 1;
-/// The default of the stored clusters that have no `num.partitions` in their settings.
-pub const EARLIER_NUM_PARTITIONS: u32 = 3;
 /// Three replicas survive the loss of one node. Smaller clusters use one replica for each node.
 pub const REPLICATION_FACTOR: usize = 3;
 /// With three replicas, an acked record is on at least two.
@@ -196,6 +197,9 @@ pub const CHAOS_LASTS: Duration = Duration::from_secs(30);
 pub const CHECK_FILES_EVERY: Duration = Duration::from_millis(500);
 /// Default of `up --timeout`.
 pub const READY_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// How long a command retries its admin requests: longer than a failover of Apache Kafka.
+pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time from a node's SIGTERM to its SIGKILL. A killed node may leave a torn log tail, which
 /// recovery repairs. That is better than an `up` that hangs on Ctrl-C.
 pub const STOP_GRACE: Duration = Duration::from_secs(5);

@@ -34,10 +34,8 @@ pub struct NodeSpec {
     pub parent_pid: Option<u32>,
     pub ports: NodePorts,
     /// The ports of all nodes, node 1 first. The browser page uses them to bypass the relays and to change its node.
-    #[serde(default)]
     pub all_ports: Vec<NodePorts>,
     /// The port that this node advertises for itself, if it is not its Kafka port.
-    #[serde(default)]
     pub advertised_port: Option<u16>,
     /// All other nodes. A cluster never gains or loses nodes.
     pub peers: Vec<Peer>,

@@ -37,7 +37,6 @@ pub enum NodeReport {
         /// What the node waits for, in words for users.
         reason: String,
         /// Whether the node may lack entries that it cannot get from any other node.
-        #[serde(default)]
         lost_entries: bool,
     },
     Notice {

@@ -1,12 +1,13 @@
 //! The format of state files: one JSON object with the content, a format version and a checksum.
 //!
-//! A file that was truncated, edited or written by a later version is rejected.
+//! A file that was truncated, edited or written by another version is rejected.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-const VERSION: u32 = 1;
+/// Raise it with each change to the format of any file of a stored cluster. `up` then refuses the older clusters.
+const VERSION: u32 = 2;
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct StateFile {
@@ -51,6 +52,15 @@ pub fn unseal<T: DeserializeOwned>(text: &str) -> Result<T, SealError> {
             found: sealed.version,
         });
     }
+    checked_content(&sealed)
+}
+
+/// Like [`unseal`], for the fields that all format versions have.
+pub fn unseal_any_version<T: DeserializeOwned>(text: &str) -> Result<T, SealError> {
+    checked_content(&serde_json::from_str(text)?)
+}
+
+fn checked_content<T: DeserializeOwned>(sealed: &StateFile) -> Result<T, SealError> {
     let actual = crc32c::crc32c(sealed.content.get().as_bytes());
     if actual != sealed.crc32c {
         return Err(SealError::Checksum {

@@ -91,24 +91,6 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Returns the settings to store with a new cluster: `num.partitions` with its current default. A cluster that does
-    /// not store this setting gets an older default, for backward compatibility.
-    ///
-    /// The result is empty if `engine` does not support chronik-dev's settings.
-    pub fn of_new_cluster(engine: &Engine) -> Self {
-        let partitions = (
-            "num.partitions".to_owned(),
-            defaults::NUM_PARTITIONS.to_string(),
-        );
-        Self(
-            engine
-                .has(Capability::OwnSettings)
-                .then_some(partitions)
-                .into_iter()
-                .collect(),
-        )
-    }
-
     /// Adds the values of `newer`, which replace those of the same key.
     pub fn extend(&mut self, newer: &Self) {
         self.0.extend(newer.0.clone());
@@ -173,7 +155,7 @@ impl Settings {
 
     /// Number of partitions of a new topic, unless the request sets one.
     pub fn num_partitions(&self) -> u32 {
-        self.number("num.partitions", defaults::EARLIER_NUM_PARTITIONS)
+        self.number("num.partitions", defaults::NUM_PARTITIONS)
     }
 
     /// Returns the replication factor of a new topic: the setting `default.replication.factor`. If that is not set,
@@ -218,7 +200,17 @@ impl Settings {
     /// How long a consumer group's committed offsets are kept once it has no members (KIP-211).
     pub fn offsets_retention(&self) -> Duration {
         let key = "offsets.retention.minutes";
-        Duration::from_mins(self.number(key, defaults::OFFSETS_RETENTION_MINUTES))
+        let minutes = self.number(key, defaults::OFFSETS_RETENTION_MINUTES);
+        Duration::from_millis(self.number("offsets.retention.ms", minutes * 60_000))
+    }
+
+    /// The threads of a node's async runtime: the setting `node.threads`, or else the node's share of `cores`. When three
+    /// nodes with two threads each run on two cores, an append spends a fifth of its time on thread wake-ups.
+    pub fn node_threads(&self, cores: usize, nodes: usize) -> usize {
+        match self.number("node.threads", 0) {
+            0 => (cores / nodes).clamp(1, defaults::MAX_NODE_THREADS),
+            threads => threads,
+        }
     }
 
     /// Time between two checks for expired consumer group offsets, in ms.
@@ -433,17 +425,6 @@ mod tests {
         assert_eq!([0, 1, 2, 3].map(retention), [604_800_000, -1, 120_000, 3]);
     }
 
-    #[test]
-    fn a_new_cluster_defaults_to_one_partition_and_an_older_cluster_keeps_three() {
-        assert_eq!(Settings::of_new_cluster(&Engine::Own).num_partitions(), 1);
-        assert_eq!(
-            serde_json::from_str::<Settings>("{}")
-                .unwrap()
-                .num_partitions(),
-            3
-        );
-    }
-
     #[cfg(not(feature = "planted-bugs"))]
     #[test]
     fn a_normal_build_rejects_the_setting_that_enables_a_planted_bug() {
@@ -452,5 +433,15 @@ mod tests {
             matches!(words, SettingError::Invalid(ConfigError::Unknown { .. })),
             "{words}"
         );
+    }
+
+    #[test]
+    fn nodes_share_the_cores_unless_their_threads_are_set() {
+        let threads =
+            |settings: &Settings| [2, 5, 6, 64].map(|cores| settings.node_threads(cores, 3));
+        assert_eq!(threads(&Settings::default()), [1, 1, 2, 4]);
+        let mut settings = Settings::default();
+        settings.set("node.threads", "3").unwrap();
+        assert_eq!(threads(&settings), [3; 4]);
     }
 }

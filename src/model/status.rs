@@ -29,7 +29,6 @@ pub struct NodeStatus {
     /// `None` if the node is ready.
     pub not_ready_reason: Option<String>,
     /// Whether the node rejects produce requests, because its disk or its quota is nearly full.
-    #[serde(default)]
     pub disk_full: bool,
     /// Whether the node is transferring its leaderships and about to exit.
     pub leaving: bool,
@@ -38,12 +37,9 @@ pub struct NodeStatus {
     /// The partitions with a replica on this node.
     pub partitions: Vec<PartitionStatus>,
     /// Replicas on this node that may lack entries and have no leader to fetch them from.
-    #[serde(default)]
     pub stuck: Vec<StuckReplica>,
-    #[serde(default)]
     pub retries: Vec<LastingRetry>,
     /// The losses of all partitions of the cluster.
-    #[serde(default)]
     pub losses: Vec<LostRecords>,
 }
 
@@ -145,7 +141,6 @@ pub struct PartitionStatus {
     pub isr: Vec<NodeId>,
     /// The voters of the Raft group according to this replica's log. They differ from the replicas during a
     /// move, and if the partition has an extra voter.
-    #[serde(default)]
     pub voters: Vec<NodeId>,
     /// The first offset that this replica keeps.
     pub log_start: i64,

@@ -1,10 +1,10 @@
 //! The voters of a Raft group, and what counts as a majority of them.
 
-use crate::model::NodeId;
+use crate::NodeId;
 
 /// The effective membership of a group.
 ///
-/// While replicas move to other nodes, it has two configurations, and every decision needs a
+/// While replicas move to other nodes, it may have several configurations, and every decision needs a
 /// majority in each (joint consensus).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Voters {
@@ -14,7 +14,7 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// Creates the voter set of a Raft group. `configurations` holds one list of voters, or two during a membership
+    /// Creates the voter set of a Raft group. `configurations` holds one list of voters, or several during a membership
     /// change (joint consensus).
     ///
     /// The voters are sorted as in `order`, which starts with the preferred leader. Unlisted voters come last.

@@ -1,6 +1,6 @@
 //! The error with which a node exits.
 
-use crate::model::NodeExit;
+use chronik_model::NodeExit;
 
 #[derive(Debug)]
 pub struct FatalError {

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chronik_model::defaults::{ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE};
+use chronik_model::{ClusterId, NodeId, NodeSpec, seal, unseal};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use serde::de::DeserializeOwned;
@@ -14,12 +16,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::error::FatalError;
-use crate::model::defaults::{ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE};
-use crate::model::{ClusterId, NodeId, NodeSpec, seal, unseal};
 
 const IDENTITY: &str = "node.json";
 /// The file of [`Cluster::disk_loss`](super::cluster::Cluster::disk_loss).
-pub const DISK_LOSS: &str = "birth.json";
+pub const DISK_LOSS: &str = "disk-loss.json";
 /// The file of [`Cluster::last_move`](super::cluster::Cluster::last_move).
 pub const LAST_MOVE: &str = "last-move.json";
 /// The file of [`Cluster::last_added`](super::cluster::Cluster::last_added).
@@ -43,7 +43,6 @@ pub struct StoredIndex {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct IndexFile {
-    #[serde(alias = "born_at")]
     index: u64,
 }
 
@@ -201,15 +200,16 @@ fn write_one(dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::{NodePorts, Settings};
+
     use super::*;
-    use crate::model::{NodePorts, Settings};
 
     fn spec(dir: &Path, node: u64, cluster_id: ClusterId) -> NodeSpec {
         NodeSpec {
             cluster_name: "test".to_owned(),
             cluster_id,
             secret: String::new(),
-            security: crate::model::security::Security::default(),
+            security: chronik_model::security::Security::default(),
             node: NodeId(node),
             parent_pid: None,
             advertised_port: None,

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use chronik_model::GroupId;
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::EnvFilter;
-
-use crate::model::GroupId;
 
 /// The field that names a Raft group in a line.
 const GROUP_FIELD: &str = " group=";
@@ -75,10 +74,10 @@ fn log_filter() -> EnvFilter {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::TopicId;
     use tracing::{Level, enabled};
 
     use super::*;
-    use crate::model::TopicId;
 
     #[test]
     fn the_log_filter_hides_raft_shutdown_errors() {
@@ -87,7 +86,7 @@ mod tests {
             assert!(!enabled!(target: "openraft::raft::raft_inner", Level::ERROR));
             assert!(enabled!(target: "openraft::core::raft_core", Level::ERROR));
             assert!(!enabled!(target: "openraft::core::raft_core", Level::WARN));
-            assert!(enabled!(target: "chronik_dev::node", Level::INFO));
+            assert!(enabled!(target: "chronik_node", Level::INFO));
         });
     }
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::model::NodeReport;
+use chronik_model::NodeReport;
 
 /// Sends `report` to the parent process as one JSON line on stdout. Write errors are ignored. They mean that the parent
 /// is gone, which the node detects anyway when its stdin closes.

@@ -1,8 +1,10 @@
 //! Passes the messages of peers on to the module that handles them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::{GroupId, NodeId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -12,8 +14,7 @@ use super::cluster::{self, Cluster};
 use super::leadership::GossipReceiver;
 use super::link::{PeerError, PeerHandler, PeerMethod};
 use super::raft::{self, RaftGroups};
-use super::search::Search;
-use crate::model::{GroupId, NodeId};
+use super::search::SearchService;
 
 /// How long a request waits while this node is still starting.
 const START_WAIT: Duration = Duration::from_millis(500);
@@ -26,7 +27,7 @@ pub struct PeerRequestRouter {
     /// `None` while the node is starting.
     pub broker: watch::Sender<Option<Broker>>,
     /// `None` while the node is starting, or if search is off.
-    pub search: watch::Sender<Option<Search>>,
+    pub search: watch::Sender<Option<Arc<dyn SearchService>>>,
 }
 
 impl PeerHandler for PeerRequestRouter {
@@ -39,7 +40,7 @@ impl PeerHandler for PeerRequestRouter {
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         match method {
             PeerMethod::Search => match self.search.borrow().clone() {
-                Some(search) => search.handle_peer_request(payload).boxed(),
+                Some(search) => search.handle_peer_request(payload),
                 None => async { Err(PeerError::NoSearch) }.boxed(),
             },
             PeerMethod::Broker => match self.broker.borrow().clone() {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use crate::model::{GroupId, LastingRetry, NodeId};
+use chronik_model::{GroupId, LastingRetry, NodeId};
 
 /// Shorter retries are normal, for example during an election.
 const SHOWN_AFTER: Duration = Duration::from_secs(2);

@@ -9,7 +9,7 @@ use super::error::FatalError;
 /// with `None`, nothing is done. Fails if the system call fails or the parent has already exited.
 pub fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
     let Some(parent) = parent else { return Ok(()) };
-    crate::platform::die_with_parent().map_err(|error| {
+    chronik_platform::die_with_parent().map_err(|error| {
         FatalError::precondition(format!("cannot bind this process to its parent: {error}"))
     })?;
     let now = nix::unistd::getppid().as_raw();

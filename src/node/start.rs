@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec};
 use futures::future::{join, join_all};
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::TaskTracker;
 
@@ -25,14 +25,12 @@ use super::partition::{CompactionThread, NodeContext};
 use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes, is_only_voter};
 use super::report::report;
 use super::requests::PeerRequestRouter;
-use super::search::{self, Search};
+use super::search::StartSearch;
 use super::shutdown::{self, HasParent, ShutdownRequest};
 use super::storage::{
     DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions, VoterCheck,
 };
 use super::{http, planted_bugs};
-use crate::model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec};
-use crate::ports;
 
 /// How long a stopping node waits for its Raft groups, and then for its peer connections, to shut
 /// down. After that it exits anyway.
@@ -65,7 +63,7 @@ struct Node {
 ///    the Raft groups, sync the storage.
 ///
 /// Fails if the node cannot start, the broker stops unexpectedly, or the disk fails.
-pub async fn run_node(spec: NodeSpec) -> Result<(), FatalError> {
+pub async fn run_node(spec: NodeSpec, start_search: StartSearch) -> Result<(), FatalError> {
     let has_parent = if spec.parent_pid.is_some() {
         HasParent::Yes
     } else {
@@ -74,7 +72,7 @@ pub async fn run_node(spec: NodeSpec) -> Result<(), FatalError> {
     planted_bugs::plant(&spec);
     let hold = identity::lock_data_dir(&spec).await?;
     check_ports(&spec)?;
-    let node = start(spec).await?;
+    let node = start(spec, start_search).await?;
     let (stop, stopped) = watch::channel(false);
     let broker = node
         .broker
@@ -167,13 +165,13 @@ async fn leave(
 
 /// Fails early if the Kafka port is in use. The broker binds it only when the node is ready.
 fn check_ports(spec: &NodeSpec) -> Result<(), FatalError> {
-    match ports::bind_loopback(spec.ports.kafka) {
+    match chronik_ports::bind_loopback(spec.ports.kafka) {
         Ok(_) => Ok(()),
         Err(error) => Err(FatalError::precondition(error.to_string())),
     }
 }
 
-async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
+async fn start(spec: NodeSpec, start_search: StartSearch) -> Result<Node, FatalError> {
     let no_port = || FatalError::precondition(String::from("the spec has no metrics port"));
     let (metrics_port, search_port) = (spec.ports.metrics.ok_or_else(no_port)?, spec.ports.search);
     let (log_ends_sender, log_ends) = mpsc::channel(LOG_ENDS);
@@ -197,6 +195,7 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
     tasks.spawn(run_recovery(cluster.clone()));
     tasks.spawn(reconcile_replicas(cluster.clone()));
     tasks.spawn(run_node_maintenance(cluster.clone(), ticks, noop_term));
+    tasks.spawn(release_memory(cluster.context.ticks.clone()));
     tasks.spawn(monitor_disk_space(cluster.clone()));
     tasks.spawn(run_metadata_contact(cluster.clone()));
     tasks.spawn(run_reassignments(cluster.clone()));
@@ -211,24 +210,19 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
     tasks.spawn(run_readiness(cluster.clone(), gate, ready));
     let broker = Broker::new(cluster.clone());
     requests.broker.send_replace(Some(broker.clone()));
-    let search = search_port.map(|_| Search::start(&cluster));
+    let search = search_port.map(|_| start_search(&cluster));
     let status = http::StatusSources {
         cluster: cluster.clone(),
         broker: Arc::clone(broker.stats()),
-        search: search.clone().map(search_lag_reader),
+        search: search.clone(),
         ready: ready_seen,
         leaving: leaving.subscribe(),
         started: Instant::now(),
     };
-    serve(metrics_port, &tasks, |listener| {
-        http::serve(listener, status.clone())
-    })?;
+    serve(metrics_port, &tasks, &http::router(status.clone()))?;
     if let (Some(port), Some(search)) = (search_port, search) {
         requests.search.send_replace(Some(search.clone()));
-        let api = search::SearchApi::new(search, status);
-        serve(port, &tasks, |listener| {
-            search::serve(listener, api.clone())
-        })?;
+        serve(port, &tasks, &search.router(status))?;
     }
     report(&NodeReport::Bound);
     Ok(Node {
@@ -238,6 +232,13 @@ async fn start(spec: NodeSpec) -> Result<Node, FatalError> {
         open: open_seen,
         opened,
     })
+}
+
+async fn release_memory(mut ticks: watch::Receiver<u64>) {
+    while ticks.changed().await.is_ok() {
+        // This fails only while the runtime shuts down.
+        drop(tokio::task::spawn_blocking(chronik_platform::release_unused_memory).await);
+    }
 }
 
 /// Opens the storage and connects to the peers.
@@ -319,25 +320,12 @@ async fn start_metadata_group(
 }
 
 /// Binds a loopback port and serves it in the background until the node exits.
-fn serve<F: Future<Output = ()> + Send + 'static>(
-    port: u16,
-    tasks: &TaskTracker,
-    serve_listener: impl Fn(TcpListener) -> F,
-) -> Result<(), FatalError> {
-    let listeners = ports::bind_loopback(port);
+fn serve(port: u16, tasks: &TaskTracker, router: &axum::Router) -> Result<(), FatalError> {
+    let listeners = chronik_ports::bind_loopback(port);
     for listener in listeners.map_err(|error| FatalError::precondition(error.to_string()))? {
-        tasks.spawn(serve_listener(listener));
+        tasks.spawn(http::serve_router(listener, router.clone()));
     }
     Ok(())
-}
-
-fn search_lag_reader(index: Search) -> http::SearchLagReader {
-    let lag = |(topic, partition, records)| http::SearchLag {
-        topic,
-        partition,
-        records,
-    };
-    Arc::new(move || index.lags().into_iter().map(lag).collect())
 }
 
 fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {

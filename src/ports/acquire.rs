@@ -1,11 +1,11 @@
 //! Finds a free port plan for a new cluster.
 
+use chronik_model::defaults::{PORT_BASE, PORT_MOVE};
 use serde::{Deserialize, Serialize};
 
 use super::lease::{LeaseError, PortLease, PortTaken, lease};
 use super::locks::PortLocks;
 use super::plan::{PlanError, PortLayout, highest_base, plan};
-use crate::model::defaults::{PORT_BASE, PORT_MOVE};
 
 /// The lowest base port of an ephemeral cluster: the start of the range of the crate `portpicker`.
 const RANDOM_FROM: u16 = 15_000;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::platform::{ProcessInfo, listening_pid};
+use chronik_platform::{ProcessInfo, listening_pid};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PortHolder {

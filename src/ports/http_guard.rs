@@ -1,22 +1,22 @@
 //! Accepts requests from local tools and pages only. A foreign `Host` (DNS rebinding) or `Origin`
 //! is rejected.
 
-use axum::extract::Request;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-
-use crate::model::security::{OWN_MECHANISM, Security};
+use chronik_model::security::{OWN_MECHANISM, Security};
+use http::{HeaderMap, Request, StatusCode, header};
 
 pub const LOCAL_ONLY: &str = "only requests to localhost, 127.0.0.1 or [::1] are allowed";
 
-/// Middleware that responds with 403 unless the request's `Host`, and its `Origin` if any, name this machine.
-pub async fn local_only(request: Request, next: Next) -> Response {
+/// Passes a request on if [`is_local`] accepts it, and else returns the status and the text of the response.
+#[expect(
+    clippy::unused_async,
+    reason = "axum's `map_request` takes an async function"
+)]
+pub async fn local_only<B>(request: Request<B>) -> Result<Request<B>, (StatusCode, String)> {
     if is_local(request.headers()) {
-        return next.run(request).await;
+        return Ok(request);
     }
-    (StatusCode::FORBIDDEN, format!("{LOCAL_ONLY}\n")).into_response()
+    Err((StatusCode::FORBIDDEN, format!("{LOCAL_ONLY}\n")))
 }
 
 /// Whether an HTTP request's `Host` header, and its `Origin` header if present, name this machine. This check blocks

@@ -3,15 +3,15 @@
 use std::io;
 use std::net::Ipv4Addr;
 
+use chronik_model::defaults::WILDCARD_PORT_OFFSET;
+use chronik_model::{NodeId, PortPlan, Service};
+use chronik_platform::HOLDS_PORTS;
 use socket2::Socket;
 
 use super::holder::{PortHolder, holder_of};
 use super::locks::{LockAttempt, LockError, PortLock, PortLocks};
 use super::loopback::{BindError, Family, families, families_of, probe, reserve, reserve_address};
 use super::plan::PlanError;
-use crate::model::defaults::WILDCARD_PORT_OFFSET;
-use crate::model::{NodeId, PortPlan, Service};
-use crate::platform::HOLDS_PORTS;
 
 /// A port of the plan that another process uses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

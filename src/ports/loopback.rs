@@ -7,11 +7,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::task::Poll;
 use std::time::Duration;
 
+use chronik_model::Service;
+use chronik_platform::HOLDS_PORTS;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::model::Service;
-use crate::platform::HOLDS_PORTS;
 
 /// Maximum number of connections that wait in the kernel until the node accepts them.
 const BACKLOG: i32 = 1024;

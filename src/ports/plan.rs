@@ -2,10 +2,9 @@
 
 use std::collections::HashSet;
 
+use chronik_model::defaults::{MAX_NODES, PORT_BASE, PORT_CEILING, PORT_STRIDE};
+use chronik_model::{Engine, NodePorts, PortPlan, Service};
 use serde::{Deserialize, Serialize};
-
-use crate::model::defaults::{MAX_NODES, PORT_BASE, PORT_CEILING, PORT_STRIDE};
-use crate::model::{Engine, NodePorts, PortPlan, Service};
 
 /// Distance from a node's Kafka port to its search port, the highest port of our own node.
 const LAST_SERVICE: u16 = 3;
@@ -208,8 +207,9 @@ pub fn highest_base(nodes: usize) -> Result<u16, PlanError> {
 mod tests {
     use std::collections::BTreeSet;
 
+    use chronik_model::NodeId;
+
     use super::*;
-    use crate::model::NodeId;
 
     #[test]
     fn default_ports_start_at_9092_and_increase_by_100_per_node() {

@@ -4,11 +4,11 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Barrier;
 use std::time::Duration;
 
+use chronik_model::defaults::PORT_BASE;
+use chronik_model::{NodeId, PortPlan, Service};
 use tempfile::TempDir;
 
 use super::*;
-use crate::model::defaults::PORT_BASE;
-use crate::model::{NodeId, PortPlan, Service};
 
 fn locks() -> (TempDir, PortLocks) {
     let place = tempfile::tempdir().unwrap();
@@ -107,9 +107,11 @@ async fn a_port_can_be_reserved_while_old_connections_on_it_are_in_time_wait() {
     super::lease(&locks, plan).unwrap();
 }
 
-#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn launchers_with_different_lock_directories_cannot_reserve_the_same_port() {
+    if !chronik_platform::HOLDS_PORTS {
+        return;
+    }
     let (_place, mine) = locks();
     let (_elsewhere, theirs) = locks();
     let lease = random(&mine, 1);

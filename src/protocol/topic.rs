@@ -4,6 +4,9 @@
 
 /// The client id that may write to internal topics, as in Apache Kafka.
 pub const ADMIN_CLIENT: &str = "__admin_client";
+/// The topic of our Schema Registry. It is not Confluent's `_schemas`, whose records have another format: that registry
+/// may use the same cluster.
+pub const SCHEMAS_TOPIC: &str = "_chronik_schemas";
 
 /// Kafka's maximum length, so that a directory `<name>-<partition>` fits a file system.
 const MAX_LEN: usize = 249;

@@ -3,15 +3,16 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use chronik_client::bootstrap::BootstrapError;
+use chronik_client::{CallError, ClientError};
+use chronik_platform::IS_DEV_BUILD;
+use chronik_supervisor::ControlError;
 use tokio::time::{Instant, sleep};
 
 use super::history::RecordingError;
-use crate::client::bootstrap::BootstrapError;
-use crate::client::{CallError, ClientError};
-use crate::supervisor::ControlError;
 
-/// The poll interval of [`poll_until`].
-const POLL_INTERVAL: Duration = Duration::from_millis(3);
+/// The poll interval of [`poll_until`]. A poll takes the `dev` build several times as long.
+const POLL_INTERVAL: Duration = Duration::from_millis(if IS_DEV_BUILD { 15 } else { 3 });
 
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
@@ -77,8 +78,9 @@ impl From<&str> for Unmet {
 }
 
 /// Formats an [`Unmet::Observed`].
+#[macro_export]
 macro_rules! unmet {
-    ($($argument:tt)*) => { $crate::scenarios::error::Unmet::Observed(format!($($argument)*)) };
+    ($($argument:tt)*) => { $crate::Unmet::Observed(format!($($argument)*)) };
 }
 pub(crate) use unmet;
 

@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use chronik_client::admin::{self, ClusterView};
+use chronik_client::status::StatusConnection;
+use chronik_client::{CallError, http, leaderless_partitions};
+use chronik_model::{NodeId, NodePorts, NodeStatus};
 use futures::future::join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -16,10 +20,6 @@ use super::api::{
     ClusterStatus, ControlError, ControlErrorCode, NodePartitionStats, NodeState, Problem,
 };
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
-use crate::client::admin::{self, ClusterView};
-use crate::client::status::StatusConnection;
-use crate::client::{CallError, http, leaderless_partitions};
-use crate::model::{NodeId, NodePorts, NodeStatus};
 
 /// Timeout of one request of a probe.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

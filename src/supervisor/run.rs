@@ -22,7 +22,6 @@ use super::control::server::ControlSocket;
 use super::handle::profile::register_profiles;
 use super::process::spawn::{Spawner, assert_main_thread};
 use super::process::termination_signals::TerminationSignals;
-use super::registry;
 use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::error::StartError;
@@ -103,7 +102,9 @@ pub async fn run(
         (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));
     let relays = relays.transpose().map_err(system("start the relays"))?;
     let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
-    let registry = registry::start(&prepared.spec, spawner.clone())
+    let trial_spawner = spawner.clone();
+    let trial = Box::new(move |bundle: &[u8]| trial_spawner.try_schema(bundle));
+    let registry = chronik_registry::server::start(&prepared.spec, trial)
         .map_err(system("start the Schema Registry"))?;
     let supervisor = Supervisor::new(
         prepared,

@@ -6,11 +6,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_ports::PlanPolicy;
 use tokio::sync::broadcast;
 
 use super::run::run;
 use super::*;
-use crate::ports::PlanPolicy;
 
 /// Reports that its ports are bound, but answers no requests. Exits when its stdin is closed.
 const NEVER_READY: &str = r#"#!/bin/sh
@@ -176,7 +176,7 @@ async fn a_running_supervisor_executes_the_pause_resume_kill_and_down_commands()
             handle.apply_action(action, select, None).await
         };
         let paused = act(NodeAction::Pause, "2").await.unwrap();
-        assert_eq!(paused.nodes, [crate::model::NodeId(2)]);
+        assert_eq!(paused.nodes, [chronik_model::NodeId(2)]);
         let status = handle.status().await.unwrap();
         assert_eq!(status.nodes[1].state, NodeState::Paused);
         assert_eq!(status.faults[0].text, "pause node-2");

@@ -1,7 +1,7 @@
 //! Changes of existing topics, and of the configs of brokers, which are the defaults of topics.
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::admin::{Admin, ConfigSource};
+use chronik_client::Connection;
+use chronik_client::admin::{Admin, ConfigSource};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,

@@ -31,7 +31,7 @@ fn the_verdict_is_unknown_if_no_requested_fault_took_effect() {
     // Faults begin after the first ack, and no produce request follows it.
     let script = "$0 topic create a; echo 1 | $0 produce a
         for _ in $(seq 600); do $0 faults --json | grep -q detail && exit; sleep 0.05; done; exit 9";
-    for fault in ["lost-responses", "leader-pause", "disk-full"] {
+    for fault in ["lost-produce-response", "leader-pause", "disk-full"] {
         let (code, verdict) = run(&user, &format!("--faults {fault}"), script);
         assert_eq!(
             (code, &verdict["clients"][0]["acked"]),
@@ -76,7 +76,7 @@ fn faults_are_injected_into_an_application_test_one_at_a_time() {
         for n in $(seq 2400); do echo $n; sleep 0.05; done | $0 produce a";
     let (code, verdict) = run(
         &user,
-        "--faults leader-kill,leader-pause,disk-full,lost-responses,rolling-restart,app-kill",
+        "--faults leader-kill,leader-pause,disk-full,lost-produce-response,retry-produce,rolling-restart,app-kill",
         script,
     );
     assert_eq!(code, 0, "{verdict}");
@@ -89,6 +89,7 @@ fn faults_are_injected_into_an_application_test_one_at_a_time() {
         names,
         [
             "lose-response",
+            "fail",
             "kill",
             "pause",
             "disk-full",

@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use chronik_dev::client::admin::{self, Admin, CoordinatorOf};
-use chronik_dev::client::producer::{Acks, now_ms, produce_request};
-use chronik_dev::client::{ClientError, Connection, ErrorCode};
-use chronik_dev::protocol::records::BatchBuilder;
+use chronik_client::admin::{self, Admin, CoordinatorOf};
+use chronik_client::producer::{Acks, now_ms, produce_request};
+use chronik_client::{ClientError, Connection, ErrorCode};
+use chronik_protocol::records::BatchBuilder;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

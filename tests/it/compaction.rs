@@ -8,14 +8,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::admin::NewTopic;
-use chronik_dev::client::consumer::{Position, fetch};
-use chronik_dev::client::producer::{
-    NewRecord, Producer, ProducerEvent, ProducerSettings, PushError,
-};
-use chronik_dev::model::NodeId;
-use chronik_dev::protocol::records::Record;
+use chronik_client::Connection;
+use chronik_client::admin::NewTopic;
+use chronik_client::consumer::{Position, fetch};
+use chronik_client::producer::{NewRecord, Producer, ProducerEvent, ProducerSettings, PushError};
+use chronik_model::NodeId;
+use chronik_protocol::records::Record;
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::support::output::print_line;

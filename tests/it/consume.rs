@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use chronik_dev::client::consumer::{
-    Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start,
-};
-use chronik_dev::protocol::records::Record;
+use chronik_client::consumer::{Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start};
+use chronik_protocol::records::Record;
 
 use crate::support::cluster::Cluster;
 

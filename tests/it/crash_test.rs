@@ -1,7 +1,9 @@
 //! `crash-test` with services that are shell pipelines of chronik-dev. `compat/run mistakes` has real clients.
 
+use std::mem::discriminant;
 use std::time::Duration;
 
+use chronik_application::fault::ApplicationFault;
 use serde_json::Value;
 
 use crate::support::user::{User, gone_within};
@@ -11,6 +13,29 @@ const COPY_RULE: &str = "--expect=a.id -> b.id";
 const COMMITS_EARLY: &str = "$BIN consume a --group g --from-beginning --follow | $BIN produce b";
 /// Commits a record when it is in the file.
 const SINK: &str = "$BIN consume a --group g --from-beginning --follow --format '{key}' >> ids";
+/// Commits nothing, and copies all records again after each start.
+const COPIES_ALL: &str = "$BIN consume a --from-beginning --follow | $BIN produce b";
+const SINK_RULE: &str = "--expect=a -> exec:cat ids";
+
+/// A round, and a text that the verdict has only if the round has injected its fault.
+type RoundEvidence = (&'static str, &'static str);
+
+const PRODUCER_ROUNDS: &[RoundEvidence] = &[
+    ("kill-after-produce", "app-kill"),
+    ("lost-produce-response", "lose-response"),
+    ("retry-produce", "NOT_ENOUGH_REPLICAS"),
+    ("leader-kill", "kill node-"),
+];
+const CONSUMER_ROUNDS: &[RoundEvidence] = &[
+    ("sigterm", "app-exit"),
+    ("aborted-input", "hold fetch"),
+    ("no-offsets", "app-kill"),
+];
+const REBALANCE_ROUNDS: &[RoundEvidence] = &[
+    ("kill-before-join-group", "hold join-group"),
+    ("second-instance", "app-second"),
+    ("frozen-instance", "app-pause"),
+];
 
 /// Returns the exit code and the JSON envelope.
 fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
@@ -37,6 +62,58 @@ fn results(envelope: &Value) -> Vec<&str> {
     rounds
         .filter_map(|round| round["result"].as_str())
         .collect()
+}
+
+fn assert_passes(script: &str, rule: &str, rounds: &[RoundEvidence]) {
+    for (round, evidence) in rounds {
+        let options = ["--feed=a", rule, "--only", round];
+        let (code, verdict) = crash_test(&User::new(), &options, script);
+        assert_eq!((code, results(&verdict)), (0, vec!["pass"; 2]), "{verdict}");
+        let faults = verdict["data"]["faults"].to_string();
+        assert!(faults.contains(evidence), "{round}: {faults}");
+    }
+}
+
+#[test]
+fn a_correct_producer_passes_the_rounds_that_hit_its_writes() {
+    assert_passes(COPIES_ALL, COPY_RULE, PRODUCER_ROUNDS);
+}
+
+#[test]
+fn a_correct_consumer_passes_the_rounds_that_restart_it() {
+    assert_passes(SINK, SINK_RULE, CONSUMER_ROUNDS);
+}
+
+#[test]
+fn a_correct_consumer_passes_the_rounds_that_rebalance_its_group() {
+    assert_passes(SINK, SINK_RULE, REBALANCE_ROUNDS);
+}
+
+#[test]
+fn each_kind_of_round_has_a_test() {
+    let rows = [PRODUCER_ROUNDS, CONSUMER_ROUNDS, REBALANCE_ROUNDS].concat();
+    let mut tested = ApplicationFault::of_crash_test();
+    tested.retain(|round| rows.iter().any(|(name, _)| *name == round.to_string()));
+    tested.push(ApplicationFault::NoFault);
+    let kinds: Vec<_> = tested.iter().map(discriminant).collect();
+    for round in ApplicationFault::of_crash_test() {
+        assert!(kinds.contains(&discriminant(&round)), "{round}");
+    }
+}
+
+#[test]
+fn a_fault_of_the_other_command_is_refused_with_the_name_of_that_command() {
+    let user = User::new();
+    user.expect(
+        "chronik-dev run --faults sigterm -- true",
+        2,
+        "only `chronik-dev crash-test`",
+    );
+    user.expect(
+        "chronik-dev crash-test --only chaos -- true",
+        2,
+        "only `chronik-dev run --faults`",
+    );
 }
 
 #[test]
@@ -68,11 +145,7 @@ fn the_crash_test_fails_an_application_that_commits_offsets_before_producing() {
 #[test]
 fn an_at_least_once_consumer_fails_a_crash_test_that_expects_exactly_once() {
     let only = "--only=kill-before-offset-commit,no-offsets";
-    let (code, verdict) = crash_test(
-        &User::new(),
-        &["--feed=a", only, "--expect=a -> exec:cat ids"],
-        SINK,
-    );
+    let (code, verdict) = crash_test(&User::new(), &["--feed=a", only, SINK_RULE], SINK);
     assert_eq!((code, results(&verdict)), (0, vec!["pass"; 3]), "{verdict}");
     let (code, verdict) = crash_test(
         &User::new(),
@@ -126,11 +199,7 @@ fn the_crash_test_shows_the_output_of_a_service_that_exits_during_startup() {
 
 #[test]
 fn the_verdict_is_unknown_if_a_requested_round_does_not_apply_to_the_service() {
-    let options = [
-        "--feed=a",
-        "--only=kill-before-produce",
-        "--expect=a -> exec:cat ids",
-    ];
+    let options = ["--feed=a", "--only=kill-before-produce", SINK_RULE];
     let (code, verdict) = crash_test(&User::new(), &options, SINK);
     assert_eq!(
         (code, results(&verdict)),

@@ -7,9 +7,9 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use chronik_dev::client::admin::NewTopic;
-use chronik_dev::client::http;
-use chronik_dev::model::NodeId;
+use chronik_client::admin::NewTopic;
+use chronik_client::http;
+use chronik_model::NodeId;
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};

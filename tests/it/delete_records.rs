@@ -2,13 +2,12 @@
 //!
 //! Invariant: the log start of a partition never moves back, and no record before it can be read.
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::admin::NewTopic;
-use chronik_dev::client::admin::{Admin, OffsetSpec};
-use chronik_dev::client::consumer::{FetchOptions, Position, fetch_request};
-use chronik_dev::client::producer::{Acks, now_ms, produce_request};
-use chronik_dev::model::NodeId;
-use chronik_dev::protocol::records::BatchBuilder;
+use chronik_client::Connection;
+use chronik_client::admin::{Admin, NewTopic, OffsetSpec};
+use chronik_client::consumer::{FetchOptions, Position, fetch_request};
+use chronik_client::producer::{Acks, now_ms, produce_request};
+use chronik_model::NodeId;
+use chronik_protocol::records::BatchBuilder;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Duration;
 use std::time::Instant;
 
-use chronik_dev::model::{NodeId, NodeStatus};
+use chronik_model::{NodeId, NodeStatus};
 
 #[cfg(feature = "planted-bugs")]
 use crate::support::cluster::NODES;
@@ -68,8 +68,8 @@ async fn a_node_survives_a_full_disk_and_rejoins_the_isr_once_space_is_free() {
 #[cfg(feature = "planted-bugs")]
 #[tokio::test]
 async fn a_cold_read_causes_no_leader_change() {
-    use chronik_dev::client::Connection;
-    use chronik_dev::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+    use chronik_client::Connection;
+    use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 
     use crate::support::terms::terms;
 

@@ -1,7 +1,7 @@
 //! Returns a partition to its preferred leader on request.
 
-use chronik_dev::client::Connection;
-use chronik_dev::model::NodeId;
+use chronik_client::Connection;
+use chronik_model::NodeId;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;

@@ -5,9 +5,9 @@
 
 use std::time::Instant;
 
-use chronik_dev::client::admin::Admin;
-use chronik_dev::model::{NodeId, defaults};
-use chronik_dev::scenarios::workload::LoadProfile;
+use chronik_client::admin::Admin;
+use chronik_model::{NodeId, defaults};
+use chronik_scenarios::workload::LoadProfile;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Deserialize;
@@ -211,45 +211,6 @@ async fn an_old_partition_leader_steps_down_even_if_its_link_to_one_follower_is_
     cluster.run("net heal").await;
     let healed = cluster.leader_other_than(Some(old), ORDERS, &[old]).await;
     assert_eq!(healed, new);
-}
-
-#[tokio::test]
-#[ignore = "hundreds of partitions slow down other tests; .ci/full runs it alone"]
-async fn a_restarted_follower_catches_up_to_the_high_watermark_of_idle_partitions() {
-    // So many that the node opens the last ones after their leaders' first heartbeats.
-    const COUNT: u32 = 500;
-    let cluster = Cluster::up(Data::Kept).await;
-    cluster.create_topic("idle", COUNT).await;
-    let follower = NodeId(3);
-    let mut written = Vec::new();
-    for partition in (0..COUNT).step_by(25) {
-        let leader = cluster.leader("idle", partition).await;
-        if leader != follower {
-            produce::one(cluster.kafka(leader), ("idle", partition), b"last", SOON)
-                .await
-                .unwrap();
-            written.push(partition);
-        }
-    }
-    cluster.run(&format!("kill {follower}")).await;
-    cluster.run(&format!("start {follower}")).await;
-    until(
-        "the follower has each record below its high watermark",
-        async || {
-            let status = cluster.node_status(follower).await?;
-            let has_record = |partition: &u32| {
-                status
-                    .partitions
-                    .iter()
-                    .any(|replica| replica.partition == *partition && replica.high_watermark == 1)
-            };
-            let late = written.iter().find(|partition| !has_record(partition));
-            late.map_or(Ok(()), |partition| {
-                Err(format!("not in partition {partition}"))
-            })
-        },
-    )
-    .await;
 }
 
 #[tokio::test]

@@ -5,10 +5,10 @@
 
 use std::net::SocketAddr;
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::producer::{Acks, produce_request};
-use chronik_dev::protocol::records::{BatchBuilder, Compression};
-use chronik_dev::scenarios::workload::LoadProfile;
+use chronik_client::Connection;
+use chronik_client::producer::{Acks, produce_request};
+use chronik_protocol::records::{BatchBuilder, Compression};
+use chronik_scenarios::workload::LoadProfile;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -56,14 +56,19 @@ fn the_consume_command_does_not_read_from_a_new_cluster_that_reuses_the_same_por
     let dev = user.up(&[]);
     user.ok(&["topic", "create", "orders", "--partitions", "3"]);
     user.run_with(&["produce", "orders"], b"first\n");
-    let mut consumer = user.spawn(&["consume", "orders", "--from-beginning", "--follow"]);
+    let mut consumer = user.spawn(&[
+        "consume",
+        "orders",
+        "--from-beginning",
+        "--follow",
+        "--timeout=3s",
+    ]);
     assert_eq!(consumer.ready(), "first");
     consumer.signal(Signal::SIGSTOP);
     replace(&user, &dev);
     user.ok(&["produce", "orders", "--count", "100", "--cluster", "other"]);
     consumer.signal(Signal::SIGCONT);
-    // `consume` gives up after a minute without an answer.
-    let within = Duration::from_mins(1) + SOON;
+    let within = Duration::from_secs(3) + SOON;
     gone_within(&[consumer.child.id().cast_signed()], within);
     assert_eq!(consumer.stdout.by_ref().count(), 0);
 }
@@ -311,4 +316,36 @@ fn commands_in_error_hints_include_the_cluster_flag_that_the_user_passed() {
         let said = describe_output(&user.shell(&script).output().unwrap());
         assert!(said.contains(hint), "{said}");
     }
+}
+
+#[test]
+fn a_stored_cluster_of_an_older_format_is_refused_and_stays_unchanged_until_it_is_wiped() {
+    let user = User::new();
+    let directory = user.path("old");
+    let data_dir = format!("--data-dir={}", directory.display());
+    user.up(&["--nodes=1", &data_dir]);
+    user.ok(&["down"]);
+    let version = regex::Regex::new(r#"^\{"version":\d+"#).unwrap();
+    for name in ["cluster.json", "cluster.json.copy"] {
+        let text = std::fs::read_to_string(directory.join(name)).unwrap();
+        std::fs::write(
+            directory.join(name),
+            &*version.replace(&text, r#"{"version":1"#),
+        )
+        .unwrap();
+    }
+    let files = || user.script("find old -type f -exec cksum {} + | sort");
+    let before = files();
+    for command in [&["up", "-d"][..], &["topic", "list"], &["env"]] {
+        user.fails(command, 5, "down --wipe --cluster dev");
+    }
+    let (_, other) = user.json(&["up", "-d", "--cluster=other", &data_dir]);
+    assert!(
+        other.to_string().contains("directory of cluster dev"),
+        "{other}"
+    );
+    assert_eq!(user.data(&["ls"])[0]["state"], "incompatible");
+    assert_eq!(files(), before);
+    user.ok(&["down", "--wipe"]);
+    user.up(&["--nodes=1", &data_dir]);
 }

@@ -1,28 +1,24 @@
-//! The import rule: which module may import which.
+//! Which crate may depend on which, and which module may import which within a crate.
 //!
-//! ```text
-//! L4 cli  >  L3 scenarios  >  L2 supervisor | node  >  L1 ports, client  >  L0 model, protocol
-//! ```
-//! `platform` is below all layers.
-//! A module may only import modules of lower layers. `supervisor` and `node` are on one layer: they
-//! run as separate processes. `scenarios` must not import `node`. In `cli`, only `cli/commands/node.rs` may
-//! import `node`. The rule applies to test code too. The check searches the source text for paths;
-//! it does not resolve types.
+//! The check of modules searches the source text for paths; it does not resolve types.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The top-level modules and their layers.
-const MODULES: [(&str, i8); 9] = [
-    ("platform", -1),
-    ("model", 0),
+/// The crates with their layers. A crate depends only on lower layers, and only `search` on `node`.
+const LAYERS: [(&str, u8); 12] = [
+    ("platform", 0),
     ("protocol", 0),
-    ("ports", 1),
-    ("client", 1),
-    ("supervisor", 2),
-    ("node", 2),
-    ("scenarios", 3),
-    ("cli", 4),
+    ("model", 1),
+    ("ports", 2),
+    ("client", 2),
+    ("registry", 3),
+    ("node", 3),
+    ("search", 4),
+    ("supervisor", 4),
+    ("scenarios", 5),
+    ("application", 6),
+    ("project", 7),
 ];
 
 /// Within each of these folders, a module imports only those after it. Test code is exempt.
@@ -30,41 +26,31 @@ const ORDERS: [(&str, &str); 4] = [
     ("cli", "arguments commands context output"),
     (
         "scenarios",
-        "bench catalog runner report application nemesis workload checker metrics machine error history",
+        "catalog runner report nemesis workload checker metrics error history",
     ),
     (
         "supervisor",
-        "run handle control actor startup engine registry relay probe process state_dir api",
+        "run handle control actor startup engine relay probe process state_dir api",
     ),
     (
         "node",
-        "start shutdown requests search http broker transactions consumer_groups coordinator cluster \
+        "start shutdown requests http search broker transactions consumer_groups coordinator cluster \
          partition leadership metadata raft link storage retry report logging identity planted_bugs error",
     ),
 ];
 
-/// The only file of `cli` that may import `node`.
-const NODE_ENTRY: &str = "cli/commands/node.rs";
-
-fn layer(module: &str) -> Option<i8> {
-    let found = MODULES.iter().find(|(name, _)| *name == module);
-    found.map(|(_, layer)| *layer)
+fn layer(name: &str) -> u8 {
+    let found = LAYERS.iter().find(|(known, _)| *known == name);
+    found.unwrap_or_else(|| panic!("add {name} to LAYERS")).1
 }
 
-/// The error message for a forbidden import. `None` if the import is allowed.
-fn violation(file: &str, module: &str, imported: &str) -> Option<String> {
-    let (from, to) = (layer(module)?, layer(imported)?);
-    let lower = module == imported || to < from;
-    let scenario_to_node = module == "scenarios" && imported == "node";
-    let around_the_entry = module == "cli" && imported == "node" && file != NODE_ENTRY;
-    (!lower || scenario_to_node || around_the_entry)
-        .then(|| format!("src/{file}: `{module}` must not import `{imported}`"))
-}
-
-/// The top-level modules that a source text names: `crate::module`, `crate::{module, ...}` or
-/// `chronik_dev::module`.
-fn imports(source: &str) -> Vec<String> {
-    names_after(&["crate::", "chronik_dev::"], source)
+fn may_depend_on(name: &str, dependency: &str) -> bool {
+    match (dependency, dependency.strip_prefix("chronik-")) {
+        ("chronik-node" | "chronik-search" | "tantivy", _) => name == "search",
+        ("axum", _) => ["node", "search", "registry"].contains(&name),
+        (_, Some(other)) => layer(other) < layer(name),
+        (_, None) => true,
+    }
 }
 
 /// The names that follow one of the prefixes at the beginning of a path.
@@ -128,7 +114,7 @@ fn upward_imports(folder: &str, order: &str, file: &str, source: &str) -> Vec<St
     let path: Vec<&str> = module.split('/').collect();
     if path
         .iter()
-        .any(|name| ["mod", "tests", "fixture"].contains(name))
+        .any(|name| ["lib", "mod", "tests", "fixture"].contains(name))
     {
         return Vec::new();
     }
@@ -139,7 +125,11 @@ fn upward_imports(folder: &str, order: &str, file: &str, source: &str) -> Vec<St
         .unwrap_or_else(|| panic!("add {folder}/{} to ORDERS", path[0]));
     let code = source.split("mod tests {").next().unwrap();
     let mut found = names_after(
-        &[&format!("crate::{folder}::"), &"super::".repeat(path.len())],
+        &[
+            "crate::",
+            &format!("crate::{folder}::"),
+            &"super::".repeat(path.len()),
+        ],
         code,
     );
     found.retain(|name| order[..own].contains(&name.as_str()));
@@ -158,20 +148,38 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[test]
-fn modules_import_lower_layers_only() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut files = Vec::new();
-    sources(&root, &mut files);
-    let mut violations = Vec::new();
-    for path in &files {
-        let file = path.strip_prefix(&root).unwrap().to_str().unwrap();
-        let own = file.split(['/', '.']).next().unwrap();
-        let source = fs::read_to_string(path).unwrap();
-        let found = imports(&source).into_iter();
-        violations.extend(found.filter_map(|imported| violation(file, own, &imported)));
+fn crates_depend_on_lower_layers_only_and_cargo_test_covers_each() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let manifest = |folder: &Path| -> toml::Table {
+        fs::read_to_string(folder.join("Cargo.toml"))
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+    let workspace = manifest(root);
+    let tested = workspace["workspace"]["default-members"]
+        .as_array()
+        .unwrap();
+    for entry in fs::read_dir(root.join("src")).unwrap() {
+        let folder = entry.unwrap().path();
+        let name = folder.file_name().unwrap().to_str().unwrap();
+        if !folder.join("lib.rs").exists() {
+            continue;
+        }
+        assert!(tested.contains(&format!("src/{name}").into()), "{name}");
+        for dependency in manifest(&folder)["dependencies"].as_table().unwrap().keys() {
+            assert!(may_depend_on(name, dependency), "{name} uses {dependency}");
+        }
     }
-    assert!(files.len() > MODULES.len(), "the sources were found");
-    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn only_the_node_command_of_the_command_line_imports_the_node() {
+    let cli = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cli");
+    let mut files = Vec::new();
+    sources(&cli, &mut files);
+    files.retain(|path| fs::read_to_string(path).unwrap().contains("chronik_node::"));
+    assert_eq!(files, [cli.join("commands/node.rs")]);
 }
 
 #[test]
@@ -193,10 +201,7 @@ fn modules_within_a_folder_do_not_import_higher_layers() {
 #[test]
 fn the_import_check_reports_a_submodule_that_imports_from_a_higher_layer() {
     let upward = |file, source| upward_imports("node", "raft link", file, source);
-    assert_eq!(
-        upward("link/rpc.rs", "use crate::node::{raft::Vote};"),
-        ["raft"]
-    );
+    assert_eq!(upward("link/rpc.rs", "use crate::{raft::Vote};"), ["raft"]);
     assert_eq!(upward("link/mod.rs", "use super::raft;"), ["raft"]);
     assert!(upward("link/rpc.rs", "use super::raft;").is_empty());
     assert!(upward("raft/mod.rs", "use super::link;").is_empty());
@@ -219,45 +224,10 @@ fn only_the_platform_module_has_os_specific_code() {
 }
 
 #[test]
-fn every_top_level_module_is_assigned_to_an_architecture_layer() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    for entry in fs::read_dir(root).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_str().unwrap();
-        assert!(
-            path.is_file() || layer(name).is_some(),
-            "{name} has no layer"
-        );
-    }
-}
-
-#[test]
-fn the_import_check_reports_imports_that_violate_the_layer_order() {
-    let caught = |file: &str, source: &str| {
-        let module = file.split('/').next().unwrap();
-        let found = imports(source);
-        found
-            .iter()
-            .filter_map(|imported| violation(file, module, imported))
-            .count()
-    };
-    assert_eq!(caught("supervisor/run.rs", "use crate::node::run;"), 1);
-    assert_eq!(
-        caught(
-            "node/mod.rs",
-            "use crate::{model::NodeId, supervisor::Places};"
-        ),
-        1
-    );
-    assert_eq!(caught("scenarios/mod.rs", "crate::node::run(&spec)"), 1);
-    assert_eq!(caught("cli/up.rs", "use crate::node;"), 1);
-    assert_eq!(caught("cli/commands/node.rs", "use crate::node;"), 0);
-    assert_eq!(
-        caught(
-            "model/mod.rs",
-            "use crate::{\n    client::{admin, http},\n};"
-        ),
-        1
-    );
-    assert_eq!(caught("supervisor/run.rs", "// use crate::node::run;"), 0);
+fn the_check_of_crates_refuses_a_dependency_against_the_layers() {
+    assert!(may_depend_on("scenarios", "chronik-supervisor"));
+    assert!(!may_depend_on("scenarios", "chronik-node"));
+    assert!(!may_depend_on("node", "chronik-registry"));
+    assert!(!may_depend_on("node", "tantivy"));
+    assert!(!may_depend_on("ports", "axum"));
 }

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use chronik_dev::client::admin::{self, PartitionView};
-use chronik_dev::model::NodeId;
+use chronik_client::admin::{self, PartitionView};
+use chronik_model::NodeId;
 use serde_json::Value;
 
 use crate::produce;

@@ -40,7 +40,6 @@ mod preconditions;
 mod produce;
 mod production;
 mod project;
-mod readme;
 mod ready;
 mod reassignment;
 mod recovery;

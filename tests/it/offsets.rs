@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use chronik_dev::client::admin::{Admin, Coordinator, CoordinatorOf};
-use chronik_dev::client::group::{Membership, offsets};
-use chronik_dev::client::{CallError, Connection, ErrorCode};
+use chronik_client::admin::{Admin, Coordinator, CoordinatorOf};
+use chronik_client::group::{Membership, offsets};
+use chronik_client::{CallError, Connection, ErrorCode};
 use kafka_protocol::messages::OffsetFetchResponse;
 use kafka_protocol::protocol::StrBytes;
 
@@ -98,14 +98,12 @@ async fn committed_offsets_survive_a_coordinator_kill_with_default_replication_f
 #[tokio::test]
 async fn a_committed_offset_expires_after_the_configured_retention_time() {
     let settings = [
-        "offsets.retention.minutes=1",
+        "offsets.retention.ms=2000",
         "offsets.retention.check.interval.ms=100",
     ];
     let cluster = Cluster::up_with(Data::Ephemeral, &settings).await;
     let before_commit = Instant::now();
     let via = commit_for_group(&cluster).await.addr;
-    // The shortest retention is as long as the deadline of `until`.
-    tokio::time::sleep(Duration::from_secs(50)).await;
     until("the offset expires", async || {
         match offset_of_group(via).await? {
             -1 => Ok(()),
@@ -113,5 +111,5 @@ async fn a_committed_offset_expires_after_the_configured_retention_time() {
         }
     })
     .await;
-    assert!(before_commit.elapsed() >= Duration::from_mins(1));
+    assert!(before_commit.elapsed() >= Duration::from_secs(2));
 }

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use chronik_dev::model::NodeId;
+use chronik_model::NodeId;
 
 use crate::produce;
 use crate::support::cluster::{Cluster, Data, SOON, others};

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use chronik_dev::model::Bug;
-use chronik_dev::scenarios::Invariant;
+use chronik_model::Bug;
+use chronik_scenarios::Invariant;
 use serde_json::Value;
 
 use crate::support::user::User;

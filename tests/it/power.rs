@@ -96,7 +96,7 @@ fn damaged_log(cluster: &Cluster) -> Option<String> {
 #[cfg(feature = "planted-bugs")]
 #[tokio::test]
 async fn a_skipped_sync_before_the_ack_loses_acked_records() {
-    use chronik_dev::model::Invariant;
+    use chronik_model::Invariant;
 
     let cluster = with_ledgers("", &["bug=ack-before-sync"]).await;
     let report = lose_power(&cluster, 1, 1).await.check().await;

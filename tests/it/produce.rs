@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::producer::{Acks, produce_request};
-use chronik_dev::protocol::records::BatchBuilder;
+use chronik_client::Connection;
+use chronik_client::producer::{Acks, produce_request};
+use chronik_protocol::records::BatchBuilder;
 
 /// Producer id used by [`numbered`].
 const PRODUCER: i64 = 4_000_000;
@@ -37,7 +37,7 @@ async fn put(
     (mut batch, value): (BatchBuilder, &[u8]),
     timeout: Duration,
 ) -> Result<i64, String> {
-    let words = |error: chronik_dev::client::ClientError| error.to_string();
+    let words = |error: chronik_client::ClientError| error.to_string();
     batch.push(0, None, Some(value), &[]);
     let request = produce_request(topic, [(partition, batch.build())], Acks::All, timeout);
     let connection = Connection::connect(addr, timeout).await.map_err(words)?;

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use chronik_dev::client::registry::RegistryClient;
-use chronik_dev::client::{Connection, http};
-use chronik_dev::model::NodePorts;
-use chronik_dev::protocol::schema::{Format, SchemaSource};
+use chronik_client::{Connection, http};
+use chronik_model::NodePorts;
+use chronik_registry::client::RegistryClient;
+use chronik_registry::schema::{Format, SchemaSource};
 use kafka_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 
 use crate::support::cluster::SOON;

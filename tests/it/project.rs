@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chronik_dev::client::admin::{Admin, CoordinatorOf};
-use chronik_dev::client::transactions::init_request;
+use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::transactions::init_request;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, ListTransactionsRequest, TransactionalId};
 use nix::sys::signal::Signal;
 
@@ -247,7 +247,7 @@ async fn begin_transaction(broker: &Admin) -> Result<(), Box<dyn std::error::Err
         .with_transactional_id(id)
         .with_producer_id(producer.producer_id)
         .with_producer_epoch(producer.producer_epoch)
-        .with_group_id(chronik_dev::client::admin::group_id("billing"));
+        .with_group_id(chronik_client::admin::group_id("billing"));
     match broker.call(add).await?.error_code {
         0 => Ok(()),
         code => Err(format!("error {code}").into()),

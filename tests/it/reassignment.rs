@@ -3,8 +3,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use chronik_dev::client::admin::{Admin, NewTopic};
-use chronik_dev::model::NodeId;
+use chronik_client::admin::{Admin, NewTopic};
+use chronik_model::NodeId;
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::support::wait::until;

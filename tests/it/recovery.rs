@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use chronik_dev::model::NodeId;
+use chronik_model::NodeId;
 
 use crate::produce;
 use crate::support::cluster::{Cluster, Data, SOON, others};

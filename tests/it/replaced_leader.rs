@@ -1,8 +1,8 @@
 //! A leader that was replaced is asked about the end of its log, which is too short.
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::admin::{Admin, OffsetSpec};
-use chronik_dev::client::consumer::{Position, fetch};
+use chronik_client::Connection;
+use chronik_client::admin::{Admin, OffsetSpec};
+use chronik_client::consumer::{Position, fetch};
 
 use crate::produce;
 use crate::support::cluster::{Cluster, Data, SOON, others};

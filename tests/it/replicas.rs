@@ -1,7 +1,7 @@
 //! Topics with fewer than three replicas, and partitions that return to their preferred leaders.
 
-use chronik_dev::client::admin::NewTopic;
-use chronik_dev::client::http;
+use chronik_client::admin::NewTopic;
+use chronik_client::http;
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::support::wait::until;
@@ -66,7 +66,7 @@ async fn a_preferred_leader_leads_its_partitions_again_after_a_kill_and_restart(
     until("each partition is led by its first replica", async || {
         let view = cluster.view(killed).await?;
         let orders = view.topic("orders").ok_or("no such topic")?;
-        let returned = |one: &chronik_dev::client::admin::PartitionView| {
+        let returned = |one: &chronik_client::admin::PartitionView| {
             one.leader == one.replicas.first().copied()
         };
         if orders.partitions.iter().all(returned) {

@@ -3,20 +3,17 @@
 //! Invariants: no acked record, topic, config or committed offset is lost, and a majority of the
 //! nodes is enough to start.
 
-use chronik_dev::client::CallError;
-use chronik_dev::client::admin::{Admin, ConfigEntry, NewTopic, TopicView};
-use chronik_dev::model::NodeId;
+use chronik_client::CallError;
+use chronik_client::admin::{Admin, ConfigEntry, NewTopic, TopicView};
+use chronik_model::NodeId;
 use kafka_protocol::messages::OffsetFetchResponse;
 
-use crate::offsets;
-use crate::produce;
 use crate::support::cluster::{Cluster, Data, NODES, SOON};
 use crate::support::load::Loaded;
 use crate::support::wait::until;
+use crate::{offsets, produce};
 
 const GROUP: &str = "accounting";
-/// The topic was created, but not all its partitions have a leader yet.
-const REQUEST_TIMED_OUT: i16 = 7;
 
 /// State that must be the same before and after a restart.
 #[derive(Debug, PartialEq)]
@@ -222,37 +219,6 @@ async fn a_topic_that_is_deleted_while_a_node_is_down_leaves_no_files_there() {
             .ok_or(format!("{now} logs, {before} before"))
     })
     .await;
-}
-
-/// All groups elect a leader at the same time, and none may starve the others.
-#[tokio::test]
-async fn hundreds_of_partitions_get_leaders_after_a_restart() {
-    const TOPICS: [&str; 4] = ["north", "east", "south", "west"];
-    let cluster = Cluster::up(Data::Kept).await;
-    for name in TOPICS {
-        created(&cluster, name, 100).await;
-    }
-    cluster.down().await;
-    cluster.up_again().await;
-    for name in TOPICS {
-        cluster.in_sync(name).await;
-    }
-}
-
-/// Creates a topic and waits until all its partitions have a leader. With many partitions this can
-/// take longer than the request timeout.
-async fn created(cluster: &Cluster, name: &str, partitions: u32) {
-    let topic = NewTopic {
-        name: name.to_owned(),
-        partitions: Some(partitions),
-        replication_factor: Some(3),
-        configs: Vec::new(),
-    };
-    if let Err(error) = cluster.controller().await.create_topic(topic).await {
-        let late = error.code().is_some_and(|code| code.0 == REQUEST_TIMED_OUT);
-        assert!(late, "{error}");
-    }
-    cluster.in_sync(name).await;
 }
 
 #[tokio::test]

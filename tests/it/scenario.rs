@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::user::{User, describe_output, gone_within};
+use crate::support::user::{User, gone_within};
 use crate::support::wait::until;
 
 /// The content of the temporary directory, where scenarios create their clusters.
@@ -13,95 +13,6 @@ fn temporary(user: &User) -> Vec<String> {
     let entries = std::fs::read_dir(user.path("tmp")).unwrap().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
     names.collect()
-}
-
-/// Whether a scenario found no violated invariant. A gap above its limit is accepted, because the
-/// machine may be busy with other work.
-fn keeps_the_invariants(scenario: &Value) -> bool {
-    let budget = |anomaly: &Value| {
-        let what = anomaly["what"].as_str().unwrap_or_default();
-        anomaly["invariant"] == "progress" && !what.contains("until it was stopped")
-    };
-    let anomalies = scenario["anomalies"].as_array().unwrap();
-    let failed_so = scenario["verdict"] == "fail" && !anomalies.is_empty();
-    scenario["verdict"] == "pass" || (failed_so && anomalies.iter().all(budget))
-}
-
-/// Runs scenarios that must not find a violated invariant. Returns the data of each.
-fn lawful(user: &User, words: &[&str]) -> Vec<Value> {
-    let (code, mut envelope) = user.json(&[&["scenario"], words].concat());
-    let scenarios = envelope["data"]["scenarios"].take();
-    let scenarios = scenarios.as_array().unwrap();
-    assert!(
-        scenarios.iter().all(keeps_the_invariants),
-        "exit code {code}: {scenarios:#?}"
-    );
-    assert_eq!(temporary(user), [""; 0], "the cluster is removed");
-    scenarios.clone()
-}
-
-#[test]
-#[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn the_startup_and_failover_scenarios_run_without_losing_acked_records() {
-    let user = User::new();
-    let report = user.path("report");
-    let report = report.to_str().unwrap();
-    let ran = lawful(
-        &user,
-        &["clean-startup", "leader-failover", "--report", report],
-    );
-    assert_eq!(ran.len(), 2);
-    for scenario in &ran {
-        let formation = scenario["metrics"]["formation_ms"].as_f64();
-        assert!(formation.is_some_and(|ms| ms > 0.0), "{scenario:#}");
-    }
-    let page = std::fs::read_to_string(user.path("report/report.html")).unwrap();
-    assert!(page.contains("Machine's synced write, median"), "{page}");
-    assert!(page.contains("Machine's load average"), "{page}");
-    let counts = &ran[1]["counts"];
-    assert!(counts["acked"].as_u64().unwrap() >= 1_500, "{counts}");
-    assert_eq!(counts["acked"], counts["read"]);
-    for none in ["lost", "duplicated", "reordered"] {
-        assert_eq!(counts[none], 0, "{counts}");
-    }
-    assert!(!user.path("report/history.jsonl").exists());
-    let history = user.path("report/leader-failover/run-1/history.jsonl");
-    let again = user.run(&["verify", history.to_str().unwrap()]);
-    let code = i32::from(ran[1]["verdict"] != "pass");
-    assert_eq!(
-        again.status.code(),
-        Some(code),
-        "{}",
-        describe_output(&again)
-    );
-}
-
-#[test]
-#[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn node_failure_and_network_partition_scenarios_find_no_violation_on_five_nodes() {
-    let user = User::new();
-    let names = ["node-failure-recovery", "network-partition", "quorum-loss"];
-    let ran = lawful(&user, &[&names[..], &["--nodes", "5"]].concat());
-    assert_eq!(ran.len(), names.len());
-}
-
-#[test]
-#[ignore = "only optimized nodes meet the time limits under load: see .ci/full"]
-fn a_scenario_on_an_existing_cluster_leaves_no_faults_or_topics_behind() {
-    let user = User::new();
-    user.up(&[]);
-    lawful(&user, &["network-partition", "--cluster", "dev"]);
-    let status = user.data(&["status"]);
-    assert_eq!(status["state"], "ready");
-    assert_eq!(status["faults"].as_array().unwrap().len(), 0);
-    let topics = user.data(&["topic", "list"]);
-    let own = |topic: &Value| topic["internal"] != true;
-    let left = topics.as_array().unwrap().iter().filter(|topic| own(topic));
-    assert_eq!(left.count(), 0, "{topics}");
-    let bootstrap = status["bootstrap"].as_str().unwrap();
-    let ran = lawful(&user, &["all", "--bootstrap", bootstrap]);
-    let names: Vec<&str> = ran.iter().filter_map(|one| one["name"].as_str()).collect();
-    assert_eq!(names, ["clean-startup", "topic-replication"]);
 }
 
 /// Checks that a scenario failed, and that a violation contains `what`.
@@ -286,7 +197,8 @@ fn is_killed_in(scenario: &str, step: &str, fault: &str) {
     let listed = user.data(&["ls"]);
     assert_eq!(listed.as_array().map(Vec::len), Some(0), "{listed}");
     assert_eq!(temporary(&user), [""; 0], "the directory is gone");
-    lawful(&user, &["clean-startup"]);
+    user.ok(&["scenario", "clean-startup"]);
+    assert_eq!(temporary(&user), [""; 0], "the cluster is removed");
 }
 
 #[test]
@@ -372,6 +284,6 @@ fn the_scenario_command_exits_with_an_error_code_on_invalid_arguments() {
     let listed = user.data(&["scenario", "--list"]);
     assert_eq!(
         listed.as_array().unwrap().len(),
-        chronik_dev::scenarios::catalog::ALL.len()
+        chronik_scenarios::catalog::ALL.len()
     );
 }

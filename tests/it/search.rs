@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use chronik_dev::client::admin::NewTopic;
-use chronik_dev::client::http;
-use chronik_dev::model::NodeId;
+use chronik_client::admin::NewTopic;
+use chronik_client::http;
+use chronik_model::NodeId;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

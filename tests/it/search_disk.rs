@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use chronik_dev::client::admin::NewTopic;
-use chronik_dev::client::http;
-use chronik_dev::model::NodeId;
+use chronik_client::admin::NewTopic;
+use chronik_client::http;
+use chronik_model::NodeId;
 use serde_json::{Value, json};
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};

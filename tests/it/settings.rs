@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chronik_dev::client::admin::{CoordinatorOf, group_id, topic_name};
-use chronik_dev::client::transactions::init_request;
-use chronik_dev::model::defaults::FIRST_FRAME_DEADLINE;
+use chronik_client::admin::{Admin, CoordinatorOf, group_id, topic_name};
+use chronik_client::transactions::init_request;
+use chronik_model::defaults::FIRST_FRAME_DEADLINE;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -17,7 +17,6 @@ use tokio::net::TcpStream;
 use crate::support::cluster::SOON;
 use crate::support::user::User;
 use crate::support::wait::until;
-use chronik_dev::client::admin::Admin;
 
 async fn one_broker(user: &User, options: &[&str]) -> Admin {
     let status = user.up(&[&["--nodes", "1"], options].concat());
@@ -144,4 +143,14 @@ async fn a_connection_stays_open_while_quiet_and_its_acl_request_gets_security_d
         connection.read_i16().await.unwrap(),
         ResponseError::SecurityDisabled.code()
     );
+}
+
+#[test]
+fn a_node_runs_with_the_number_of_threads_that_is_set() {
+    for threads in [1, 3] {
+        let user = User::new();
+        user.up(&["--nodes=1", &format!("--set=node.threads={threads}")]);
+        user.ok(&["down"]);
+        user.expect("chronik-dev logs", 0, &format!("runtime threads={threads}"));
+    }
 }

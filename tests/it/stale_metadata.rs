@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::admin::{Admin, Coordinator, topic_name};
-use chronik_dev::client::group::offsets::committed_offsets as offsets_in;
-use chronik_dev::model::NodeId;
+use chronik_client::Connection;
+use chronik_client::admin::{Admin, Coordinator, topic_name};
+use chronik_client::group::offsets::committed_offsets as offsets_in;
+use chronik_model::NodeId;
 use kafka_protocol::messages::DeleteTopicsRequest;
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};

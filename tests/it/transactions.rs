@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::consumer::{FetchOptions, Position, fetch_request};
-use chronik_dev::client::producer::{Acks, produce_request};
-use chronik_dev::model::NodeId;
-use chronik_dev::protocol::frame::{decode_response, encode_request};
-use chronik_dev::protocol::records::{BatchBuilder, BatchHeader, records, split};
+use chronik_client::Connection;
+use chronik_client::consumer::{FetchOptions, Position, fetch_request};
+use chronik_client::producer::{Acks, produce_request};
+use chronik_model::NodeId;
+use chronik_protocol::frame::{decode_response, encode_request};
+use chronik_protocol::records::{BatchBuilder, BatchHeader, records, split};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{
     ApiKey, DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest,

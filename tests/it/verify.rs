@@ -3,15 +3,15 @@
 use std::fs;
 use std::path::PathBuf;
 
-use chronik_dev::model::{Engine, NodeId};
-use chronik_dev::scenarios::history::{
+use chronik_model::{Engine, NodeId};
+use chronik_scenarios::history::{
     self, ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult, Header, Healed,
     LoadClient, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent, PartitionSeen,
     ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Recording, Records, ReplicaRead, ScenarioEnd,
     Topic, TopicPartition, TopicSeen, VERSION, ValueId, ValueRange,
 };
-use chronik_dev::scenarios::runner::Target;
-use chronik_dev::scenarios::{Invariant, catalog};
+use chronik_scenarios::runner::Target;
+use chronik_scenarios::{Invariant, catalog};
 
 use crate::support::cluster::NODES;
 use crate::support::command::CommandResult;
@@ -23,10 +23,8 @@ const RECORDS: u32 = 600;
 fn header() -> Header {
     Header {
         engine: None,
-        limits: Some(
-            catalog::topic_replication::SCENARIO
-                .gap_limits(&Engine::Own, std::time::Duration::ZERO),
-        ),
+        limits: catalog::topic_replication::SCENARIO
+            .gap_limits(&Engine::Own, std::time::Duration::ZERO),
         version: VERSION,
         scenario: String::from("topic-replication"),
         seed: 7,
@@ -80,7 +78,7 @@ fn load() -> Vec<Event> {
             broker: NodeId(1),
             answer: ReadAnswer::Records {
                 high_watermark: i64::from(RECORDS),
-                last_stable_lag: Some(0),
+                last_stable_lag: 0,
                 log_start: 0,
                 records: records(RECORDS),
             },
@@ -292,14 +290,8 @@ async fn verify_rejects_an_invalid_or_missing_history_file_with_the_reason() {
 }
 
 #[tokio::test]
-async fn the_verify_command_lists_the_inconclusive_checks_of_an_old_history_file() {
-    let history = include_bytes!("../corpus/clean-startup-without-progress.jsonl");
-    let ran = verify(history).await;
-    assert_eq!(ran.code, Some(7), "{ran}");
-    let unknown = &ran.envelope["error"]["details"]["unknown"];
-    assert_eq!(
-        *unknown,
-        serde_json::json!(["last-stable-offset", "progress"]),
-        "{ran}"
-    );
+async fn the_verify_command_refuses_a_history_of_an_older_format() {
+    let ran = verify(include_bytes!("../corpus/older-history.jsonl")).await;
+    assert_eq!(ran.code, Some(5), "{ran}");
+    assert!(ran.to_string().contains("of this version"), "{ran}");
 }

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronik_dev::client::Connection;
-use chronik_dev::client::consumer::{FetchOptions, Position, fetch_request};
-use chronik_dev::protocol::frame;
+use chronik_client::Connection;
+use chronik_client::consumer::{FetchOptions, Position, fetch_request};
+use chronik_protocol::frame;
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_dev::scenarios::history::{Event, History, Records, ValueId};
+use chronik_scenarios::history::{Event, History, Records, ValueId};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

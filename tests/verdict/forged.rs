@@ -1,9 +1,9 @@
 //! Known anomalies and gaps in the evidence that span several events, forged into real histories.
 
-use chronik_dev::model::NodeId;
-use chronik_dev::scenarios::Invariant;
-use chronik_dev::scenarios::checker::{InvariantResult, Verdict, check_history};
-use chronik_dev::scenarios::history::{
+use chronik_model::NodeId;
+use chronik_scenarios::Invariant;
+use chronik_scenarios::checker::{InvariantResult, Verdict, check_history};
+use chronik_scenarios::history::{
     ClientKind, ClientSpan, CommitOutcome, History, LoadClient, Micros, ProduceOutcome, ReadAnswer,
     Records, StableRead, TopicPartition, Transaction, TransactionOutcome, ValueId,
 };
@@ -334,9 +334,8 @@ fn the_failover_verdict_is_inconclusive_if_no_client_commits_offsets() {
 }
 
 #[test]
-fn the_verdict_is_inconclusive_for_an_old_history_format_without_client_progress_data() {
+fn the_verdict_is_inconclusive_without_the_times_of_the_clients() {
     is_inconclusive("leader-failover", "clients are served", |history| {
-        history.header.limits = None;
         history.spans.clear();
     });
 }

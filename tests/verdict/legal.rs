@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_dev::model::NodeId;
-use chronik_dev::scenarios::history::{
+use chronik_model::NodeId;
+use chronik_scenarios::history::{
     Commit, CommitOutcome, Event, History, MetadataSeen, Micros, NodeChange, ProduceAttempt,
     ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead, TopicPartition, TransactionOutcome,
     ValueId,
@@ -184,7 +184,7 @@ fn fetch(event: &Event) -> Option<Fetch> {
             } => (
                 (read.broker, read.partition, read.sent, read.answered),
                 high_watermark,
-                last_stable_lag,
+                Some(last_stable_lag),
             ),
             _ => return None,
         },

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use assert_cmd::cargo::cargo_bin_cmd;
-use chronik_dev::scenarios::history::{History, read_history};
+use chronik_scenarios::history::{History, read_history};
 
 /// Together these have every workload and every kind of event.
 pub(crate) const SCENARIOS: [&str; 9] = [

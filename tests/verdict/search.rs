@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chronik_dev::scenarios::checker::{Verdict, check_history};
-use chronik_dev::scenarios::history::Event;
+use chronik_scenarios::checker::{Verdict, check_history};
+use chronik_scenarios::history::Event;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use chronik_client::bench::{Bench, BenchError, BenchPlan, BenchReport, Progress};
+use chronik_client::producer::{Acks, BatchingMode};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
@@ -11,8 +13,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::client::producer::{Acks, BatchingMode};
-use crate::scenarios::bench::{Bench, BenchError, BenchPlan, BenchReport, Progress};
 
 /// Maximum of `--in-flight` times `--size`. `bench` needs up to twice this much memory.
 const MAX_IN_FLIGHT_BYTES: u64 = 1 << 30;
@@ -98,7 +98,7 @@ async fn measure(printer: &Printer, args: &Args, target: &Target) -> Result<Benc
     let mut bench = Bench::prepare(plan(args, target)).await.map_err(failed)?;
     let bar = bar(printer, args.messages);
     let measured = tokio::select! {
-        measured = bench.run(|progress| show(&bar, progress)) => measured.map_err(failed),
+        measured = bench.run(Box::new(|progress| show(&bar, progress))) => measured.map_err(failed),
         _interrupt = tokio::signal::ctrl_c() => Err(Failure::interrupted()),
     };
     bar.finish_and_clear();

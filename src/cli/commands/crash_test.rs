@@ -8,29 +8,30 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use chronik_application::crash_test::{CrashTest, CrashTestError, CrashTestPlan, FeedPlan};
+use chronik_application::fault::ApplicationFault;
+use chronik_application::report::ApplicationReport;
+use chronik_application::round::{RoundResult, RoundStatus};
+use chronik_application::rule::Rule;
+use chronik_application::{CommandSpec, RunnerError};
+use chronik_model::{Capability, defaults};
+use chronik_project::Project;
+use chronik_scenarios::checker::Conclusion;
+use chronik_supervisor::{
+    LaunchRequest, ProcessGroup, StdoutTarget, UserCommand, escape, remove_abandoned,
+};
 
-use super::env;
+use super::run;
 use super::verdict::{self, VerdictArgs};
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
+use crate::cli::context::fault_names::round_of_crash_test;
 use crate::cli::context::launch;
-use crate::cli::context::project::Project;
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 use crate::cli::output::render::progress::spinner;
-use crate::model::{Capability, defaults};
-use crate::scenarios::application::crash_test::{
-    CrashTest, CrashTestError, CrashTestPlan, FeedPlan,
-};
-use crate::scenarios::application::report::ApplicationReport;
-use crate::scenarios::application::round::{Round, RoundResult, RoundStatus};
-use crate::scenarios::application::rule::Rule;
-use crate::scenarios::checker::Conclusion;
-use crate::supervisor::{LaunchRequest, UserCommand, escape, remove_abandoned};
 
 const PARTITIONS: u32 = 3;
 const SPINNER_FRAME: Duration = Duration::from_millis(100);
@@ -68,8 +69,8 @@ pub struct Args {
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = topic)]
     topic: Vec<(String, u32)>,
     /// Run only these rounds after the first
-    #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_parser(), hide_possible_values = true)]
-    only: Vec<Round>,
+    #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
+    only: Vec<ApplicationFault>,
     #[command(flatten)]
     verdict: VerdictArgs,
     #[command(flatten)]
@@ -86,15 +87,6 @@ fn topic(text: &str) -> Result<(String, u32), std::num::ParseIntError> {
     })
 }
 
-fn round_parser() -> impl TypedValueParser<Value = Round> {
-    let names = PossibleValuesParser::new(Round::all().map(|round| round.to_string()));
-    names.map(|name| {
-        Round::all()
-            .find(|round| round.to_string() == name)
-            .expect("the name is that of a round")
-    })
-}
-
 /// Runs the `crash-test` command: starts a cluster and tests the user's service against it under a series of faults.
 /// Fails if the cluster or the service does not start. A failed test is reported in the result, not as an error.
 pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
@@ -103,7 +95,8 @@ pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
     drop(remove_abandoned(&user_dirs()));
     let mut project = args.options.load_project()?;
     args.complete_from(&project)?;
-    let (request, feed) = (args.request(printer, &project)?, args.feed()?);
+    let request = args.request(printer, &project)?;
+    let feed = args.feed()?;
     args.adapt_topics(printer, &mut project, &feed);
     let report = block_on(async {
         let mut signals = termination_signals()?;
@@ -137,15 +130,18 @@ async fn test(
     feed: FeedPlan,
     cluster: &Cluster,
 ) -> Result<ApplicationReport, Failure> {
-    let (spec, handle) = (cluster.spec()?, cluster.connect().await?);
-    let mut variables = env::variables(&spec);
-    variables.push(environment::run_clusters_variable(&spec.name));
+    let spec = cluster.spec()?;
+    let handle = cluster.connect().await?;
+    let no_log = |source| Failure::system("cannot create the log of the service", &source);
+    let log = unlinked_file(&handle.dir().path().join("service.log")).map_err(no_log)?;
     let options = args.verdict.options();
     let plan = CrashTestPlan {
-        command: args.command.clone(),
-        variables,
-        log: unlinked_file(&handle.dir().path().join("service.log"))
-            .map_err(|source| Failure::system("cannot create the log of the service", &source))?,
+        command: CommandSpec {
+            words: args.command.clone(),
+            variables: run::variables(&spec),
+            stdout: StdoutTarget::File(log.try_clone().map_err(no_log)?),
+            group: ProcessGroup::New,
+        },
         topics: args.topics(&feed, &options.rules),
         feed,
         options,
@@ -168,7 +164,8 @@ async fn test(
         }
         test.finish().await
     };
-    let (report, output) = (played.await, last_output(&plan.log).unwrap_or_default());
+    let report = played.await;
+    let output = last_output(&log).unwrap_or_default();
     let mut report = report.map_err(|error| failure(error, &output))?;
     if let Some(result) = &mut report.recording.crash_test {
         // The doubt about a round whose fault missed may come from the traffic of other rounds.
@@ -325,7 +322,7 @@ fn last_output(mut file: &File) -> std::io::Result<Vec<String>> {
 }
 
 /// This command, for one round.
-fn repeat(round: Option<Round>) -> String {
+fn repeat(round: Option<ApplicationFault>) -> String {
     let mut words: Vec<String> = std::env::args_os()
         .skip(1)
         .map(|word| word.to_string_lossy().into_owned())
@@ -348,13 +345,20 @@ fn repeat(round: Option<Round>) -> String {
 
 fn failure(error: CrashTestError, output: &[String]) -> Failure {
     let hint = match error {
-        CrashTestError::Control(error) => return error.into(),
+        CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) => {
+            return error.into();
+        }
         CrashTestError::Cluster(_) | CrashTestError::Check(_) => {
             return Failure::new(Exit::Inconclusive, "INCONCLUSIVE", error.to_string());
         }
         CrashTestError::Feed(_) => "give JSON samples that fit the schema: --feed TOPIC=FILE",
         CrashTestError::OldOutputs(_) => "delete the outputs of earlier runs, and print no heading",
-        CrashTestError::Spawn(_) => "give the program and its arguments as separate words after --",
+        CrashTestError::Runner(RunnerError::Process(_)) | CrashTestError::Process(_) => {
+            "chronik-dev doctor looks for the usual causes"
+        }
+        CrashTestError::Runner(RunnerError::Spawn { .. }) => {
+            "give the program and its arguments as separate words after --"
+        }
         CrashTestError::Exited(_) => {
             "the service must keep running; `chronik-dev run --faults` tests a command that ends"
         }

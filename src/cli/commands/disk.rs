@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use chronik_supervisor::{DiskFault, Fault, FileClass, Selector};
+
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure};
 use crate::cli::output::printer::Printer;
-use crate::supervisor::{DiskFault, Fault, FileClass, Selector};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use chronik_supervisor::{
+    ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, load_spec, register,
+};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use serde_json::json;
@@ -11,9 +14,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::supervisor::{
-    self, ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, load_spec, register,
-};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -125,7 +125,7 @@ async fn down(printer: &Printer, args: &Args, name: &ClusterName) -> Result<(), 
         Ok(()) => printer.print_progress(format!("cluster {name} is stopped")),
     }
     if args.wipe {
-        match supervisor::wipe(&user_dirs(), name) {
+        match chronik_supervisor::wipe(&user_dirs(), name) {
             // No error: the supervisor removes an ephemeral cluster when it stops.
             Err(error) if ephemeral && error.code == ControlErrorCode::NoCluster => {}
             wiped => wiped?,

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use chronik_model::engine::BUILT_IN;
+use chronik_supervisor::exec_engine;
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
 
 use crate::cli::context::engine::read;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
-use crate::model::engine::BUILT_IN;
-use crate::supervisor::exec_engine;
 
 const EXAMPLE: &str = "Example:\n  chronik-dev engine show kafka > my-broker.toml";
 const LONG_HELP: &str = "\

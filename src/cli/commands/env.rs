@@ -1,12 +1,12 @@
 //! `env`: prints the environment variables that clients need, in the syntax of a shell.
 
+use chronik_model::ClusterSpec;
 use serde_json::{Value, json};
 
 use crate::cli::context::cluster::ClusterNameArgs;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::model::ClusterSpec;
 
 #[derive(Debug, clap::Args)]
 #[command(

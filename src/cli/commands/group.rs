@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_client::CallError;
+use chronik_client::admin::{ClusterAdmin, GroupDescription, OffsetSpec};
+use chronik_supervisor::escape;
 use serde_json::json;
 
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::Table;
-use crate::cli::output::render::{format_count, to_json};
-use crate::client::CallError;
-use crate::client::admin::{ClusterAdmin, GroupDescription, OffsetSpec};
-use crate::supervisor::escape;
+use crate::cli::output::render::{Table, format_count, to_json};
 
 const EXIT_CODES: &str = "\
 Exit codes:

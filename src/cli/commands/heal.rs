@@ -1,12 +1,12 @@
 //! `heal`: ends one fault, or all.
 
+use chronik_supervisor::{FaultId, HealScope};
 use serde_json::json;
 
 use crate::cli::context::cluster::ClusterNameArgs;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::supervisor::{FaultId, HealScope};
 
 #[derive(Debug, clap::Args)]
 #[command(

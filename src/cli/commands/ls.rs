@@ -1,5 +1,10 @@
 //! `ls`: lists all clusters of this user, running or stopped.
 
+use chronik_model::ClusterSpec;
+use chronik_supervisor::{
+    ClusterEntry, ClusterHandle, ClusterStatus, ControlError, ControlErrorCode, DirectoryError,
+    remove_abandoned,
+};
 use futures::future::join_all;
 use serde_json::{Value, json};
 
@@ -9,10 +14,6 @@ use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Table;
 use crate::cli::output::render::tables::or_dash;
-use crate::model::ClusterSpec;
-use crate::supervisor::{
-    ClusterEntry, ClusterHandle, ClusterStatus, ControlError, ControlErrorCode, remove_abandoned,
-};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -73,9 +74,17 @@ impl Row {
         match &self.status {
             Some(status) => status.state.as_str(),
             None if self.entry.dir.is_locked() => "locked",
+            None if self.has_other_format() => "incompatible",
             None if self.spec.is_none() => "damaged",
             None => "stopped",
         }
+    }
+
+    fn has_other_format(&self) -> bool {
+        matches!(
+            self.entry.dir.load_spec(),
+            Err(DirectoryError::Version { .. })
+        )
     }
 
     fn symbol_and_state(&self) -> String {
@@ -84,7 +93,7 @@ impl Row {
             "ready" => "●",
             "degraded" => "◐",
             "stopped" => "○",
-            "locked" | "damaged" => "✗",
+            "locked" | "damaged" | "incompatible" => "✗",
             _ => "◌",
         };
         format!("{symbol} {state}")

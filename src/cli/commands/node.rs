@@ -1,12 +1,12 @@
 //! `node --spec FILE`: runs one node in the foreground. All other commands use nodes only as
-//! separate processes, so only this file may import `crate::node`.
+//! separate processes, so only this file may import `chronik_node`.
 
 use std::path::PathBuf;
 
+use chronik_model::{NodeExit, NodeSpec, unseal};
+
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::model::{NodeExit, NodeSpec, unseal};
-use crate::node;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -45,7 +45,7 @@ pub fn run(_: &Printer, args: &Args) -> CommandResult {
     if args.by_hand {
         spec.parent_pid = None;
     }
-    let exit = node::run(&spec);
+    let exit = chronik_node::run(&spec, chronik_search::start);
     let outcome = Outcome::already_printed();
     Ok(match exit {
         NodeExit::Left => outcome,

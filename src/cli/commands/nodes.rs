@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use chronik_supervisor::{ActionResult, NodeAction, Selector};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::supervisor::{ActionResult, NodeAction, Selector};
 
 /// Text below the options in a command's help.
 pub struct Help {
@@ -207,7 +207,7 @@ mod tests {
     fn the_kill_command_prints_the_killed_node_and_the_leader_change_on_one_line() {
         let acted = ActionResult {
             faults: Vec::new(),
-            nodes: vec![crate::model::NodeId(1)],
+            nodes: vec![chronik_model::NodeId(1)],
             took_ms: 3.25,
             old_leader: Some("node-1".into()),
             new_leader: Some("node-2".into()),

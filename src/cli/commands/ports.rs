@@ -1,5 +1,8 @@
 //! `ports`: shows planned and used ports, and the process that holds each.
 
+use chronik_model::{NodeId, PortPlan, Service, defaults};
+use chronik_ports::{PortHolder, SearchPortUse, holder_of, plan};
+use chronik_supervisor::{ClusterName, ControlError, ControlErrorCode};
 use serde_json::{Value, json};
 
 use crate::cli::context::cluster::clusters;
@@ -7,9 +10,6 @@ use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Table;
 use crate::cli::output::render::tables::or_dash;
-use crate::model::{NodeId, PortPlan, Service, defaults};
-use crate::ports::{PortHolder, SearchPortUse, holder_of, plan};
-use crate::supervisor::{ClusterName, ControlError, ControlErrorCode};
 
 #[derive(Debug, clap::Args)]
 #[command(

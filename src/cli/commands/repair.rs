@@ -3,6 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use chronik_model::{Capability, LostRecords, NodeId};
+use chronik_supervisor::{
+    ClusterHandle, NodeAction, Selector, StuckGroup, accept_loss, set_data_aside, stuck_groups,
+};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -10,10 +14,6 @@ use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::model::{Capability, LostRecords, NodeId};
-use crate::supervisor::{
-    ClusterHandle, NodeAction, Selector, StuckGroup, accept_loss, set_data_aside, stuck_groups,
-};
 
 /// How long to wait until the repaired partitions have leaders. Normally this takes only a moment.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,19 +2,19 @@
 
 use std::path::PathBuf;
 
+use chronik_model::configs::{DefaultValueInputs, broker_keys};
+use chronik_model::{ClusterSpec, Settings};
+use chronik_project::Project;
+use chronik_supervisor::HealScope;
 use serde_json::json;
 
-use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
-use crate::cli::context::project::setup::ProjectSetup;
-use crate::cli::context::project::{self, Project};
+use crate::cli::context::cluster::{Cluster, ClusterNameArgs, user_dirs};
+use crate::cli::context::project;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::format_count;
-use crate::model::configs::{DefaultValueInputs, broker_keys};
-use crate::model::{ClusterSpec, Settings};
-use crate::supervisor::HealScope;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -48,14 +48,14 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         &settings_in_effect(&spec),
     )?;
     let mut warnings = block_on(async {
-        let (setup, handle) = (
-            ProjectSetup::lock(&project, &cluster).await?,
-            cluster.connect().await?,
-        );
-        handle.heal(HealScope::All).await?;
-        let warnings = setup.reset().await?;
-        handle.clear_traffic().await?;
-        Ok(warnings)
+        let handle = cluster.connect().await?;
+        project::set_up(&project, &cluster, async |setup| {
+            handle.heal(HealScope::All).await?;
+            let warnings = setup.reset().await?;
+            handle.clear_traffic().await?;
+            Ok(warnings)
+        })
+        .await
     })?;
     let wanted = Settings::parse_for(&spec.engine, project.settings.iter().map(String::as_str))
         .unwrap_or_default();
@@ -80,7 +80,8 @@ fn project_file(
     cluster: &Cluster,
     spec: &ClusterSpec,
 ) -> Result<Option<PathBuf>, Failure> {
-    let (own, here) = (project::file_of(&cluster.name), environment::project_file());
+    let own = chronik_project::file_of(&user_dirs(), &cluster.name);
+    let here = environment::project_file();
     if spec.ephemeral {
         return Ok(own);
     }

@@ -1,35 +1,32 @@
 //! `run -- CMD`: runs a command with an ephemeral cluster, if asked under faults and with a verdict.
 
-use std::cell::Cell;
+use std::convert::Infallible;
 use std::ffi::OsString;
-use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
 
-use nix::sys::signal::Signal;
+use chronik_application::fault::ApplicationFault;
+use chronik_application::run::{CommandRun, FinishedRun};
+use chronik_application::{CommandSpec, RunnerError, VerdictOptions};
+use chronik_model::{Capability, ClusterSpec, Engine, defaults};
+use chronik_project::Project;
+use chronik_scenarios::checker::Conclusion;
+use chronik_supervisor::{
+    ClusterDir, ClusterEvent, LaunchRequest, ProcessGroup, StdoutTarget, SupervisorProcess, find,
+    has_terminal, remove_abandoned,
+};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 
 use super::env;
 use super::verdict::{self, VerdictArgs};
 use crate::cli::context::client_options::Timing;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
+use crate::cli::context::fault_names::fault_of_run;
 use crate::cli::context::launch;
-use crate::cli::context::project::Project;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::describe;
-use crate::model::{Capability, ClusterSpec, Engine, defaults};
-use crate::scenarios::application::faults::{ApplicationFault, FaultDriver};
-use crate::scenarios::checker::Conclusion;
-use crate::supervisor::{
-    ClusterDir, ClusterEvent, ClusterHandle, Fault, LaunchRequest, ProcessGroup, ServiceFault,
-    StdoutTarget, SupervisorProcess, UserCommand, find, has_terminal, remove_abandoned,
-};
 
 /// Success, SIGINT and SIGTERM. The signals are the usual ways to end a service.
 const ORDINARY_EXITS: [i32; 3] = [0, 130, 143];
@@ -42,6 +39,19 @@ CMD gets BOOTSTRAP_SERVERS, KAFKA_BOOTSTRAP_SERVERS and the other variables that
 With --faults or an option of the verdict, its connections pass through relays, and the run ends
 with a verdict about it. A failed verdict is also written to report/report.html. After a failure,
 the nodes' logs stay in the temporary directory.
+
+Faults:
+  leader-kill         Kill the leader of a partition that CMD uses
+  leader-pause        Pause such a leader
+  disk-full           Fill the disk of such a leader
+  network-partition   Separate such a leader from the other nodes
+  rolling-restart     Stop and start each node in turn
+  chaos               A random one of those above, or lost-produce-response
+  long-outage         Kill a majority of the nodes for 35 s
+  app-kill            Kill the process group of CMD, and start CMD again
+  lost-STEP-response  Execute a request, and reset the connection instead of the response
+  retry-STEP          Fail a request with a retriable error
+STEP is produce, fetch, offset-commit, txn-offset-commit or end-txn.
 
 Exit codes: that of CMD, or 128 + its signal. If that is 0:
   1    the verdict found an error
@@ -56,8 +66,8 @@ Examples:
   chronik-dev run --faults leader-kill --expect 'orders -> invoices' -- ./gradlew test"
 )]
 pub struct Args {
-    /// Inject these faults in turn while CMD produces or consumes
-    #[arg(long, value_name = "FAULT", value_delimiter = ',')]
+    /// Inject these faults in turn while CMD produces or consumes, such as leader-kill; --help lists them
+    #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = fault_of_run)]
     faults: Vec<ApplicationFault>,
     /// Seed of the fault chaos [default: random]
     #[arg(long, value_name = "S", requires = "faults")]
@@ -148,6 +158,23 @@ impl Args {
         })
     }
 
+    fn command_spec(&self, printer: &Printer, spec: &ClusterSpec) -> CommandSpec {
+        let is_killed = self.faults.contains(&ApplicationFault::AppKill);
+        CommandSpec {
+            words: self.command.clone(),
+            variables: variables(spec),
+            stdout: match printer.format {
+                Format::Text => StdoutTarget::Stdout,
+                Format::Json => StdoutTarget::Stderr,
+            },
+            group: if is_killed || !has_terminal() {
+                ProcessGroup::New
+            } else {
+                ProcessGroup::Ours
+            },
+        }
+    }
+
     fn check_faults(&self, engine: &Engine, nodes: u16) -> Result<(), Failure> {
         let has = |fault| self.faults.contains(&fault);
         let cuts = has(ApplicationFault::NetworkPartition);
@@ -178,57 +205,60 @@ async fn within_cluster(
     cluster: &Cluster,
     launched: &mut SupervisorProcess,
 ) -> CommandResult {
-    let (spec, handle) = (cluster.spec()?, cluster.connect().await?);
-    let application = Application {
-        printer,
-        args,
-        spec,
-        handle,
-        kill: Notify::new(),
-        is_terminated: Cell::new(false),
-        ended: CancellationToken::new(),
+    let spec = cluster.spec()?;
+    let mut options = args.verdict.options();
+    let on_kill =
+        || printer.print_progress(printer.event_line("the command was killed, and starts again"));
+    let run = CommandRun {
+        command: &args.command_spec(printer, &spec),
+        handle: &cluster.connect().await?,
+        spec: &spec,
+        faults: &args.faults,
+        seed: args.seed.unwrap_or_else(|| rand::random::<u32>().into()),
+        rules: &options.rules,
+        on_kill: &on_kill,
     };
-    let (exit, mut outcome) = if application.spec.client_links.is_some() {
-        let (exit, injected) = application.run_under_faults(launched).await;
-        let exit = exit?;
-        let judged = async {
-            injected?;
-            judge(printer, args, cluster, exit_code(exit)).await
-        };
+    if args.faults.contains(&ApplicationFault::Chaos) {
+        printer.print_progress(format!(
+            "--seed {} repeats the order of the faults",
+            run.seed
+        ));
+    }
+    let FinishedRun { exit, faults } = tokio::select! {
+        finished = run.execute() => finished?,
+        never = show_events(printer, args, launched) => match never {},
+    };
+    let judged = async {
+        options.faults = faults?;
+        options.failed_with = Some(exit.code).filter(|code| !ORDINARY_EXITS.contains(code));
+        judge(printer, args, cluster, &options).await
+    };
+    let mut outcome = Outcome::new(json!({}));
+    if spec.client_links.is_some() {
         match judged.await {
-            Err(failure) if !exit.success() => (
-                exit,
-                Outcome::new(json!({}))
-                    .with_warnings(vec![format!("no verdict: {}", failure.message)]),
-            ),
-            judged => (exit, judged?),
+            Err(failure) if exit.code != 0 => outcome
+                .warnings
+                .push(format!("no verdict: {}", failure.message)),
+            judged => outcome = judged?,
         }
-    } else {
-        (application.run(launched).await?, Outcome::new(json!({})))
-    };
-    let code = exit_code(exit);
-    outcome.data["exit_code"] = json!(code);
+    }
+    outcome.data["exit_code"] = json!(exit.code);
     // A service without a signal handler ends with 143 when the user stops it.
-    let was_stopped = application.is_terminated.get()
-        && code == 128 + Signal::SIGTERM as i32
-        && !outcome.data["application"].is_null();
-    if code != 0 && !was_stopped {
-        outcome.exit = Exit::Child(u8::try_from(code).unwrap_or(u8::MAX));
+    let verdict_decides = exit.was_stopped && !outcome.data["application"].is_null();
+    if exit.code != 0 && !verdict_decides {
+        outcome.exit = Exit::Child(u8::try_from(exit.code).unwrap_or(u8::MAX));
     }
     Ok(outcome)
 }
 
-fn exit_code(exit: ExitStatus) -> i32 {
-    exit.code()
-        .unwrap_or_else(|| 128 + exit.signal().unwrap_or_default())
-}
-
-async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> CommandResult {
-    let mut options = args.verdict.options();
-    options.failed_with = Some(code).filter(|code| !ORDINARY_EXITS.contains(code));
-    options.faults.clone_from(&args.faults);
+async fn judge(
+    printer: &Printer,
+    args: &Args,
+    cluster: &Cluster,
+    options: &VerdictOptions,
+) -> CommandResult {
     let report = tokio::select! {
-        report = verdict::check(cluster, &options) => report?,
+        report = verdict::check(cluster, options) => report?,
         _ = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
     };
     let default = || (report.conclusion() == Conclusion::Fail).then(verdict::default_directory);
@@ -241,129 +271,44 @@ async fn judge(printer: &Printer, args: &Args, cluster: &Cluster, code: i32) -> 
     Ok(outcome)
 }
 
-/// The user's command.
-struct Application<'a> {
-    printer: &'a Printer,
-    args: &'a Args,
-    spec: ClusterSpec,
-    handle: ClusterHandle,
-    kill: Notify,
-    /// Whether this process has passed a SIGTERM on to the command.
-    is_terminated: Cell<bool>,
-    /// Ends the faults.
-    ended: CancellationToken,
+/// The environment variables that the user's command gets.
+pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+    let mut variables = env::variables(spec);
+    variables.push(environment::run_clusters_variable(&spec.name));
+    variables
 }
 
-impl Application<'_> {
-    /// Returns the result of the command, and that of the faults.
-    async fn run_under_faults(
-        &self,
-        launched: &mut SupervisorProcess,
-    ) -> (Result<ExitStatus, Failure>, Result<(), Failure>) {
-        let seed = self
-            .args
-            .seed
-            .unwrap_or_else(|| rand::random::<u32>().into());
-        if self.args.faults.contains(&ApplicationFault::Chaos) {
-            self.printer
-                .print_progress(format!("--seed {seed} repeats the order of the faults"));
-        }
-
-        let driver = FaultDriver {
-            handle: &self.handle,
-            spec: &self.spec,
-            rules: &self.args.verdict.options().rules,
-            ended: &self.ended,
-            kill_application: &self.kill,
-        };
-        let command = async {
-            let _cancels = self.ended.drop_guard_ref();
-            self.run(launched).await
-        };
-        let (exit, injected) = tokio::join!(command, driver.run(&self.args.faults, seed));
-        (exit, injected.map_err(Failure::from))
-    }
-
-    /// Runs the command to its end, and reports faults and node failures meanwhile.
-    ///
-    /// The terminal sends Ctrl-C to the command, too. So this process only passes it on to a command
-    /// in another process group, and waits until the command exits.
-    async fn run(&self, launched: &mut SupervisorProcess) -> Result<ExitStatus, Failure> {
-        let failed = |source| Failure::system("cannot wait for the command", &source);
-        let mut interrupts = signal(SignalKind::interrupt()).map_err(failed)?;
-        let mut terminations = signal(SignalKind::terminate()).map_err(failed)?;
-        let mut child = self.spawn().await?;
-        loop {
-            tokio::select! {
-                biased;
-                ended = child.wait() => return ended.map_err(failed),
-                _ = interrupts.recv() => {
-                    let is_second = self.ended.is_cancelled();
-                    self.ended.cancel();
-                    if child.group == ProcessGroup::New {
-                        let signal = if is_second { Signal::SIGKILL } else { Signal::SIGINT };
-                        child.signal_all(signal).await.map_err(failed)?;
-                    }
-                }
-                _ = terminations.recv() => {
-                    self.is_terminated.set(true);
-                    self.ended.cancel();
-                    child.signal_all(Signal::SIGTERM).await.map_err(failed)?;
-                }
-                () = self.kill.notified(), if !self.ended.is_cancelled() => {
-                    child.signal_all(Signal::SIGKILL).await.map_err(failed)?;
-                    child.wait().await.map_err(failed)?;
-                    self.handle.inject(Fault::Application(ServiceFault::Kill), None).await?;
-                    self.printer.print_progress(self.printer.event_line("the command was killed, and starts again"));
-                    child = self.spawn().await?;
-                }
-                event = launched.next() => {
-                    let Some(event) = event else {
-                        self.printer.warn("the cluster's supervisor has exited");
-                        return child.wait().await.map_err(failed);
-                    };
-                    self.show(&event);
-                }
-            }
-        }
-    }
-
-    async fn spawn(&self) -> Result<UserCommand, Failure> {
-        let words = &self.args.command;
-        let failed =
-            |source| Failure::system(format!("cannot run {}", words[0].display()), &source);
-        let stdout = match self.printer.format {
-            Format::Text => StdoutTarget::Stdout,
-            Format::Json => StdoutTarget::Stderr,
-        };
-        let is_killed = self.args.faults.contains(&ApplicationFault::AppKill);
-        let group = if is_killed || !has_terminal() {
-            ProcessGroup::New
-        } else {
-            ProcessGroup::Ours
-        };
-        let mut variables = env::variables(&self.spec);
-        variables.push(environment::run_clusters_variable(&self.spec.name));
-        UserCommand::spawn(words, &variables, stdout, group)
-            .await
-            .map_err(failed)
-    }
-
-    fn show(&self, event: &ClusterEvent) {
-        let text = || describe(event, self.printer.stderr).unwrap_or_default();
+/// Reports faults and node failures.
+async fn show_events(
+    printer: &Printer,
+    args: &Args,
+    launched: &mut SupervisorProcess,
+) -> Infallible {
+    while let Some(event) = launched.next().await {
+        let text = || describe(&event, printer.stderr).unwrap_or_default();
         match event {
-            ClusterEvent::NodeExited { unasked: true, .. } => self.printer.warn(text()),
+            ClusterEvent::NodeExited { unasked: true, .. } => printer.warn(text()),
             ClusterEvent::NodeExited { .. }
             | ClusterEvent::NodeSpawned { .. }
             | ClusterEvent::NodePaused { .. }
             | ClusterEvent::NodeResumed { .. }
             | ClusterEvent::FaultsChanged { .. }
-                if !self.args.faults.is_empty() =>
+                if !args.faults.is_empty() =>
             {
-                self.printer
-                    .print_progress(self.printer.event_line(&text()));
+                printer.print_progress(printer.event_line(&text()));
             }
             _ => {}
+        }
+    }
+    printer.warn("the cluster's supervisor has exited");
+    std::future::pending().await
+}
+
+impl From<RunnerError> for Failure {
+    fn from(error: RunnerError) -> Self {
+        match error {
+            RunnerError::Control(error) => error.into(),
+            other => Self::new(Exit::Precondition, "SYSTEM", other.to_string()),
         }
     }
 }

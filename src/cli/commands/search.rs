@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::http;
+use chronik_model::Capability;
+use chronik_supervisor::{escape, register_profiles};
 use serde_json::{Value, json};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
@@ -13,10 +16,6 @@ use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::format_count;
 use crate::cli::output::render::hits::{self, SearchResponse};
-use crate::client::http;
-use crate::model::Capability;
-use crate::supervisor::escape;
-use crate::supervisor::register_profiles;
 
 /// Timeout of the check whether a node answers.
 const ALIVE: Duration = Duration::from_secs(1);

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use chronik_model::defaults::LOW_DISK_SPACE;
+use chronik_supervisor::{ClusterEvents, ClusterHandle, ClusterStatus};
 use tokio::time::timeout;
 
 use crate::cli::context::cluster::ClusterNameArgs;
@@ -11,8 +13,6 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::clock::timestamp;
 use crate::cli::output::render::progress::describe;
 use crate::cli::output::render::{self, tables};
-use crate::model::defaults::LOW_DISK_SPACE;
-use crate::supervisor::{ClusterEvents, ClusterHandle, ClusterStatus};
 
 /// With `--watch`, the status is refreshed at each event, and at least this often.
 const REFRESH: Duration = Duration::from_secs(1);

@@ -1,14 +1,16 @@
 //! `supervise`: the supervisor process that `up -d` and `run` launch. The command is hidden,
 //! because its stdin and stdout carry an internal protocol.
 
-use crate::cli::context::cluster::user_dirs;
-use crate::cli::context::open_files;
-use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
-use crate::cli::output::printer::Printer;
-use crate::supervisor::{
+use chronik_supervisor::{
     ClusterEvent, ControlError, Spawner, SupervisorExit, launcher_gone, read_request, supervise,
     write_events,
 };
+
+use crate::cli::context::cluster::user_dirs;
+use crate::cli::context::open_files;
+use crate::cli::output::advice::with_advice;
+use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
+use crate::cli::output::printer::Printer;
 
 /// Runs a supervisor. The process that launched it writes the request to stdin. Fails if the request is
 /// unreadable, or the cluster fails.
@@ -34,7 +36,7 @@ pub fn run(_: &Printer) -> CommandResult {
             Ok(Outcome::already_printed())
         }
         Err(error) => {
-            let error = error.with_advice(&request.cluster);
+            let error = with_advice(&error, &request.cluster);
             report(error.clone());
             Err(error.into())
         }

@@ -5,9 +5,10 @@ use std::os::unix::process::parent_id;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
+use chronik_platform::ProcessInfo;
+use chronik_registry::schema::{Bundle, STACK_BYTES};
+
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
-use crate::platform::ProcessInfo;
-use crate::protocol::schema::{Bundle, STACK_BYTES};
 
 /// A Protobuf schema with 9,000 fields and as many options takes a quarter of this.
 const MAX_RESIDENT_MIB: u64 = 1024;

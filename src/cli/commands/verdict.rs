@@ -3,6 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use chronik_application::finding::{FindingKind, Severity};
+use chronik_application::report::{
+    ApplicationReport, NOT_VISIBLE, application_html, application_junit,
+};
+use chronik_application::rule::Rule;
+use chronik_application::{Recording, VerdictOptions, verdict};
+use chronik_model::{defaults, parse_duration};
+use chronik_scenarios::ScenarioError;
+use chronik_scenarios::checker::Conclusion;
+use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
@@ -11,15 +21,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
-use crate::model::{defaults, parse_duration};
-use crate::scenarios::ScenarioError;
-use crate::scenarios::application::finding::{FindingKind, Severity};
-use crate::scenarios::application::report::{ApplicationReport, NOT_VISIBLE};
-use crate::scenarios::application::rule::Rule;
-use crate::scenarios::application::{Recording, VerdictOptions, verdict};
-use crate::scenarios::checker::Conclusion;
-use crate::scenarios::report::{application_html, application_junit};
-use crate::supervisor::escape;
 
 pub const RECORDING_EXTENSION: &str = "msgpack";
 const RECORDING: &str = "recording.msgpack";
@@ -140,7 +141,8 @@ pub async fn check(
 /// Converts the report of an application test into the command's output and exit code. If `directory` is set, also
 /// writes the HTML report, JUnit file and traffic recording there. A failed write only causes a warning.
 pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<&Path>) -> Outcome {
-    let (mut page, mut warnings) = (None, Vec::new());
+    let mut page = None;
+    let mut warnings = Vec::new();
     if let Some(directory) = directory {
         let path = directory.join(PAGE);
         match std::fs::create_dir_all(directory)

@@ -3,18 +3,17 @@
 use std::fs::File;
 use std::path::PathBuf;
 
+use chronik_scenarios::checker::{
+    CheckReport, InvariantReport, InvariantResult, Verdict, check_history,
+};
+use chronik_scenarios::history::{History, millis, read_history};
+use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
 use super::verdict;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
-use crate::scenarios::catalog::upgrade_header;
-use crate::scenarios::checker::{
-    CheckReport, InvariantReport, InvariantResult, Verdict, check_history,
-};
-use crate::scenarios::history::{History, millis, read_history};
-use crate::supervisor::escape;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -37,8 +36,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.history.extension() == Some(verdict::RECORDING_EXTENSION.as_ref()) {
         return verdict::verify(printer, &args.history);
     }
-    let mut history = load(args)?;
-    upgrade_header(&mut history.header);
+    let history = load(args)?;
     let judgment = check_history(&history);
     let text = render::judgment::format_report(&history.header, &judgment, printer.stdout);
     let outcome = Outcome::new(json(&history, &judgment)).with_text(text);

@@ -2,11 +2,11 @@
 
 use std::net::Ipv4Addr;
 
+use chronik_model::{Capability, ClientListener, Engine, defaults};
 use clap::builder::FalseyValueParser;
 
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
-use crate::model::{Capability, ClientListener, Engine, defaults};
 
 /// The name of the host in the containers of Docker and Podman.
 pub const CONTAINER_HOST: &str = "host.docker.internal";
@@ -84,7 +84,7 @@ fn host(text: &str) -> Result<String, &'static str> {
 /// On Linux, it is the container bridge; `None` if no known bridge has an IPv4 address. Elsewhere it is loopback,
 /// because the containers' virtual machine forwards to it.
 pub fn container_bridge() -> Option<(String, Ipv4Addr)> {
-    if !crate::platform::HAS_CONTAINER_BRIDGE {
+    if !chronik_platform::HAS_CONTAINER_BRIDGE {
         return Some((String::from("loopback"), Ipv4Addr::LOCALHOST));
     }
     let mut bridges = nix::ifaddrs::getifaddrs()

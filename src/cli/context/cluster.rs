@@ -3,6 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use chronik_model::{Capability, ClusterSpec, NodeId, show_duration};
+use chronik_supervisor::{
+    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Fault, InjectedFault,
+    Selector, UserDirs, find, leader_for, list, load_spec,
+};
 use serde_json::json;
 
 use super::project;
@@ -10,11 +15,6 @@ use crate::cli::output::advice::{advice, command};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
-use crate::model::{Capability, ClusterSpec, NodeId, show_duration};
-use crate::supervisor::{
-    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Fault, InjectedFault,
-    Selector, UserDirs, find, leader_for, list, load_spec,
-};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterNameArgs {

@@ -2,16 +2,16 @@
 
 use std::num::NonZeroU16;
 
+use chronik_model::security::Mechanism;
+use chronik_model::{Capability, ClusterSpec, Engine, Settings, defaults};
+use chronik_ports::{PlanPolicy, RegistryPort};
+use chronik_project::Project;
+use chronik_supervisor::{ClusterName, Features, LaunchRequest};
 use clap::builder::FalseyValueParser;
 
 use super::engine::EngineArgs;
-use super::project::Project;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::Failure;
-use crate::model::security::Mechanism;
-use crate::model::{Capability, ClusterSpec, Engine, Settings, defaults};
-use crate::ports::{PlanPolicy, RegistryPort};
-use crate::supervisor::{ClusterName, Features, LaunchRequest};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterOptions {
@@ -80,11 +80,11 @@ impl ClusterOptions {
     pub fn load_project(&self) -> Result<Project, Failure> {
         // Invalid settings are reported later, when the engine is known.
         let overrides = self.settings(&Engine::Own, None).unwrap_or_default();
-        Project::load(
+        Ok(Project::load(
             environment::project_file(),
             self.engine.engine.as_deref(),
             &overrides,
-        )
+        )?)
     }
 
     /// Returns a copy of these options in which unset values come from the project file. Command-line options and

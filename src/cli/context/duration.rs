@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{DurationError, parse_duration};
+use chronik_model::{DurationError, parse_duration};
 
 /// Milliseconds with fractions, for JSON fields whose name ends in `_ms`.
 pub fn millis(duration: Duration) -> f64 {

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_model::Engine;
+use chronik_model::engine::{BUILT_IN, EngineSource, ExternalEngine, HomeLookup, ProgramLookup};
 use nix::unistd::{AccessFlags, access};
 
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
-use crate::model::Engine;
-use crate::model::engine::{BUILT_IN, EngineSource, ExternalEngine, HomeLookup, ProgramLookup};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct EngineArgs {

@@ -2,18 +2,19 @@
 
 use std::time::Instant;
 
+use chronik_project::Project;
+use chronik_registry::client::RegistryClient;
+use chronik_supervisor::{
+    ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, Spawner,
+    SupervisorProcess, launch,
+};
+
 use super::cluster::{Cluster, user_dirs};
-use super::project::Project;
-use super::project::setup::ProjectSetup;
+use super::project;
 use crate::cli::output::outcome::{Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render;
 use crate::cli::output::render::progress::StartProgress;
-use crate::client::registry::RegistryClient;
-use crate::supervisor::{
-    ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, Spawner,
-    SupervisorProcess, launch,
-};
 
 /// Launches a supervisor in its own process. Fails if its log cannot be opened, or the spawn fails.
 pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {
@@ -99,19 +100,12 @@ impl ReadyCluster {
             registry.get::<serde_json::Value>("/").await?;
         }
         if project.path.is_some() && has_majority(&status) {
-            let (began, name) = (
-                Instant::now(),
-                status
-                    .cluster
-                    .parse()
-                    .expect("a running cluster has a valid name"),
-            );
-            let applied = async {
-                ProjectSetup::lock(project, &Cluster { name })
-                    .await?
-                    .apply()
-                    .await
+            let began = Instant::now();
+            let name = status.cluster.parse();
+            let cluster = Cluster {
+                name: name.expect("a running cluster has a valid name"),
             };
+            let applied = project::set_up(project, &cluster, async |setup| setup.apply().await);
             // With the code NOT_RUNNING, `up` would start a cluster again that the user has stopped meanwhile.
             warnings = applied.await.map_err(|failure| Failure {
                 code: "SETUP_FAILED",

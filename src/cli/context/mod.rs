@@ -5,6 +5,7 @@ pub mod cluster;
 pub mod cluster_options;
 pub mod duration;
 pub mod engine;
+pub mod fault_names;
 pub mod launch;
 pub mod open_files;
 pub mod project;

@@ -30,7 +30,7 @@ pub fn raise_limit() {
 /// A supervisor runs longer than the process that started it. An inherited lock would stay locked,
 /// and an inherited pipe would stay open, until the cluster is down.
 pub fn close_inherited() {
-    for file in crate::platform::open_files()
+    for file in chronik_platform::open_files()
         .into_iter()
         .filter(|file| *file > STANDARD)
     {

@@ -5,22 +5,22 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use chronik_client::admin::{BrokerAddresses, ClusterAdmin};
+use chronik_client::bootstrap::{self, BootstrapError};
+use chronik_client::{CallError, ClientError, LeaderlessPartition, leaderless_partitions};
+use chronik_model::defaults::ADMIN_TIMEOUT;
+use chronik_model::{Capability, ClusterSpec, NodeId, closest_match};
+use chronik_registry::client::{RegistryCallError, RegistryClient};
+use chronik_supervisor::{find, register_profiles};
+
 use super::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
-use crate::client::admin::{BrokerAddresses, ClusterAdmin};
-use crate::client::bootstrap::{self, BootstrapError};
-use crate::client::registry::{RegistryCallError, RegistryClient};
-use crate::client::{CallError, ClientError, LeaderlessPartition, leaderless_partitions};
-use crate::model::{Capability, ClusterSpec, NodeId, closest_match};
-use crate::supervisor::{find, register_profiles};
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
 /// than a second, so the partition will not get a leader by itself.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
-/// Longer than a failover of Apache Kafka.
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between two checks for leaders, and the timeout of a request for metadata.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -95,8 +95,7 @@ impl Target {
         if cluster.is_stopped() {
             return Err(cluster.not_running());
         }
-        // A supervisor that is starting answers when it has stored the ports. One of an earlier version
-        // answers with an error.
+        // A supervisor that is starting answers when it has stored the ports.
         let supervisor = cluster.connect().await?;
         drop(supervisor.quick_status().await);
         let spec = cluster.spec()?;
@@ -131,11 +130,15 @@ impl Target {
         action: &str,
         work: impl AsyncFn(&ClusterAdmin) -> Result<T, CallError>,
     ) -> Result<T, Failure> {
-        match self.addresses.retry(ADMIN_TIMEOUT, work).await {
-            Err(error @ CallError::Client(ClientError::Refused { .. })) => {
-                Err(self.no_response_error(&[error]))
-            }
-            result => result.map_err(|error| self.request_failure(action, &error)),
+        let result = self.addresses.retry(ADMIN_TIMEOUT, work).await;
+        result.map_err(|error| self.admin_failure(action, error))
+    }
+
+    /// Like [`Self::request_failure`], but a refused connection means that no broker answers.
+    pub fn admin_failure(&self, action: &str, error: CallError) -> Failure {
+        match error {
+            CallError::Client(ClientError::Refused { .. }) => self.no_response_error(&[error]),
+            _ => self.request_failure(action, &error),
         }
     }
 

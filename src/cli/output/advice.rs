@@ -1,12 +1,12 @@
 //! Advice for the errors of the supervisor: what the user can do next.
 
+use chronik_ports::{LeaseError, PortTaken};
+use chronik_supervisor::{
+    ClusterName, ControlError, ControlErrorCode, DirectoryError, PortConflict, Problem, StartError,
+};
 use serde_json::json;
 
 use super::environment;
-use crate::ports::{LeaseError, PortTaken};
-use crate::supervisor::{
-    ClusterName, ControlError, ControlErrorCode, DirectoryError, PortConflict, Problem, StartError,
-};
 
 const DOCTOR: &str = "chronik-dev doctor looks for the usual causes";
 const OTHER_DIRECTORY: &str = "choose a directory that this user can write and that has space: with TMPDIR for `run`, \
@@ -38,7 +38,13 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             format!("chronik-dev up --cluster {cluster} creates it"),
         ],
         Problem::NotRunning => vec![format!("chronik-dev up --cluster {cluster}")],
-        Problem::OtherVersion => vec![format!("{}, then {} restarts the cluster with this version", command("down"), command("up"))], Problem::Locked(directory) => vec![format!(
+        Problem::OtherVersion => vec![format!(
+            "{}, then {} restarts the cluster with this version",
+            command("down"),
+            command("up")
+        )],
+        Problem::OtherFormat => for_other_format(cluster),
+        Problem::Locked(directory) => vec![format!(
             "`fuser {}` shows the process that holds the lock; stop that process",
             directory.display()
         )],
@@ -94,77 +100,82 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
     }
 }
 
-impl StartError {
-    /// Converts the error into a [`ControlError`], with hints that contain commands for `cluster`.
-    pub fn with_advice(&self, cluster: &ClusterName) -> ControlError {
-        let (code, hints) = match self {
-            Self::Running(_) => (ControlErrorCode::AlreadyRunning, Vec::new()),
-            Self::Directory(error) => (
-                ControlErrorCode::Precondition,
-                for_directory(error, cluster.as_str()),
-            ),
-            Self::Mismatch { .. } => (
+/// Converts the error into a [`ControlError`], with hints that contain commands for `cluster`.
+pub fn with_advice(error: &StartError, cluster: &ClusterName) -> ControlError {
+    let (code, hints) = match error {
+        StartError::Running(_) => (ControlErrorCode::AlreadyRunning, Vec::new()),
+        StartError::Directory(error) => (
+            ControlErrorCode::Precondition,
+            for_directory(error, cluster.as_str()),
+        ),
+        StartError::Mismatch { .. } => (
+            ControlErrorCode::Usage,
+            vec![
+                format!("leave the option out to start {cluster} as it is"),
+                format!("chronik-dev down --wipe --cluster {cluster} deletes it and its data"),
+                "--cluster NAME starts a separate cluster".into(),
+            ],
+        ),
+        StartError::RunsElsewhere { .. } => {
+            let down = command(cluster.as_str(), "down");
+            (
                 ControlErrorCode::Usage,
-                vec![
-                    format!("leave the option out to start {cluster} as it is"),
-                    format!("chronik-dev down --wipe --cluster {cluster} deletes it and its data"),
-                    "--cluster NAME starts a separate cluster".into(),
-                ],
-            ),
-            Self::RunsElsewhere { .. } => {
-                let down = command(cluster.as_str(), "down");
-                (
-                    ControlErrorCode::Usage,
-                    vec![format!("{down}, then repeat this command")],
-                )
-            }
-            Self::WrongCluster { found, asked, .. } => (
-                ControlErrorCode::Precondition,
-                vec![
-                    format!("--cluster {found} starts the cluster in that directory"),
-                    format!("or choose another directory for {asked} with --data-dir"),
-                ],
-            ),
-            Self::PortTaken(conflict) => {
-                let hints = [vec![PORTS.into()], for_port(conflict)].concat();
-                (ControlErrorCode::PortTaken, hints)
-            }
-            Self::FixedPortTaken(conflict) => (
-                ControlErrorCode::PortTaken,
-                vec![PORTS.into(), free_port(conflict)],
-            ),
-            Self::NodePorts(LeaseError::AllStored) => {
-                (ControlErrorCode::PortTaken, vec![WIPE_OTHERS.into()])
-            }
-            Self::NodePorts(LeaseError::Taken(_) | LeaseError::Exhausted { .. }) => {
-                let other = "stop that process, or choose other ports: --port-base PORT";
-                (
-                    ControlErrorCode::PortTaken,
-                    vec![PORTS.into(), other.into()],
-                )
-            }
-            Self::NodePorts(LeaseError::Plan(_)) | Self::TooManyNodes { .. } => {
-                (ControlErrorCode::Usage, Vec::new())
-            }
-            Self::NodePorts(LeaseError::Locks(_) | LeaseError::Socket { .. }) | Self::Locks(_) => {
-                (ControlErrorCode::Precondition, Vec::new())
-            }
-            Self::Place(_) | Self::ClientPorts(_) | Self::System { .. } | Self::Remove(_) => {
-                (ControlErrorCode::Precondition, vec![DOCTOR.into()])
-            }
-        };
-        let error = hints
-            .into_iter()
-            .fold(ControlError::from_error(code, self), ControlError::hint);
-        match self {
-            Self::PortTaken(PortConflict { taken, .. })
-            | Self::FixedPortTaken(PortConflict { taken, .. })
-            | Self::NodePorts(
-                LeaseError::Taken(taken) | LeaseError::Exhausted { last: taken, .. },
-            ) => error.with_details(details(taken)),
-            _ => error,
+                vec![format!("{down}, then repeat this command")],
+            )
         }
+        StartError::WrongCluster { found, asked, .. } => (
+            ControlErrorCode::Precondition,
+            vec![
+                format!("--cluster {found} starts the cluster in that directory"),
+                format!("or choose another directory for {asked} with --data-dir"),
+            ],
+        ),
+        StartError::PortTaken(conflict) => {
+            let hints = [vec![PORTS.into()], for_port(conflict)].concat();
+            (ControlErrorCode::PortTaken, hints)
+        }
+        StartError::FixedPortTaken(conflict) => (
+            ControlErrorCode::PortTaken,
+            vec![PORTS.into(), free_port(conflict)],
+        ),
+        StartError::NodePorts(LeaseError::AllStored) => {
+            (ControlErrorCode::PortTaken, vec![WIPE_OTHERS.into()])
+        }
+        StartError::NodePorts(LeaseError::Taken(_) | LeaseError::Exhausted { .. }) => {
+            let other = "stop that process, or choose other ports: --port-base PORT";
+            (
+                ControlErrorCode::PortTaken,
+                vec![PORTS.into(), other.into()],
+            )
+        }
+        StartError::NodePorts(LeaseError::Plan(_)) | StartError::TooManyNodes { .. } => {
+            (ControlErrorCode::Usage, Vec::new())
+        }
+        StartError::NodePorts(LeaseError::Locks(_) | LeaseError::Socket { .. })
+        | StartError::Locks(_) => (ControlErrorCode::Precondition, Vec::new()),
+        StartError::Place(_)
+        | StartError::ClientPorts(_)
+        | StartError::System { .. }
+        | StartError::Remove(_) => (ControlErrorCode::Precondition, vec![DOCTOR.into()]),
+    };
+    let advised = hints
+        .into_iter()
+        .fold(ControlError::from_error(code, error), ControlError::hint);
+    match error {
+        StartError::PortTaken(PortConflict { taken, .. })
+        | StartError::FixedPortTaken(PortConflict { taken, .. })
+        | StartError::NodePorts(
+            LeaseError::Taken(taken) | LeaseError::Exhausted { last: taken, .. },
+        ) => advised.with_details(details(taken)),
+        _ => advised,
     }
+}
+
+fn for_other_format(cluster: &str) -> Vec<String> {
+    vec![
+        format!("chronik-dev down --wipe --cluster {cluster} deletes the cluster and its data"),
+        "to keep the data, use the version of chronik-dev that wrote it".into(),
+    ]
 }
 
 fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
@@ -203,9 +214,7 @@ fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
                 path.display()
             ),
         ],
-        DirectoryError::Version { .. } => {
-            vec!["use the version of chronik-dev that wrote it, or create another cluster".into()]
-        }
+        DirectoryError::Version { .. } => for_other_format(cluster),
         DirectoryError::Io { .. } | DirectoryError::NoSpace { .. } => vec![OTHER_DIRECTORY.into()],
         DirectoryError::Seal { .. } => Vec::new(),
     }
@@ -247,14 +256,15 @@ fn details(taken: &PortTaken) -> serde_json::Value {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::{NodeId, Service};
+    use chronik_supervisor::Selector;
+
     use super::*;
-    use crate::model::{NodeId, Service};
-    use crate::supervisor::Selector;
 
     #[test]
     fn error_hints_add_the_cluster_flag_for_a_non_default_cluster() {
         let error = StartError::from(DirectoryError::Headless("blue".into()));
-        let hints = error.with_advice(&"blue".parse().unwrap()).hints;
+        let hints = with_advice(&error, &"blue".parse().unwrap()).hints;
         let wipe = hints.iter().find(|hint| hint.contains("--wipe")).unwrap();
         assert!(wipe.contains("down --wipe --cluster blue"), "{wipe}");
         let hints = |select: &str, cluster: &str| {

@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use chronik_supervisor::{ClusterName, UserDirs, ensure_private};
 use nix::unistd::{AccessFlags, access};
 
 use super::render::ColorChoice;
-use crate::supervisor::{ClusterName, UserDirs, ensure_private};
 
 /// The variable in which each `run` passes the name of its cluster to its command, separated by spaces.
 const RUN_CLUSTERS: &str = "CHRONIK_RUN_CLUSTERS";
@@ -40,11 +40,6 @@ pub fn data_home() -> PathBuf {
     let home = absolute("HOME").map(|home| home.join(".local/share"));
     if let Some(home) = home.as_ref().filter(|home| can_hold_clusters(home)) {
         return home.clone();
-    }
-    // Earlier versions kept the clusters of a user without HOME there.
-    let earlier = temp_dir().join("chronik-dev");
-    if home.is_none() && earlier.join("clusters").exists() && ensure_private(&earlier).is_ok() {
-        return temp_dir();
     }
     let fallback = UserDirs::private_in(&temp_dir());
     match ensure_private(&fallback) {

@@ -2,7 +2,6 @@
 
 pub mod advice;
 pub mod environment;
-pub mod mistake;
 pub mod outcome;
 pub mod printer;
 pub mod render;

@@ -3,10 +3,9 @@
 //! Exit codes and error codes are a stable interface. `render` prints a failure once, as text on
 //! stderr or as the field `error` of the JSON output.
 
+use chronik_supervisor::TerminationSignals;
 use serde_json::Value;
 use serde_json::value::RawValue;
-
-use crate::supervisor::TerminationSignals;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {

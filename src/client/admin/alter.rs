@@ -1,5 +1,6 @@
 //! Changes existing topics.
 
+use chronik_model::{NodeId, TopicId};
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -19,10 +20,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::configs::{BROKER, ConfigSource, TOPIC};
 use super::{Admin, topic_name};
-use crate::client::ErrorCode;
-use crate::client::api::InVersion;
-use crate::client::error::CallError;
-use crate::model::{NodeId, TopicId};
+use crate::ErrorCode;
+use crate::api::InVersion;
+use crate::error::CallError;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

@@ -6,7 +6,7 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use kafka_protocol::protocol::StrBytes;
 
 use super::Admin;
-use crate::client::error::CallError;
+use crate::error::CallError;
 
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;

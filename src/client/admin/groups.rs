@@ -1,5 +1,6 @@
 //! Requests about a consumer group. Each fails unless the broker is the group's coordinator.
 
+use chronik_protocol::assign::{MemberAssignment, decode_assignment};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::offset_delete_request::{
@@ -13,8 +14,7 @@ use serde::Serialize;
 
 use super::offsets::group_id;
 use super::{Admin, topic_name};
-use crate::client::CallError;
-use crate::protocol::assign::{MemberAssignment, decode_assignment};
+use crate::CallError;
 
 /// The state of a group that does not exist, up to version 5 of DescribeGroups.
 const DEAD: &str = "Dead";

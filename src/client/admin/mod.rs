@@ -14,6 +14,9 @@ mod view;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_model::{NodeId, TopicId};
+pub use cluster::{BrokerAddresses, ClusterAdmin, GroupDescription, OffsetRanges};
+pub use configs::{ConfigEntry, ConfigSource};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -22,20 +25,15 @@ use kafka_protocol::messages::{
     MetadataRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
+pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec, group_id};
+pub use view::{
+    BrokerEndpoint, ClusterView, LeaderlessPartition, PartitionView, TopicView,
+    leaderless_partitions, resolve,
+};
 
 use super::api::Api;
 use super::connection::{Connection, with_timeout};
 use super::error::{CallError, ClientError, ErrorCode};
-use crate::model::{NodeId, TopicId};
-
-pub use cluster::{BrokerAddresses, ClusterAdmin, GroupDescription, OffsetRanges};
-pub use configs::{ConfigEntry, ConfigSource};
-pub use offsets::group_id;
-pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec};
-#[cfg(test)]
-pub use view::BrokerEndpoint;
-pub use view::resolve;
-pub use view::{ClusterView, LeaderlessPartition, PartitionView, TopicView, leaderless_partitions};
 
 /// Identity of an idempotent producer (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

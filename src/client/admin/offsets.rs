@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
+use chronik_model::NodeId;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, ListOffsetsRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Admin, topic_name, view};
-use crate::client::error::{CallError, ClientError};
-use crate::model::NodeId;
+use crate::error::{CallError, ClientError};
 
 /// Which offset of a partition to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,8 @@
 //! Typed calls against responses that the test writes.
 
 use bytes::{Bytes, BytesMut};
+use chronik_model::NodeId;
+use chronik_protocol::frame::{decode_request, encode_response};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -13,8 +15,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::model::NodeId;
-use crate::protocol::frame::{decode_request, encode_response};
 
 const SOON: Duration = Duration::from_secs(5);
 

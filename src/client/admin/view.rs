@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use chronik_model::{NodeId, TopicId};
 use futures::future::join_all;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -11,8 +12,7 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, MetadataResponse};
 use serde::{Deserialize, Serialize};
 
-use crate::client::error::ErrorCode;
-use crate::model::{NodeId, TopicId};
+use crate::error::ErrorCode;
 
 /// A decoded Metadata response.
 #[derive(Debug, Clone, PartialEq, Eq)]

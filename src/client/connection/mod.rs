@@ -18,6 +18,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use chronik_model::defaults::MAX_FRAME_BYTES;
+use chronik_model::security::{OWN_MECHANISM, Secret};
+use chronik_protocol::frame;
 use futures::TryFutureExt;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{
@@ -34,9 +37,6 @@ use super::api::{Api, InVersion};
 use super::error::ClientError;
 use super::profiles::{self, BrokerProfile, ResponseObserver};
 use super::tls::Stream;
-use crate::model::defaults::MAX_FRAME_BYTES;
-use crate::model::security::{OWN_MECHANISM, Secret};
-use crate::protocol::frame;
 
 const CLIENT_ID: &str = "chronik-dev";
 /// Capacity of the write queue, and of the queue of requests that wait for a response.

@@ -233,7 +233,7 @@ async fn eof_in_the_middle_of_a_response_is_reported_as_a_closed_connection() {
 async fn the_client_omits_require_stable_if_the_broker_only_supports_offset_fetch_v6() {
     let (mut client, mut broker) = pair().await;
     client.highest.insert(ApiKey::OffsetFetch as i16, 6);
-    let fetch = crate::client::group::offsets::fetch_request("g", "t", &[0]);
+    let fetch = crate::group::offsets::fetch_request("g", "t", &[0]);
     let _pending = client.send(fetch.with_require_stable(true)).await.unwrap();
     assert_eq!(request(&mut broker).await.1, 6);
 }

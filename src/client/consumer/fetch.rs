@@ -3,15 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_protocol::records::{BatchHeader, Record, records, split, verify};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::TIMEOUT;
-use crate::client::admin::topic_name;
-use crate::client::connection::Connection;
-use crate::client::error::{CallError, ClientError, ErrorCode};
-use crate::protocol::records::{BatchHeader, Record, records, split, verify};
+use crate::admin::topic_name;
+use crate::connection::Connection;
+use crate::error::{CallError, ClientError, ErrorCode};
 
 /// Maximum bytes of one partition in a fetch response.
 pub const FETCH_BYTES: i32 = 4 << 20;

@@ -13,6 +13,9 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
+use chronik_model::NodeId;
+use chronik_protocol::records::Record;
+pub use fetch::{FETCH_BYTES, FetchOptions, FetchedPartition, Position, fetch, fetch_request};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
@@ -20,10 +23,6 @@ use super::admin::{self, ClusterView};
 use super::bootstrap::{self, BootstrapError};
 use super::connection::Connection;
 use super::error::{CallError, ErrorCode};
-use crate::model::NodeId;
-use crate::protocol::records::Record;
-
-pub use fetch::{FETCH_BYTES, FetchOptions, FetchedPartition, Position, fetch, fetch_request};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(5);

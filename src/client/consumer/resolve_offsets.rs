@@ -1,13 +1,15 @@
 //! Finds the start and end offset of each partition, also while leaders move.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::time::Instant;
 
+use chronik_model::NodeId;
+
 use super::{ConsumeError, Consumer, End, RETRY_PAUSE, Reader, Start, TIMEOUT};
-use crate::client::admin::{self, Admin, OffsetSpec};
-use crate::client::error::CallError;
-use crate::model::NodeId;
+use crate::admin::{self, Admin, OffsetSpec};
+use crate::error::CallError;
 
 impl Consumer {
     /// Looks up the start and end offsets of all partitions. After a retriable error, refreshes the metadata and tries

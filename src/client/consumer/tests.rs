@@ -1,8 +1,8 @@
 //! Reads from brokers while leaders move and fail.
 
 use super::*;
-use crate::client::fake::FakeCluster;
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
+use crate::fake::FakeCluster;
+use crate::producer::{NewRecord, Producer, ProducerSettings};
 
 const SOON: Duration = Duration::from_secs(10);
 

@@ -16,10 +16,10 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep};
 
 use super::member::{Member, MemberTimeouts, Membership, MembershipError};
-use crate::client::consumer::{
+use crate::consumer::{
     ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start,
 };
-use crate::client::error::CallError;
+use crate::error::CallError;
 
 /// `session` is Kafka's default for `group.min.session.timeout.ms`, so brokers accept no shorter
 /// one. With it, the group notices a killed member as early as possible.

@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::Membership;
-use crate::client::ErrorCode;
-use crate::client::admin::{group_id, topic_name};
+use crate::ErrorCode;
+use crate::admin::{group_id, topic_name};
 
 /// An OffsetFetch request for partitions of one topic.
 pub fn fetch_request(group: &str, topic: &str, partitions: &[u32]) -> OffsetFetchRequest {

@@ -4,10 +4,10 @@
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use chronik_protocol::records::{BatchBuilder, BatchHeader, Header, Record, records};
 
 use super::event::ScheduledRecords;
-use crate::client::admin::ProducerIdentity;
-use crate::protocol::records::{BatchBuilder, BatchHeader, Header, Record, records};
+use crate::admin::ProducerIdentity;
 
 /// Maximum bytes that a record needs besides its key and value: for lengths, deltas and counts.
 const RECORD_OVERHEAD: usize = 32;

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::client::admin::ClusterView;
-use crate::client::connection::Connection;
-use crate::model::NodeId;
+use chronik_model::NodeId;
+
+use crate::admin::ClusterView;
+use crate::connection::Connection;
 
 /// After a failure, a broker is not asked for this long, unless all others have failed too.
 const SUSPICION: Duration = Duration::from_secs(1);

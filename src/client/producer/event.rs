@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Instant;
 
-use crate::client::error::{CallError, ClientError, ErrorCode};
-use crate::model::NodeId;
+use chronik_model::NodeId;
+
+use crate::error::{CallError, ClientError, ErrorCode};
 
 /// Consecutive records that were scheduled for the same time. The caller computes their latency
 /// from this time.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Instant;
 
+use chronik_model::NodeId;
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 
@@ -10,9 +11,8 @@ use super::Producer;
 use super::batch::SealedBatch;
 use super::event::{Acked, AttemptError, Failed, ProducerEvent, RecordRange};
 use super::work::{BatchRef, ProduceResult};
-use crate::client::connection::Connection;
-use crate::client::error::{CallError, ClientError, ErrorCode};
-use crate::model::NodeId;
+use crate::connection::Connection;
+use crate::error::{CallError, ClientError, ErrorCode};
 
 /// The connection that a request used: the broker and the connection's number.
 type ConnectionId = (NodeId, u64);

@@ -27,22 +27,21 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+pub use batch::{NewRecord, now_ms};
+use brokers::Brokers;
 use bytes::Bytes;
+use chronik_model::NodeId;
+pub use event::{Acked, AttemptError, Failed, ProducerEvent, RecordRange, ScheduledRecords};
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
+use partition_queue::{Leader, PartitionQueue};
+pub use settings::{Acks, BatchingMode, Idempotence, ProducerSettings};
+pub use work::produce_request;
+use work::{BatchRef, PendingWork, WorkOutcome};
 
 use super::admin::{ClusterView, ProducerIdentity, TopicView};
 use super::bootstrap::{self, BootstrapError};
 use super::error::{CallError, ClientError, ErrorCode};
-use crate::model::NodeId;
-use brokers::Brokers;
-use partition_queue::{Leader, PartitionQueue};
-use work::{BatchRef, PendingWork, WorkOutcome};
-
-pub use batch::{NewRecord, now_ms};
-pub use event::{Acked, AttemptError, Failed, ProducerEvent, RecordRange, ScheduledRecords};
-pub use settings::{Acks, BatchingMode, Idempotence, ProducerSettings};
-pub use work::produce_request;
 
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {

@@ -1,7 +1,7 @@
 //! Tests the producer against brokers that move leaders, return errors, stop or hang.
 
 use super::*;
-use crate::client::fake::FakeCluster;
+use crate::fake::FakeCluster;
 
 const SOON: Duration = Duration::from_secs(10);
 

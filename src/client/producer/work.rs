@@ -8,14 +8,14 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_model::NodeId;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use super::settings::Acks;
-use crate::client::admin::{self, Admin, ClusterView, ProducerIdentity, topic_name};
-use crate::client::connection::{Connection, PendingResponse};
-use crate::client::error::{CallError, ClientError};
-use crate::model::NodeId;
+use crate::admin::{self, Admin, ClusterView, ProducerIdentity, topic_name};
+use crate::connection::{Connection, PendingResponse};
+use crate::error::{CallError, ClientError};
 
 /// Timeout for metadata and producer id requests. Their responses are small, so a slower broker is
 /// skipped.

@@ -3,7 +3,7 @@
 use super::ConfigType::{Boolean, Int, Long, String};
 use super::DefaultValue::{Computed, Text};
 use super::{AllowedValues, ConfigKey, FETCH_MAX_BYTES};
-use crate::model::{SyncMode, defaults};
+use crate::{SyncMode, defaults};
 
 const INT_MAX: i64 = i32::MAX as i64;
 
@@ -162,6 +162,12 @@ pub const BROKER: &[ConfigKey] = &[
     )
     .between(1, 100_000),
     int(
+        "node.threads",
+        Text("0"),
+        "Threads of a node's async runtime. With 0, the nodes share the cores, up to 4 each.",
+    )
+    .between(0, 64),
+    int(
         "num.partitions",
         Computed(|scope| scope.settings.num_partitions().to_string()),
         "Number of partitions of a new topic, unless the request sets one.",
@@ -179,6 +185,12 @@ pub const BROKER: &[ConfigKey] = &[
         "How long the offsets of a group without members are kept.",
     )
     .between(1, INT_MAX),
+    long(
+        "offsets.retention.ms",
+        Computed(|scope| scope.settings.offsets_retention().as_millis().to_string()),
+        "Overrides offsets.retention.minutes, for tests. Apache Kafka has no such setting.",
+    )
+    .between(1, INT_MAX * 60_000),
     int(
         "offsets.topic.num.partitions",
         Computed(|scope| {

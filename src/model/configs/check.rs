@@ -2,7 +2,7 @@
 
 use super::unapplied_table::{SECURITY_TABLE, UNAPPLIED_BROKER, UNAPPLIED_TOPIC, UnappliedConfigs};
 use super::{ConfigKey, TOPIC, broker_key, broker_keys};
-use crate::model::closest_match;
+use crate::closest_match;
 
 /// What the broker does with a value that it accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

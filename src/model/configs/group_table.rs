@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::ConfigType::{Int, List};
 use super::DefaultValue::Text;
 use super::{AllowedValues, ConfigError, ConfigKey};
-use crate::model::{Settings, closest_match, defaults};
+use crate::{Settings, closest_match, defaults};
 
 const ASSIGNORS: &str = "uniform,range";
 
@@ -106,14 +106,8 @@ impl GroupConfigs<'_> {
             .own
             .and_then(|own| own.get(key.name))
             .or_else(|| self.settings.get(key.broker_name?));
-        // Older versions stored any text for these settings.
-        let mut values = set.map(String::as_str).into_iter().chain([default]);
-        Duration::from_millis(
-            values
-                .find_map(|value| value.parse::<u32>().ok())
-                .unwrap_or_default()
-                .into(),
-        )
+        let millis = set.map_or(default, String::as_str).parse();
+        Duration::from_millis(millis.unwrap_or_default())
     }
 }
 

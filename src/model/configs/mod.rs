@@ -13,8 +13,6 @@ mod unapplied_table;
 
 use std::collections::BTreeMap;
 
-use super::Settings;
-
 pub use broker_table::BROKER;
 pub use check::{
     ConfigEffect, ConfigError, check_broker_config, check_setting, check_topic_config,
@@ -22,6 +20,8 @@ pub use check::{
 pub use group_table::{GROUP, GroupConfigs, check_group_config};
 pub use topic_configs::TopicConfigs;
 pub use topic_table::TOPIC;
+
+use super::Settings;
 
 /// Maximum bytes of records in a Fetch response; only its first batch may exceed this. Smaller than
 /// Kafka's 55 MiB, because all consumers on a laptop share the memory for responses.

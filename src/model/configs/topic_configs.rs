@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{DynamicConfigs, topic_key};
-use crate::model::{Settings, defaults};
+use crate::{Settings, defaults};
 
 /// Reads a topic's configs as typed values.
 #[derive(Debug, Clone, Copy)]

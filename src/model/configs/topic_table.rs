@@ -131,7 +131,7 @@ pub const TOPIC: &[ConfigKey] = &[
         Computed(|scope| scope.settings.message_max_bytes().to_string()),
         "Maximum size of a record batch in bytes.",
     )
-    .capped_at(crate::model::defaults::MAX_BATCH_BYTES)
+    .capped_at(crate::defaults::MAX_BATCH_BYTES)
     .on_brokers_between(1024, INT_MAX)
     .defaulting_to("message.max.bytes"),
     ConfigKey::new(

@@ -11,9 +11,9 @@ use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
 use super::capability::Capability;
-use crate::model::defaults::{ENGINE_LIMIT, ENGINE_REQUEST_TIMEOUT, MAX_NODES, STOP_GRACE};
-use crate::model::template::{LineError, Template, parse_toml, time_limit};
-use crate::model::{Invariant, Service};
+use crate::defaults::{ENGINE_LIMIT, ENGINE_REQUEST_TIMEOUT, MAX_NODES, STOP_GRACE};
+use crate::template::{LineError, Template, parse_toml, time_limit};
+use crate::{Invariant, Service};
 
 /// The placeholders of every engine, besides the names of the ports.
 const PLACEHOLDERS: [&str; 10] = [
@@ -323,7 +323,7 @@ impl EngineFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::engine::BUILT_IN;
+    use crate::engine::BUILT_IN;
 
     #[test]
     fn the_bundled_definitions_of_external_brokers_parse() {

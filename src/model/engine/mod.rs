@@ -8,13 +8,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use capability::Capability;
+pub use file::{EngineFile, HomeLookup, LeaderSource, PeerProtocol, ProgramLookup};
 use serde::{Deserialize, Serialize};
 
 use super::defaults::{NODES, PROGRESS_TIMEOUT, READY_TIMEOUT, STOP_GRACE};
 use super::template::LineError;
-
-pub use capability::Capability;
-pub use file::{EngineFile, HomeLookup, LeaderSource, PeerProtocol, ProgramLookup};
 
 /// The engine files inside the binary, by name.
 pub const BUILT_IN: [(&str, &str); 2] = [
@@ -146,6 +145,6 @@ impl Engine {
         if self.file()?.links.is_none() {
             return Some("the engine has no relays, because its file has no [links]");
         }
-        (!crate::platform::HAS_LOOPBACK_RANGE).then_some("the engine has relays on Linux only")
+        (!chronik_platform::HAS_LOOPBACK_RANGE).then_some("the engine has relays on Linux only")
     }
 }

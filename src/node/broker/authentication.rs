@@ -6,6 +6,9 @@
 //! Any other request closes the connection, as in Kafka.
 
 use bytes::Bytes;
+use chronik_client::tls::Stream;
+use chronik_model::security::{Mechanism, OWN_MECHANISM, Security};
+use chronik_protocol::frame::{self, FrameError, RequestHead};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     ApiKey, RequestKind, ResponseKind, SaslAuthenticateResponse, SaslHandshakeResponse,
@@ -18,11 +21,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::connection::CloseReason;
 use super::handlers::api_versions;
-use crate::client::tls::Stream;
-use crate::model::security::{Mechanism, OWN_MECHANISM, Security};
-use crate::node::cluster::Cluster;
-use crate::node::metadata::scram::ScramCredential;
-use crate::protocol::frame::{self, FrameError, RequestHead};
+use crate::cluster::Cluster;
+use crate::metadata::scram::ScramCredential;
 
 /// Far more than a token of PLAIN or SCRAM needs. This memory is outside the budget for requests.
 const MAX_FRAME_BYTES: u32 = 16 << 10;

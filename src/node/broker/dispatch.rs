@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use chronik_client::tls::{Stream, Transport};
+use chronik_protocol::api::supported_api;
+use chronik_protocol::frame::{self, FrameError, Request, RequestHead};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestKind, ResponseKind};
@@ -26,10 +29,7 @@ use super::handlers::{
 };
 use super::limits::MemoryPermit;
 use super::response_queue::EncodedResponse;
-use crate::client::tls::{Stream, Transport};
-use crate::node::consumer_groups::GroupCoordinators;
-use crate::protocol::api::supported_api;
-use crate::protocol::frame::{self, FrameError, Request, RequestHead};
+use crate::consumer_groups::GroupCoordinators;
 
 pub struct Dispatcher {
     transport: Transport,

@@ -6,9 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::{Settings, defaults};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::model::{Settings, defaults};
 
 /// A response gets at most a quarter of the free memory, or one batch. So the responses of slow
 /// clients get smaller, and eventually fit into the sockets' buffers.

@@ -23,6 +23,7 @@ mod stats;
 
 use std::sync::{Arc, Mutex};
 
+pub use stats::{BrokerStats, Counter};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -35,9 +36,6 @@ use self::limits::{Limits, MemoryBudget};
 use super::cluster::Cluster;
 use super::consumer_groups::GroupCoordinators;
 use super::transactions::TransactionCoordinators;
-use crate::ports;
-
-pub use stats::{BrokerStats, Counter};
 
 #[derive(Clone)]
 pub struct Broker {
@@ -82,7 +80,7 @@ impl Broker {
                     .map(drop)
             };
             match shutdown.run_until_cancelled(opening).await {
-                Some(Ok(())) => match ports::bind_loopback(port) {
+                Some(Ok(())) => match chronik_ports::bind_loopback(port) {
                     Ok(listeners) => {
                         is_open.send_replace(true);
                         self.serve(listeners, shutdown.clone()).await

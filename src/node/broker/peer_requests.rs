@@ -2,12 +2,12 @@
 //! partitions ask the coordinators on this node.
 
 use bytes::Bytes;
+use chronik_protocol::frame::{decode_request, encode_response};
 use kafka_protocol::messages::RequestKind;
 
 use super::Broker;
 use super::handlers::write_txn_markers;
-use crate::node::link::PeerError;
-use crate::protocol::frame::{decode_request, encode_response};
+use crate::link::PeerError;
 
 impl Broker {
     /// Executes a transaction request from another broker, such as WriteTxnMarkers, and returns the encoded response.

@@ -12,7 +12,6 @@ use tracing::{debug, error, info};
 
 use super::connection::{self, CloseReason, ConnectionContext, FrameHandler};
 use super::stats::BrokerStats;
-use crate::ports;
 
 /// After shutdown, connections end on their own within [`Limits::drain`](super::limits::Limits).
 /// Connections that are still open this much later are aborted.
@@ -37,7 +36,7 @@ pub async fn serve<S: FrameHandler>(
             biased;
             () = shared.shutdown.cancelled() => break,
             Some(ended) = connections.join_next() => log.report(ended),
-            (stream, client) = ports::accept(&listeners) => {
+            (stream, client) = chronik_ports::accept(&listeners) => {
                 if connections.len() >= shared.limits.connections {
                     stats.refused.add(1);
                     debug!(%client, "connection refused: too many connections (--set max.connections)");

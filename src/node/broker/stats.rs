@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::protocol::api::SUPPORTED_APIS;
+use chronik_protocol::api::SUPPORTED_APIS;
 
 const BUCKETS: usize = 14;
 

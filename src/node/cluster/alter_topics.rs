@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::{MetadataOutcome, NodeId, TopicId};
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
@@ -10,8 +11,7 @@ use tokio::time::Instant;
 use super::changes::{CreateMode, leader_timeout_error, too_many_partitions, unexpected_response};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster};
-use crate::model::{MetadataOutcome, NodeId, TopicId};
-use crate::node::metadata::{Command, ConfigChange, PartitionImage, TopicImage};
+use crate::metadata::{Command, ConfigChange, PartitionImage, TopicImage};
 
 /// AlterConfigs requests have no timeout of their own.
 const ALTER_TIMEOUT: Duration = Duration::from_secs(5);

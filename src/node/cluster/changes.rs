@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::{GroupId, MetadataOutcome, NodeId, TopicId, defaults};
+use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
@@ -17,13 +19,11 @@ use super::placement::{ReplicaPlacer, extra_voter};
 use super::requests::{Propose, ReadIndex};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster, NewTopic};
-use crate::client::registry::SCHEMAS_TOPIC;
-use crate::model::{GroupId, MetadataOutcome, NodeId, TopicId, defaults};
-use crate::node::link::{LinkError, PeerCall, PeerError};
-use crate::node::metadata::{
+use crate::link::{LinkError, PeerCall, PeerError};
+use crate::metadata::{
     Command, MetadataImage, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss, TopicImage,
 };
-use crate::node::raft::{ApplyResult, WriteError};
+use crate::raft::{ApplyResult, WriteError};
 
 /// Timeout of a request to the metadata leader.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);

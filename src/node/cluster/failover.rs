@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_model::{GroupId, NodeId, Voters, defaults};
 use futures::future::join_all;
 
 use super::Cluster;
 use super::requests::{Leaving, Probe};
-use crate::model::{GroupId, NodeId, Voters, defaults};
-use crate::node::link::PeerState;
-use crate::node::raft::ReplicaNodes;
+use crate::link::PeerState;
+use crate::raft::ReplicaNodes;
 
 /// If a leader's last ping is older than this and it has no successor, a short wait will not bring one.
 const RECENT_FAILURE: Duration = Duration::from_secs(1);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use chronik_model::{GroupId, NodeId};
 
 use super::Cluster;
-use crate::model::{GroupId, NodeId};
-use crate::node::link::{Channel, LinkError, PeerMethod};
+use crate::link::{Channel, LinkError, PeerMethod};
 
 /// The sender has its own timeout; this one ends the wait if the sender has gone.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);

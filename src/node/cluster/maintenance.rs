@@ -9,13 +9,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_model::{BootId, GroupId, NodeId, defaults};
 use tokio::sync::watch;
 
 use super::Cluster;
-use crate::model::{BootId, GroupId, NodeId, defaults};
-use crate::node::leadership::{Announcer, InitializerReplacer};
-use crate::node::link::PeerTable;
-use crate::node::metadata::Command;
+use crate::leadership::{Announcer, InitializerReplacer};
+use crate::link::PeerTable;
+use crate::metadata::Command;
 
 /// Timeout of a metadata change. A later tick proposes a failed change again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);

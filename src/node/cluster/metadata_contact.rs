@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use chronik_model::{GroupId, NodeId, defaults};
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout_at;
 
@@ -13,11 +14,10 @@ use super::Cluster;
 use super::requests::ForwardReadIndex;
 use super::space::hand_over_partitions;
 use super::topic_update::TopicUpdate;
-use crate::model::{GroupId, NodeId, defaults};
-use crate::node::leadership::{next_candidate, transfer_partition_leadership};
-use crate::node::link::PeerTable;
-use crate::node::metadata::{DeletedTopic, PartitionImage, TopicImage};
-use crate::node::raft::ReplicaNodes;
+use crate::leadership::{next_candidate, transfer_partition_leadership};
+use crate::link::PeerTable;
+use crate::metadata::{DeletedTopic, PartitionImage, TopicImage};
+use crate::raft::ReplicaNodes;
 
 /// The metadata leader hands over to a node that has reached more nodes at this many ticks in a row. A
 /// node that starts reaches its peers at slightly different times.

@@ -24,7 +24,20 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, RwLock};
 
+pub use alter_topics::NewPartitions;
+pub use changes::{CreateMode, too_many_partitions};
+use chronik_model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
 use kafka_protocol::ResponseError;
+pub use maintenance::run_node_maintenance;
+pub use metadata_contact::run_metadata_contact;
+pub use preferred_leaders::run_preferred_leaders;
+pub use quorum::{QuorumState, VoterState};
+pub use readiness::{KafkaPortGate, Readiness, run_readiness};
+pub use reassignments::{NewReplicas, run_reassignments};
+pub use recovery::run_recovery;
+pub use replicas::reconcile_replicas;
+pub use requests::handle_request;
+pub use space::monitor_disk_space;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
@@ -36,20 +49,6 @@ use super::partition::{NodeContext, Partition};
 use super::planted_bugs;
 use super::raft::{GroupEvents, RaftGroups};
 use super::storage::Storage;
-use crate::model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
-
-pub use alter_topics::NewPartitions;
-pub use changes::{CreateMode, too_many_partitions};
-pub use maintenance::run_node_maintenance;
-pub use metadata_contact::run_metadata_contact;
-pub use preferred_leaders::run_preferred_leaders;
-pub use quorum::{QuorumState, VoterState};
-pub use readiness::{KafkaPortGate, Readiness, run_readiness};
-pub use reassignments::{NewReplicas, run_reassignments};
-pub use recovery::run_recovery;
-pub use replicas::reconcile_replicas;
-pub use requests::handle_request;
-pub use space::monitor_disk_space;
 
 /// The leader of a partition, from the announcements that leaders send to all nodes. The
 /// announcement with the highest term wins.

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::NodeId;
+use chronik_model::NodeId;
 
 /// Chooses the nodes for the partitions of a topic, one partition per call.
 pub struct ReplicaPlacer {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_model::{BootId, GroupId, NodeId};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
@@ -16,10 +17,9 @@ use tokio::sync::{oneshot, watch};
 use super::requests::ElectPreferred;
 use super::space::can_lead;
 use super::{ApiError, Cluster};
-use crate::model::{BootId, GroupId, NodeId};
-use crate::node::leadership::{LeaderInfo, Leaders, next_candidate, transfer_partition_leadership};
-use crate::node::link::{LinkError, PeerTable};
-use crate::node::raft::RaftGroup;
+use crate::leadership::{LeaderInfo, Leaders, next_candidate, transfer_partition_leadership};
+use crate::link::{LinkError, PeerTable};
+use crate::raft::RaftGroup;
 
 /// A node has to run for this long before it gets its partitions back, so that a node that fails
 /// again and again does not cause a leader change each time.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use chronik_model::{GroupId, NodeId};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
 use super::requests::DescribeQuorum;
-use crate::model::{GroupId, NodeId};
-use crate::node::now_ms;
+use crate::now_ms;
 
 /// Timeout of a request to the metadata leader.
 const TIMEOUT: Duration = Duration::from_secs(2);

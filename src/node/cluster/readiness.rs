@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use chronik_model::{GroupId, NodeId, NodeReport};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Cluster;
-use crate::model::{GroupId, NodeId, NodeReport};
-use crate::node::report::report;
+use crate::report::report;
 
 /// Pause between the readiness checks of a node that is not ready yet. A change of peers, leaders
 /// or metadata ends the pause early. One of the checks is a ReadIndex, which is repeated until it

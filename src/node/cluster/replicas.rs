@@ -4,16 +4,17 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
+use chronik_model::{GroupId, MemberId, NodeId, TopicId};
+
 use super::Cluster;
-use crate::model::{GroupId, MemberId, NodeId, TopicId};
-use crate::node::logging;
-use crate::node::metadata::{MetadataImage, TopicImage};
-use crate::node::partition::{Partition, PartitionApplier};
-use crate::node::raft::{
+use crate::logging;
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::partition::{Partition, PartitionApplier};
+use crate::raft::{
     Applier, GroupDeps, GroupMembership, LogLoss, RaftGroup, RecoveryState, ReplicaNodes,
 };
-use crate::node::retry::Retry;
-use crate::node::storage::{GroupLog, LogKind};
+use crate::retry::Retry;
+use crate::storage::{GroupLog, LogKind};
 
 /// Starts and stops this node's partition replicas to match the cluster metadata, and deletes the logs of removed
 /// replicas. Runs until the node shuts down. If a replica cannot start, for example on a full disk, retries

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::{GroupId, MetadataOutcome, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
@@ -11,10 +12,9 @@ use super::preferred_leaders::HandoverError;
 use super::quorum::QuorumState;
 use super::recovery::NodeReplicas;
 use super::topic_update::TopicUpdate;
-use crate::model::{GroupId, MetadataOutcome, NodeId};
-use crate::node::link::{PeerCall, PeerError, PeerMethod, decode, encode};
-use crate::node::raft::RecoveryState;
-use crate::node::storage::SpaceLevel;
+use crate::link::{PeerCall, PeerError, PeerMethod, decode, encode};
+use crate::raft::RecoveryState;
+use crate::storage::SpaceLevel;
 
 /// Maximum time to wait for a change of a topic on behalf of a peer. The peer has its own timeout;
 /// this one ends the wait if the peer has gone.

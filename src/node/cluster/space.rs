@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use chronik_model::NodeId;
 use futures::future::join_all;
 
 use super::Cluster;
 use super::requests::CanLead;
-use crate::model::NodeId;
-use crate::node::leadership::move_partitions;
-use crate::node::storage::SpaceLevel;
+use crate::leadership::move_partitions;
+use crate::storage::SpaceLevel;
 
 /// If a peer does not respond within this time, it gets no partitions.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,14 +4,14 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_model::{GroupId, NodeId, TopicId};
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{ApiError, Cluster};
-use crate::model::{GroupId, NodeId, TopicId};
-use crate::node::link::LinkError;
+use crate::link::LinkError;
 
 /// A committed change of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::coordinator::Coordinator;
-
-use crate::node::cluster::Cluster;
-use crate::node::coordinator::{self, HostedCoordinators, InternalTopic};
+use crate::cluster::Cluster;
+use crate::coordinator::{self, HostedCoordinators, InternalTopic};
 
 /// The internal topic that holds the state of all groups.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";

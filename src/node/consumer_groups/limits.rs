@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-pub use crate::node::coordinator::limits::{RECORD, RESPONSE_SLACK};
+pub use crate::coordinator::limits::{RECORD, RESPONSE_SLACK};
 
 /// A new member is removed if the response to its first JoinGroup takes longer than this, as in
 /// Kafka. The session timeout applies only after that response, when the member sends heartbeats.

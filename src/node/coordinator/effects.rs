@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::records::LogRecord;
-use crate::node::partition::TransactionGuard;
+use crate::partition::TransactionGuard;
 
 /// The time of an event: a monotonic clock for timeouts, wall time for stored values.
 #[derive(Debug, Clone, Copy)]

@@ -1,11 +1,10 @@
 //! FindCoordinator (10): its responses at every version.
 
+use chronik_model::NodeId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
-
-use crate::model::NodeId;
 
 /// The first FindCoordinator version whose requests can ask for several keys.
 pub const BATCHED: i16 = 4;

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chronik_model::NodeId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::protocol::StrBytes;
@@ -13,10 +14,9 @@ use tokio_util::task::TaskTracker;
 use super::find::{coordinator, error_entry};
 use super::internal_topic::partition_of;
 use super::{CoordinatorShard, InternalTopic, StateMachine, limits};
-use crate::model::NodeId;
-use crate::node::cluster::Cluster;
-use crate::node::metadata::TopicImage;
-use crate::node::partition::Partition;
+use crate::cluster::Cluster;
+use crate::metadata::TopicImage;
+use crate::partition::Partition;
 
 /// The coordinator of a key, or the error for the client.
 pub type CoordinatorLookup<M, L> = Result<Arc<CoordinatorShard<M, L>>, ResponseError>;

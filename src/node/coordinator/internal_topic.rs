@@ -3,14 +3,14 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use chronik_model::InternalTopicSettings;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use kafka_protocol::ResponseError;
 
 use super::limits;
-use crate::model::InternalTopicSettings;
-use crate::node::cluster::{ApiError, Cluster, CreateMode, NewTopic};
-use crate::node::metadata::TopicImage;
+use crate::cluster::{ApiError, Cluster, CreateMode, NewTopic};
+use crate::metadata::TopicImage;
 
 /// Small, so that little is left to read after compaction when a coordinator starts.
 const SEGMENT_BYTES: u32 = 4 << 20;

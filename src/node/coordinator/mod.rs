@@ -22,18 +22,16 @@ mod timers;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
-
+use chronik_protocol::records::TransactionResult;
 pub use effects::{Effects, EventTime, LogWrite, OpenTransaction, RequestId};
 pub use hosted::{CoordinatorLookup, HostedCoordinators, LocalCoordinator};
 pub use internal_topic::InternalTopic;
+use kafka_protocol::ResponseError;
 use records::RecordError;
 #[cfg(test)]
 pub use shard::memory_log;
 pub use shard::{CoordinatorShard, StateLog};
 pub use timers::Timers;
-
-use crate::protocol::records::TransactionResult;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplayMode {

@@ -12,41 +12,35 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
-use tokio::net::TcpListener;
+use chronik_ports::http_guard;
+use metrics::Format;
 use tokio::sync::watch;
 
 pub use self::serve::serve_router;
 use super::broker::BrokerStats;
 use super::cluster::{Cluster, Readiness};
-use crate::ports::http_guard;
-use metrics::Format;
-pub use metrics::{SearchLag, SearchLagReader};
+use super::search::SearchService;
 
 /// Shared state of the routes: the components that status and metrics are read from.
 #[derive(Clone)]
 pub struct StatusSources {
     pub cluster: Cluster,
     pub broker: Arc<BrokerStats>,
-    /// Returns how many committed records are not indexed yet; `None` if search is off.
-    pub search: Option<SearchLagReader>,
+    /// `None` if search is off.
+    pub search: Option<Arc<dyn SearchService>>,
     pub ready: watch::Receiver<Readiness>,
     pub leaving: watch::Receiver<bool>,
     pub started: Instant,
 }
 
-/// Serves the node's HTTP endpoints, such as status and metrics, on `listener`. Does not return.
-pub async fn serve(listener: TcpListener, sources: StatusSources) {
-    serve_router(listener, router(sources)).await;
-}
-
-fn router(sources: StatusSources) -> Router {
+pub fn router(sources: StatusSources) -> Router {
     Router::new()
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
         .route("/status", get(status))
         .route("/metrics", get(metrics))
         .route("/wake", get(wake))
-        .layer(axum::middleware::from_fn(http_guard::local_only))
+        .layer(axum::middleware::map_request(http_guard::local_only))
         .with_state(sources)
 }
 

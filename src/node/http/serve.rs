@@ -13,8 +13,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::ports;
-
 /// Time for a client to send a complete request head, counted from the start of the connection or
 /// from the previous response. After that the connection is closed.
 const HEAD_DEADLINE: Duration = Duration::from_secs(5);
@@ -41,7 +39,7 @@ async fn serve_at_most(most: usize, listener: TcpListener, router: Router) {
     let mut connections = JoinSet::new();
     loop {
         let (stream, _) = tokio::select! {
-            accepted = ports::accept(std::slice::from_ref(&listener)) => accepted,
+            accepted = chronik_ports::accept(std::slice::from_ref(&listener)) => accepted,
             Some(_) = connections.join_next() => continue,
         };
         match acquire_slot(&permits, &limit_reached).await {
@@ -107,11 +105,11 @@ mod tests {
     use std::net::SocketAddr;
 
     use axum::routing::get;
+    use chronik_ports::ACCEPT_PAUSE;
     use tokio::io::AsyncReadExt;
     use tokio::sync::Notify;
 
     use super::*;
-    use crate::ports::ACCEPT_PAUSE;
 
     /// A server with two routes. `/slow` responds after a notification through `go`.
     struct Served {

@@ -1,16 +1,17 @@
 //! Builds the response of `GET /status`.
 
-use super::StatusSources;
-use crate::model::{
+use chronik_model::{
     GroupId, LinkStatus, LostRecords, MetadataStatus, NodeId, NodeStatus, PartitionStatus,
     ReplicaRole, StuckReplica,
 };
-use crate::node::cluster::{Cluster, Readiness};
-use crate::node::link::PeerState;
-use crate::node::partition::{Partition, ServingRole};
-use crate::node::raft::RecoveryState;
-use crate::node::retry;
-use crate::node::storage::SpaceLevel;
+
+use super::StatusSources;
+use crate::cluster::{Cluster, Readiness};
+use crate::link::PeerState;
+use crate::partition::{Partition, ServingRole};
+use crate::raft::RecoveryState;
+use crate::retry;
+use crate::storage::SpaceLevel;
 
 impl StatusSources {
     /// Collects the node's current status: readiness, metadata group, peer links and partition replicas.

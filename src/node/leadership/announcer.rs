@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use chronik_model::NodeId;
+
 use super::{GossipSender, LeaderInfo};
-use crate::model::NodeId;
-use crate::node::link::PeerTable;
-use crate::node::raft::RaftGroup;
+use crate::link::PeerTable;
+use crate::raft::RaftGroup;
 
 pub struct Announcer {
     group: Arc<RaftGroup>,

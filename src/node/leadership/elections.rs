@@ -10,22 +10,22 @@
 //! known leader reaches no majority. So one broken connection never makes two nodes depose each
 //! other again and again.
 //!
-//! [`defaults::NEXT_CANDIDATE`]: crate::model::defaults::NEXT_CANDIDATE
+//! [`defaults::NEXT_CANDIDATE`]: chronik_model::defaults::NEXT_CANDIDATE
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_model::{GroupId, NodeId};
 use futures::future::OptionFuture;
 use tokio::sync::{mpsc, watch};
 
 use super::GossipSender;
 use super::campaign::{Campaign, LastLeader, VoterView};
 use super::gossip::{GossipMessage, LogEnds};
-use crate::model::{GroupId, NodeId};
-use crate::node::link::PeerTable;
-use crate::node::planted_bugs;
-use crate::node::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups};
+use crate::link::PeerTable;
+use crate::planted_bugs;
+use crate::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups};
 
 /// Limit for the groups in which this node campaigns at the same time, in addition to the metadata
 /// group. After a start all groups need a leader. If all elections ran together, they would not

@@ -1,12 +1,12 @@
 //! Exchanges leader announcements and log ends with the other nodes.
 
+use chronik_model::{BootId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::{LeaderInfo, LeaderTable};
-use crate::model::{BootId, GroupId, NodeId};
-use crate::node::link::{Links, PeerMethod};
-use crate::node::storage::LogPosition;
+use crate::link::{Links, PeerMethod};
+use crate::storage::LogPosition;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GossipMessage {

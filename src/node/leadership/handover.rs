@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::{NodeId, defaults};
 use futures::future::join_all;
 
 use super::{LeaderTable, Leaders};
-use crate::model::{NodeId, defaults};
-use crate::node::link::{Links, PeerTable};
-use crate::node::raft::{RaftGroup, RaftGroups};
+use crate::link::{Links, PeerTable};
+use crate::raft::{RaftGroup, RaftGroups};
 
 /// How many entries a follower may be behind when leadership is transferred to it.
 const MAX_LAG: u64 = 64;

@@ -6,9 +6,10 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use chronik_model::{GroupId, NodeId};
+
 use super::LeaderTable;
-use crate::model::{GroupId, NodeId};
-use crate::node::metadata::{Command, MetadataImage};
+use crate::metadata::{Command, MetadataImage};
 
 /// If a new partition's group has no leader after this time, another node has to initialize it.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(500);

@@ -6,11 +6,11 @@
 
 use std::collections::HashMap;
 
+use chronik_model::{BootId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::model::{BootId, GroupId, NodeId};
-use crate::node::link::PeerTable;
+use crate::link::PeerTable;
 
 /// A leader's announcement for one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +125,7 @@ impl LeaderTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::link::PeerState;
+    use crate::link::PeerState;
 
     fn info(leader: u64, term: u64) -> LeaderInfo {
         LeaderInfo {

@@ -22,7 +22,6 @@ mod initializer_replacer;
 mod leader_table;
 
 pub use announcer::Announcer;
-
 pub use elections::{ElectionTriggers, run_elections};
 pub use gossip::{GossipReceiver, GossipSender, LogEnds};
 pub use handover::{hand_over, move_partitions, next_candidate, transfer_partition_leadership};

@@ -26,14 +26,13 @@ use super::send_queue::{FrameBatchStream, SendQueue};
 use super::session::Session;
 use super::state::{SharedLinks, TaskSpawner};
 use super::{Channel, PeerHandler, frame, pings, tuning};
-use crate::ports;
 
 /// Accepts and serves connections from other nodes until the task is canceled. `handler` executes their requests. A
 /// failed accept is logged and retried. A new connection is closed if too many others have yet to authenticate.
 pub async fn accept(state: Arc<SharedLinks>, handler: Arc<dyn PeerHandler>, listener: TcpListener) {
     let unauthenticated = Arc::new(Semaphore::new(tuning::MAX_UNAUTHENTICATED));
     loop {
-        let (stream, _) = ports::accept(std::slice::from_ref(&listener)).await;
+        let (stream, _) = chronik_ports::accept(std::slice::from_ref(&listener)).await;
         // If there are too many unauthenticated connections, `stream` is dropped, which closes it.
         if let Ok(permit) = Arc::clone(&unauthenticated).try_acquire_owned() {
             let connection = IncomingConnection {

@@ -4,11 +4,11 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::{GroupId, NodeId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Channel, LinkError, Links, PeerMethod};
-use crate::model::{GroupId, NodeId};
 
 /// A request to a node. Raft messages, Kafka frames and searches use [`Links::call`] instead: they are large, so
 /// their callers decide what is copied and on which thread.

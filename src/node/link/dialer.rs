@@ -12,6 +12,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_model::NodeId;
 use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
@@ -29,7 +30,6 @@ use super::rpc::RpcStream;
 use super::send_queue::{FrameBatchStream, SendQueue};
 use super::state::SharedLinks;
 use super::{Channel, frame, pings, tuning};
-use crate::model::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 enum DialError {

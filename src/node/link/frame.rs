@@ -3,11 +3,11 @@
 //! method.
 
 use bytes::Bytes;
+use chronik_model::{GroupId, TopicId};
 use uuid::Uuid;
 
 use super::generated::{Frame, Kind};
 use super::{PeerError, PeerMethod};
-use crate::model::{GroupId, TopicId};
 
 /// The largest message that a node decodes.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;

@@ -5,6 +5,7 @@
 //! message. Errors name both node ids and never the secret.
 
 use bytes::Bytes;
+use chronik_model::{BootId, ClusterId, NodeId, NodeSpec};
 use prost::Message;
 use subtle::ConstantTimeEq;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap};
@@ -13,7 +14,6 @@ use uuid::Uuid;
 
 use super::Channel;
 use super::generated::Hello;
-use crate::model::{BootId, ClusterId, NodeId, NodeSpec};
 
 const METADATA_KEY: &str = "chronik-hello-bin";
 

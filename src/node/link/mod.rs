@@ -24,20 +24,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use call::{PeerCall, PeerError, decode, encode};
+use chronik_model::{BootId, GroupId, NodeId, NodeSpec};
+use chronik_ports::Family;
+pub use detector::{PeerState, PeerTable};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
+pub use self::generated::{Channel, PeerMethod};
 use self::peer_link::PeerLink;
 use self::state::SharedLinks;
-use crate::model::{BootId, GroupId, NodeId, NodeSpec};
-use crate::ports::{self, Family};
 
-pub use self::generated::{Channel, PeerMethod};
-pub use call::{PeerCall, PeerError, decode, encode};
-pub use detector::{PeerState, PeerTable};
-
-/// The code that tonic generates from `proto/peer.proto`.
+/// The code that `cargo run -p chronik-proto` generates from `proto/peer.proto`.
 #[expect(
     clippy::pedantic,
     clippy::allow_attributes,
@@ -45,7 +44,7 @@ pub use detector::{PeerState, PeerTable};
     reason = "generated code"
 )]
 mod generated {
-    tonic::include_proto!("chronik.peer");
+    include!("chronik.peer.rs");
 }
 
 /// How long [`Links::close`] waits for cancelled tasks to end. Each ends at its next `.await`.
@@ -114,7 +113,7 @@ impl Links {
         let close_on_drop = Arc::new(tasks.cancel.clone().drop_guard());
         let listener = {
             let _ping_thread = state.ping_tasks.runtime().enter();
-            ports::bind_listener(spec.ports.raft, Family::V4)
+            chronik_ports::bind_listener(spec.ports.raft, Family::V4)
                 .map_err(|error| std::io::Error::new(error.source.kind(), error))?
         };
         let accept = acceptor::accept(Arc::clone(&state), handler, listener);

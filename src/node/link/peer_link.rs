@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use chronik_model::Peer;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::hello::{HelloError, PeerHello};
 use super::rpc::RpcStream;
 use super::{Channel, LinkError};
-use crate::model::Peer;
 
 pub struct PeerLink {
     pub peer: Peer,

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_model::{BootId, NodeId};
 use futures::{SinkExt, StreamExt};
 use prost::Message;
 use tokio::io::AsyncReadExt;
@@ -31,7 +32,6 @@ use super::dialer::Backoff;
 use super::generated::Ping;
 use super::state::SharedLinks;
 use super::{Channel, tuning};
-use crate::model::{BootId, NodeId};
 
 /// Starts a dedicated thread for pings between nodes, and returns the handle of its tokio runtime. The thread ends when
 /// `cancel` is canceled. Fails if the thread or its runtime cannot be created.

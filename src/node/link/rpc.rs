@@ -5,12 +5,12 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_model::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use super::generated::{Batch, Frame, Kind};
 use super::send_queue::SendQueue;
 use super::{LinkError, PeerError, PeerMethod, frame};
-use crate::model::{GroupId, NodeId};
 
 type Response = Result<Bytes, LinkError>;
 

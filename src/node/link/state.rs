@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
 use bytes::Bytes;
+use chronik_model::{BootId, NodeId, NodeSpec};
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -21,7 +22,6 @@ use super::generated::Ping;
 use super::hello::{HelloError, LocalIdentity};
 use super::peer_link::PeerLink;
 use super::{pings, tuning};
-use crate::model::{BootId, NodeId, NodeSpec};
 
 pub struct SharedLinks {
     pub identity: LocalIdentity,

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use chronik_model::MetadataOutcome;
 use tokio::sync::watch;
 
 use super::command::Command;
 use super::image::MetadataImage;
-use crate::model::MetadataOutcome;
-use crate::node::planted_bugs;
-use crate::node::raft::{Applier, ApplyResult};
-use crate::node::storage::LogPosition;
+use crate::planted_bugs;
+use crate::raft::{Applier, ApplyResult};
+use crate::storage::LogPosition;
 
 /// The state machine of the metadata group. It publishes a new image after every entry.
 #[derive(Default)]

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use chronik_model::configs::{DynamicConfigs, GroupConfigs, TopicConfigs};
+use chronik_model::{GroupId, NodeId, Settings, TopicId, defaults};
 use serde::{Deserialize, Serialize};
 
 use super::Reassignment;
 use super::scram::ScramChanges;
-use crate::model::configs::{DynamicConfigs, GroupConfigs, TopicConfigs};
-use crate::model::{GroupId, NodeId, Settings, TopicId, defaults};
 
 /// Stands for all brokers in [`MetadataImage::broker_configs`]. No node has this id.
 pub const ALL_BROKERS: NodeId = NodeId(0);
@@ -25,12 +25,9 @@ pub struct PartitionImage {
     pub extra_voter: Option<NodeId>,
     /// The replica that initializes the partition's Raft group. If it does not do so in time,
     /// another replica replaces it.
-    // Stored clusters have this spelling.
-    #[serde(rename = "initialiser")]
     pub initializer: NodeId,
     /// The metadata log index at which the partition was added to an existing topic. 0 if it was
     /// created with the topic.
-    #[serde(default)]
     pub added_at: u64,
     #[serde(default, skip_serializing_if = "Reassignment::is_empty")]
     pub reassignment: Reassignment,
@@ -67,8 +64,7 @@ pub struct TopicImage {
     /// the index to decide whether the disk may have had records of the topic.
     pub created_at: u64,
     /// [`MetadataImage::next_producer_id`] when the topic was created. Producers with lower ids may
-    /// have written to a deleted topic with the same name. 0 for topics of older versions.
-    #[serde(default)]
+    /// have written to a deleted topic with the same name.
     pub next_producer_id: i64,
     pub partitions: Vec<PartitionImage>,
     /// Configs that were set, by their Kafka names. All others have the broker's default.
@@ -115,12 +111,10 @@ pub struct MetadataImage {
     pub topics: BTreeMap<String, Arc<TopicImage>>,
     /// Ids of deleted topics. If a node was killed before it removed the logs of a deleted topic,
     /// it finds these logs by the topic's id after its restart.
-    #[serde(default)]
     pub deleted: BTreeSet<TopicId>,
     /// The first producer id that is still free.
     pub next_producer_id: i64,
     /// Configs that were set for brokers while they run.
-    #[serde(default)]
     pub broker_configs: BTreeMap<NodeId, BTreeMap<String, String>>,
     /// By user name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -239,17 +233,5 @@ impl MetadataImage {
             .values()
             .map(|topic| topic.partitions.len())
             .sum()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cluster_metadata_stored_in_an_older_json_format_can_still_be_decoded() {
-        let state = r#"{"applied":7,"topics":{},"next_producer_id":1000,"broker_configs":{}}"#;
-        let image: MetadataImage = serde_json::from_str(state).unwrap();
-        assert_eq!((image.applied, image.next_producer_id), (7, 1000));
     }
 }

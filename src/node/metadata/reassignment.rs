@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::{Bug, MemberId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::PartitionImage;
-use crate::model::{Bug, MemberId, NodeId};
-use crate::node::planted_bugs::planted;
-use crate::node::raft::ReplicaNodes;
+use crate::planted_bugs::planted;
+use crate::raft::ReplicaNodes;
 
 /// The nodes that store a partition while no replica moves.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -31,7 +31,6 @@ impl Assignment {
 
 /// How the replicas of a partition have moved, and how they are moving now.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Reassignment {
     /// The replicas of the target that the partition did not have before the move.
     pub adding: Vec<NodeId>,
@@ -39,7 +38,7 @@ pub struct Reassignment {
     pub removing: Vec<NodeId>,
     /// The extra voters of the original assignment and of earlier targets.
     pub former_extra_voters: Vec<NodeId>,
-    /// What a cancellation restores. `None` without a move, and during a move of an older version.
+    /// What a cancellation restores. `None` without a move.
     pub original: Option<Assignment>,
     /// The metadata log index at which the target was set. It tells a target from an earlier one with
     /// the same nodes.
@@ -47,14 +46,14 @@ pub struct Reassignment {
     /// The nodes that did not have a replica from the start, with the metadata log index at which
     /// they got it.
     pub since: BTreeMap<NodeId, u64>,
-    /// The member ids of the nodes in `since`, except those that an older version has added.
+    /// The member ids of the nodes in `since`.
     pub members: BTreeMap<NodeId, MemberId>,
 }
 
 impl Reassignment {
     /// Whether a move of the partition's replicas is in progress.
     pub fn is_active(&self) -> bool {
-        self.original.is_some() || !self.adding.is_empty() || !self.removing.is_empty()
+        self.original.is_some()
     }
 
     /// Whether the partition has no reassignment state, current or past.
@@ -90,15 +89,8 @@ impl PartitionImage {
 
     /// Returns the replica assignment that the partition had before its ongoing reassignment.
     pub fn original_assignment(&self) -> Assignment {
-        self.reassignment.original.clone().unwrap_or_else(|| {
-            let replicas = without(&self.replicas, &self.reassignment.adding);
-            let extra_voter = self.extra_voter;
-            Assignment {
-                extra_voter: extra_voter
-                    .filter(|node| replicas.len() == 2 && !replicas.contains(node)),
-                replicas,
-            }
-        })
+        let original = self.reassignment.original.clone();
+        original.unwrap_or_else(|| self.target_assignment())
     }
 
     /// Returns whether the ongoing reassignment was canceled, which means that its target is the original replica list
@@ -110,7 +102,8 @@ impl PartitionImage {
     /// Starts reassigning the partition to the replicas in `target`, or replaces the target of an ongoing reassignment.
     /// `log_index` is the index of the metadata log entry that requests this.
     pub fn start_reassignment(&mut self, target: &Assignment, log_index: u64) {
-        let (original, before) = (self.original_assignment(), self.nodes().collect::<Vec<_>>());
+        let original = self.original_assignment();
+        let before: Vec<_> = self.nodes().collect();
         let moves = &mut self.reassignment;
         for node in target.nodes().filter(|node| !before.contains(node)) {
             moves.since.insert(node, log_index);
@@ -118,7 +111,6 @@ impl PartitionImage {
                 moves.members.insert(node, MemberId::new(node, log_index));
             }
         }
-        let was_active = moves.is_active();
         moves.version = log_index;
         moves.adding = without(&target.replicas, &original.replicas);
         moves.removing = without(&self.replicas, &target.replicas);
@@ -127,27 +119,10 @@ impl PartitionImage {
             .former_extra_voters
             .retain(|node| Some(*node) != target.extra_voter);
         // A new order of the same replicas is no move.
-        if was_active || moves.is_active() || target.extra_voter != self.extra_voter {
+        let has_other_replicas = !moves.adding.is_empty() || !moves.removing.is_empty();
+        if has_other_replicas || target.extra_voter != self.extra_voter {
             moves.original = Some(original);
         }
-        self.replicas = [&target.replicas[..], &moves.removing].concat();
-        self.extra_voter = target.extra_voter;
-    }
-
-    /// Like [`Self::start_reassignment`], but assigns no new Raft member ids. Replays metadata entries that older versions wrote,
-    /// so that the result matches the snapshots of other nodes.
-    pub(super) fn move_without_member_ids(&mut self, target: &Assignment, at: u64) {
-        let (before, staying): (Vec<_>, Vec<_>) =
-            (self.nodes().collect(), target.nodes().collect());
-        let original = self.original_assignment();
-        let moves = &mut self.reassignment;
-        moves.since.extend(
-            without(&staying, &before)
-                .into_iter()
-                .map(|node| (node, at)),
-        );
-        moves.adding = without(&target.replicas, &original.replicas);
-        moves.removing = without(&before, &staying);
         self.replicas = [&target.replicas[..], &moves.removing].concat();
         self.extra_voter = target.extra_voter;
     }
@@ -196,7 +171,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::node::metadata::RecordLoss;
+    use crate::metadata::RecordLoss;
 
     fn ids(ids: &[u64]) -> Vec<NodeId> {
         ids.iter().copied().map(NodeId).collect()
@@ -255,18 +230,6 @@ mod tests {
         let member = partition.member(NodeId(1));
         assert_eq!((member.node(), member.joined_at()), (NodeId(1), 9));
         assert_eq!(partition.reassignment.since, [(NodeId(1), 9)].into());
-    }
-
-    #[test]
-    fn a_replica_added_without_a_raft_member_id_uses_its_node_id_instead() {
-        let mut partition = partition(&assignment(&[1, 2], Some(3)));
-        partition.move_without_member_ids(&assignment(&[4, 2], Some(1)), 7);
-        assert_eq!(partition.member(NodeId(4)), MemberId(4));
-        let stored = r#"{"adding":[4],"removing":[3],"since":{"4":7}}"#;
-        assert_eq!(
-            partition.reassignment,
-            serde_json::from_str(stored).unwrap()
-        );
     }
 
     proptest! {

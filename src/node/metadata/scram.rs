@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
+use chronik_model::security::{Mechanism, Secret};
 use ring::{digest, hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
-
-use crate::model::security::{Mechanism, Secret};
 
 /// By mechanism, the credentials that AlterUserScramCredentials has set for a user. `None` is a deletion, which also
 /// hides the password of the project file.

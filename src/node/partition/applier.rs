@@ -5,15 +5,15 @@ use std::ops::Range;
 use std::sync::{Arc, RwLock};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use chronik_model::Bug;
+use chronik_protocol::records::{BatchHeader, Marker};
 use tokio::sync::watch;
 
 use super::Offsets;
 use super::producers::{BatchKey, ProducerTable};
-use crate::model::Bug;
-use crate::node::planted_bugs;
-use crate::node::raft::{Applier, ApplyResult};
-use crate::node::storage::{CompactionPlan, GroupLog, LogPosition, decode_clock, decode_log_start};
-use crate::protocol::records::{BatchHeader, Marker};
+use crate::planted_bugs;
+use crate::raft::{Applier, ApplyResult};
+use crate::storage::{CompactionPlan, GroupLog, LogPosition, decode_clock, decode_log_start};
 
 /// The producer table as of the last applied entry. The proposer detects duplicate batches with it.
 pub type SharedProducers = Arc<RwLock<ProducerTable>>;
@@ -162,23 +162,15 @@ impl Applier for PartitionApplier {
         producers.encode(&mut out);
         out.put_i64(self.log.log_start());
         out.put(self.log.compaction_plan().encode());
-        producers.encode_idle_times(&mut out);
         out.freeze()
     }
 
     fn restore(&mut self, _at: LogPosition, mut state: Bytes) -> io::Result<()> {
         let next_offset = state.try_get_i64()?;
         let mut producers = ProducerTable::decode(&mut state)?;
-        // Older versions wrote no log start and no plan.
-        if !state.is_empty() {
-            self.log.raise_log_start(state.try_get_i64()?);
-        }
-        let plan = state.split_to(CompactionPlan::BYTES.min(state.len()));
-        self.log
-            .set_compaction_plan(CompactionPlan::decode(&plan).unwrap_or_default());
-        if !state.is_empty() {
-            producers.decode_idle_times(&mut state)?;
-        }
+        self.log.raise_log_start(state.try_get_i64()?);
+        let plan = CompactionPlan::decode(&state).ok_or(io::ErrorKind::InvalidData)?;
+        self.log.set_compaction_plan(plan);
         producers.drop_aborted_below(self.marker_start());
         *self.producers.write().expect("no holder panics") = producers;
         self.publish(next_offset);
@@ -192,10 +184,11 @@ impl Applier for PartitionApplier {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::{GroupId, SyncMode, TopicId};
+    use chronik_protocol::records::BatchBuilder;
+
     use super::*;
-    use crate::model::{GroupId, SyncMode, TopicId};
-    use crate::node::storage::{LogKind, Storage, StorageOptions, encode_log_start};
-    use crate::protocol::records::BatchBuilder;
+    use crate::storage::{LogKind, Storage, StorageOptions, encode_log_start};
 
     const AT: LogPosition = LogPosition { term: 1, index: 0 };
 
@@ -238,10 +231,7 @@ mod tests {
         assert_eq!(log_start_and_high_watermark(&applied), (2, 3));
         assert_eq!(second.state(), state);
 
-        let (mut third, applied) = replica(&dirs[2]);
-        let plan = CompactionPlan::default().encode();
-        let of_an_older_version = state.slice(..state.len() - size_of::<i64>() - plan.len());
-        third.restore(AT, of_an_older_version).unwrap();
-        assert_eq!(log_start_and_high_watermark(&applied), (0, 3));
+        let (mut third, _) = replica(&dirs[2]);
+        assert!(third.restore(AT, state.slice(..state.len() - 1)).is_err());
     }
 }

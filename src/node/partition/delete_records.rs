@@ -14,9 +14,9 @@ use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 
 use super::{Offsets, Partition};
-use crate::node::link::PeerTable;
-use crate::node::raft::WriteError;
-use crate::node::storage::encode_log_start;
+use crate::link::PeerTable;
+use crate::raft::WriteError;
+use crate::storage::encode_log_start;
 
 /// Stands for the high watermark in a request.
 const HIGH_WATERMARK: i64 = -1;

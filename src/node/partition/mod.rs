@@ -18,31 +18,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::{GroupId, NodeId};
+pub use chronik_protocol::records::Marker;
+use chronik_protocol::records::{self, BatchHeader};
 use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use self::applier::{AppliedState, SharedProducers};
-use self::last_rejection::LastRejection;
-use self::proposer::{AppendRequest, Proposer};
-use self::replica::Replica;
-use self::transactions::BatchSource;
-use crate::model::{GroupId, NodeId};
-use crate::node::leadership::LeaderTable;
-use crate::node::metadata::{MetadataImage, RecordLoss, TopicImage};
-use crate::node::planted_bugs;
-use crate::node::raft::RaftGroup;
-use crate::protocol::records::{self, BatchHeader};
-
-pub use crate::protocol::records::Marker;
-
 pub use self::applier::PartitionApplier;
+use self::applier::{AppliedState, SharedProducers};
 pub use self::compaction::CompactionThread;
-pub use self::producers::{AbortedTransaction, ProducerState, TransactionGuard};
-#[cfg(test)]
-pub use self::producers::{BatchKey, ProducerTable};
+use self::last_rejection::LastRejection;
+pub use self::producers::{
+    AbortedTransaction, BatchKey, ProducerState, ProducerTable, TransactionGuard,
+};
+use self::proposer::{AppendRequest, Proposer};
 pub use self::replica::NodeContext;
+use self::replica::Replica;
 pub use self::transactions::AbortedTransactions;
+use self::transactions::BatchSource;
+use crate::leadership::LeaderTable;
+use crate::metadata::{MetadataImage, RecordLoss, TopicImage};
+use crate::planted_bugs;
+use crate::raft::RaftGroup;
 
 /// Maximum number of appends that wait for a partition's proposer.
 const QUEUE: usize = 1024;

@@ -4,20 +4,20 @@
 use std::io;
 use std::sync::Arc;
 
+use chronik_model::configs::TopicConfigs;
+use chronik_model::{Bug, NodeId, Settings, defaults};
 use tokio::sync::watch;
 
 use super::Offsets;
 use super::applier::{AppliedState, SharedProducers};
 use super::compaction::{Compaction, CompactionThread};
 use super::proposer::{AppendPermission, Proposer};
-use crate::model::configs::TopicConfigs;
-use crate::model::{Bug, NodeId, Settings, defaults};
-use crate::node::leadership::{Announcer, GossipSender, LeaderTable};
-use crate::node::link::PeerTable;
-use crate::node::metadata::{MetadataImage, TopicImage};
-use crate::node::raft::RaftGroup;
-use crate::node::storage::{RetentionLimits, encode_clock, encode_log_start};
-use crate::node::{now_ms, planted_bugs};
+use crate::leadership::{Announcer, GossipSender, LeaderTable};
+use crate::link::PeerTable;
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::raft::RaftGroup;
+use crate::storage::{RetentionLimits, encode_clock, encode_log_start};
+use crate::{now_ms, planted_bugs};
 
 /// Number of ticks (seconds) between two purges of entries that were compacted or deleted. A purge must fall
 /// on a tick that an idle node does not skip.

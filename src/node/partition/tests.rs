@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use chronik_model::{
+    BootId, ClusterId, GroupId, MemberId, NodePorts, NodeSpec, Settings, SyncMode, TopicId,
+};
+use chronik_protocol::records::{BatchBuilder, TransactionResult, records};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio_util::task::TaskTracker;
 
 use super::proposer::{AppendPermission, ProposerEvent};
 use super::*;
-use crate::model::{
-    BootId, ClusterId, GroupId, MemberId, NodePorts, NodeSpec, Settings, SyncMode, TopicId,
-};
-use crate::node::leadership::GossipSender;
-use crate::node::link::{Links, PeerError, PeerHandler, PeerMethod};
-use crate::node::raft::{
+use crate::leadership::GossipSender;
+use crate::link::{Links, PeerError, PeerHandler, PeerMethod};
+use crate::raft::{
     GroupDeps, GroupEvents, GroupMembership, LogLoss, MembershipChange, ReplicaNodes,
 };
-use crate::node::storage::{LogKind, Storage, StorageOptions, encode_clock};
-use crate::protocol::records::{BatchBuilder, TransactionResult, records};
+use crate::storage::{LogKind, Storage, StorageOptions, encode_clock};
 
 const ME: NodeId = NodeId(1);
 const WAIT: Duration = Duration::from_secs(20);
@@ -52,7 +52,7 @@ fn spec(directory: &Path) -> NodeSpec {
         cluster_name: "test".to_owned(),
         cluster_id: ClusterId::random(),
         secret: "00".repeat(32),
-        security: crate::model::security::Security::default(),
+        security: chronik_model::security::Security::default(),
         node: ME,
         parent_pid: None,
         advertised_port: None,
@@ -398,7 +398,7 @@ async fn an_in_flight_append_still_commits_after_its_producer_got_a_not_leader_e
         (appends, LastRejection::default()),
     );
     let permission = Some(AppendPermission {
-        loss: crate::node::metadata::RecordLoss::default(),
+        loss: crate::metadata::RecordLoss::default(),
         term: group.status().term,
         isr: 1,
         min_isr: 1,

@@ -2,10 +2,10 @@
 
 use std::io;
 
+use chronik_protocol::records;
 use kafka_protocol::ResponseError;
 
 use super::{Partition, TimestampHit};
-use crate::protocol::records;
 
 impl Partition {
     /// Finds the first record whose timestamp is at least `timestamp`, among the offsets less than `end_offset`. Blocks

@@ -1,8 +1,6 @@
 //! The operations of a replica that transactions need.
 
-#[cfg(test)]
-use std::sync::RwLock;
-use std::sync::{Arc, RwLockReadGuard};
+use std::sync::{Arc, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +9,7 @@ use kafka_protocol::ResponseError;
 use super::applier::SharedProducers;
 use super::producers::{AbortedTransaction, ProducerState, ProducerTable, TransactionGuard};
 use super::{Acks, Appended, Marker, Partition};
-use crate::node::now_ms;
+use crate::now_ms;
 
 /// Who writes a batch, with the data that its checks need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +44,6 @@ impl AbortedTransactions {
     }
 }
 
-#[cfg(test)]
 impl From<ProducerTable> for AbortedTransactions {
     fn from(producers: ProducerTable) -> Self {
         Self(Arc::new(RwLock::new(producers)))

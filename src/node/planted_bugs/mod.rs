@@ -1,6 +1,6 @@
 //! Planted bugs: each makes a node misbehave in one way, to test whether the scenarios detect it.
 //!
-//! [`crate::model::Bug`] lists the bugs. The code that a bug changes calls the functions in this
+//! [`chronik_model::Bug`] lists the bugs. The code that a bug changes calls the functions in this
 //! module. A node has at most one bug, which its [`NodeSpec`] names. Without the feature
 //! `planted-bugs`, [`planted`] is a constant `false`, so the compiler removes all bugs.
 //!
@@ -14,10 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use kafka_protocol::ResponseError;
-
-use crate::model::{Bug, GroupId, NodeId, NodeSpec};
-
+use chronik_model::{Bug, GroupId, NodeId, NodeSpec};
 #[cfg(not(feature = "planted-bugs"))]
 use disabled::has_quota;
 #[cfg(not(feature = "planted-bugs"))]
@@ -26,6 +23,7 @@ pub use disabled::{plant, planted};
 use enabled::has_quota;
 #[cfg(feature = "planted-bugs")]
 pub use enabled::{plant, planted};
+use kafka_protocol::ResponseError;
 
 #[cfg(not(feature = "planted-bugs"))]
 mod disabled {

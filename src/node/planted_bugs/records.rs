@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
+use chronik_protocol::records::{self, BatchBuilder, BatchHeader, Compression, HEADER_LEN};
 
 use super::TriggerCounter;
-use crate::protocol::records::{self, BatchBuilder, BatchHeader, Compression, HEADER_LEN};
 
 /// A bug changes one batch after every 100 records.
 const EACH: u64 = 100;

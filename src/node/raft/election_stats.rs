@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chronik_model::NodeId;
+
 use super::group::RaftStatus;
-use crate::model::NodeId;
 
 /// Counters for all groups of the node, including the metadata group, since the node started.
 #[derive(Debug, Default)]

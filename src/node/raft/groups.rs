@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::{GroupId, MemberId};
 use tokio::sync::watch;
 
 use super::group::RaftGroup;
-use crate::model::{GroupId, MemberId};
 
 type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 

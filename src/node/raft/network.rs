@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::{GroupId, MemberId, NodeId};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::network::v2::RaftNetworkV2;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, RaftNetworkFactory};
 use serde::de::DeserializeOwned;
@@ -21,9 +22,8 @@ use tokio::sync::watch;
 
 use super::codec;
 use super::types::{LogId, RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
-use crate::model::{GroupId, MemberId, NodeId};
-use crate::node::link::{Channel, LinkError, Links, PeerMethod};
-use crate::node::storage::GroupLog;
+use crate::link::{Channel, LinkError, Links, PeerMethod};
+use crate::storage::GroupLog;
 
 /// Limit for the unanswered append requests of one group to one follower.
 const PIPELINE: usize = 64;
@@ -155,12 +155,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Response<AppendEntriesResponse<TypeConfig>> {
+    ) -> Response<AppendResult<TypeConfig>> {
         let payload = codec::encode_append(self.target, &request);
         let mut append = PendingAppend(Some(&*self));
-        let response = self.call(PeerMethod::Append, payload).await?;
+        let response: codec::AppendResponse = self.call(PeerMethod::Append, payload).await?;
         append.0.take();
-        Ok(response)
+        Ok(response.into())
     }
 
     /// Sends the requests in order without waiting for responses, and returns the responses in
@@ -169,7 +169,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Response<BoxStream<'s, Response<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Response<BoxStream<'s, Response<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -181,26 +181,20 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         };
         let responses = paced(self.log_end.clone(), input, linger)
             .map(move |request| {
-                let (mut network, option) = (network.clone(), option.clone());
-                async move {
-                    let (prev, last) = (request.prev_log_id, last_log_id(&request));
-                    let response = network.append_entries(request, option).await?;
-                    Ok(response.into_stream_result(prev, last))
-                }
+                let mut network = network.clone();
+                let option = option.clone();
+                async move { network.append_entries(request, option).await }
             })
             .buffered(PIPELINE);
         let responses: BoxStream<'s, _> = Box::pin(responses);
         Box::pin(async move { Ok(responses) })
     }
 
-    /// Sets `leadership_transfer`, so that the peer ignores the leader lease. The lease is not
-    /// needed, because the failure detector decides when a node campaigns.
     async fn vote(
         &mut self,
-        mut request: VoteRequest<TypeConfig>,
+        request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Response<VoteResponse<TypeConfig>> {
-        request.leadership_transfer = true;
         self.call(PeerMethod::Vote, codec::encode_for(self.target, &request))
             .await
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::GroupId;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
@@ -11,9 +12,8 @@ use super::codec;
 use super::group::{CallGuard, RaftGroup, RecoveryState};
 use super::groups::RaftGroups;
 use super::types::{self, Entry, EntryData, Snapshot, TypeConfig, Vote};
-use crate::model::GroupId;
-use crate::node::link::{PeerError, PeerMethod};
-use crate::node::storage::{CompactionPlan, SpaceLevel, decode_clock, decode_log_start};
+use crate::link::{PeerError, PeerMethod};
+use crate::storage::{CompactionPlan, SpaceLevel, decode_clock, decode_log_start};
 
 /// How long a request waits for a group that this node is about to start.
 const GROUP_WAIT: Duration = Duration::from_millis(500);
@@ -61,8 +61,9 @@ async fn handle(
             check_space(group, &request)?;
             group.log().wait_for_capacity().await;
             check_takes_part(group)?;
-            let response = raft.append_entries(request).await;
-            Ok(codec::encode(&response.map_err(PeerError::failed)?))
+            let result = raft.append_entries(request).await;
+            let response = codec::AppendResponse::from(result.map_err(PeerError::failed)?);
+            Ok(codec::encode(&response))
         }
         PeerMethod::PreVote => Ok(group.handle_pre_vote(payload)?),
         PeerMethod::Vote => {

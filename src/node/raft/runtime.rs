@@ -1,6 +1,6 @@
 //! The runtime of openraft: Tokio, with boxed messages in its channels.
 //!
-//! A Tokio channel allocates room for 32 messages at a time, and each Raft group has four channels. Without the boxes,
+//! A Tokio channel allocates room for 32 messages at a time, and each Raft group has several channels. Without the boxes,
 //! these take a fifth of the memory of an idle partition.
 
 use std::io;

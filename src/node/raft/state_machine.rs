@@ -7,6 +7,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use chronik_model::{MemberId, MetadataOutcome, NodeId};
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
@@ -15,9 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::codec::{malformed, put_bytes, take_bytes};
 use super::store::write_and_sync;
 use super::types::{self, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::model::{MemberId, MetadataOutcome, NodeId};
-use crate::node::planted_bugs;
-use crate::node::storage::{GroupLog, LogPosition, SavedVote, StoredMembers};
+use crate::planted_bugs;
+use crate::storage::{GroupLog, LogPosition, SavedVote, StoredMembers};
 
 /// The result of applying an entry, for its proposer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,9 +10,9 @@ use openraft::impls::leader_id_std;
 use openraft::{Config, EmptyNode, EntryPayload, Membership, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 
-use crate::node::raft::runtime::RaftRuntime;
-use crate::node::raft::state_machine::ApplyResult;
-use crate::node::storage::{LogEntry, LogPosition, Payload, SavedVote};
+use crate::raft::runtime::RaftRuntime;
+use crate::raft::state_machine::ApplyResult;
+use crate::storage::{LogEntry, LogPosition, Payload, SavedVote};
 
 /// The data of one entry: concatenated record batches, or a metadata command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +87,7 @@ pub fn raft_config() -> Arc<Config> {
         // Maximum number of entries per request. The log reader limits their size in bytes.
         max_payload_entries: 512,
         // The backoff is reset as soon as the peer reconnects.
-        backoff: "20ms 40ms 80ms ...500ms".to_owned(),
+        backoff: Some("20ms 40ms 80ms ...500ms".to_owned()),
         install_snapshot_timeout: 60_000,
         ..Config::default()
     };
@@ -147,7 +147,7 @@ pub fn raft_entry(entry: LogEntry) -> Option<Entry> {
     })
 }
 
-/// Encodes a Raft membership as big-endian `u64` values. The first is the number of voter sets, which is two during a
+/// Encodes a Raft membership as big-endian `u64` values. The first is the number of voter sets, which can exceed one during a
 /// membership change. Each set follows as its size and its ids. The learner ids come last.
 pub fn encode_voters(voters: &Voters) -> Bytes {
     let mut words = vec![voters.get_joint_config().len() as u64];
@@ -155,7 +155,7 @@ pub fn encode_voters(voters: &Voters) -> Bytes {
         words.push(config.len() as u64);
         words.extend(config);
     }
-    words.extend(voters.learner_ids());
+    words.extend(voters.non_write_voter_ids());
     words.into_iter().flat_map(u64::to_be_bytes).collect()
 }
 

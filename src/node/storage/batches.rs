@@ -8,10 +8,10 @@
 use std::io;
 
 use bytes::{Bytes, BytesMut};
+use chronik_protocol::records::{self, BatchHeader};
 
 use super::{GroupId, LogPosition, damaged};
-use crate::node::planted_bugs;
-use crate::protocol::records::{self, BatchHeader};
+use crate::planted_bugs;
 
 /// Leader epoch of a new batch. It is replaced by the real epoch when the batch is appended.
 const UNPATCHED: i32 = -1;

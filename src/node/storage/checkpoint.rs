@@ -233,7 +233,7 @@ mod tests {
         );
         let body = bytes[24..].iter();
         let hex = body.fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"));
-        assert_eq!(hex, BODY, "older versions wrote the same bytes");
+        assert_eq!(hex, BODY, "other bytes need a new format version");
         let read = Checkpoint::decode(&bytes).unwrap();
         assert_eq!(read.wal_position, WalPosition::ORIGIN);
         assert_eq!(

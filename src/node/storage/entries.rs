@@ -6,12 +6,11 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use super::batches;
 use super::group::VisibleLog;
 use super::index_row::IndexRow;
 use super::record::EntryKind;
 use super::view::Segment;
-use super::{GroupId, LogEntry, Payload, damaged};
+use super::{GroupId, LogEntry, Payload, batches, damaged};
 
 /// Consecutive entries, either all from memory or all from one segment.
 pub struct ConsecutiveEntries {

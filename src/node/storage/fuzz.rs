@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, mpsc};
 use std::{fs, io};
 
+use chronik_model::{GroupId, SyncMode, TopicId};
+use chronik_protocol::records::{BatchBuilder, patch};
+
 use super::{GroupLog, LogEntry, LogKind, LogPosition, Payload, Storage, StorageOptions};
-use crate::model::{GroupId, SyncMode, TopicId};
-use crate::protocol::records::{BatchBuilder, patch};
 
 const OPTIONS: StorageOptions = StorageOptions {
     sync: SyncMode::Always,

@@ -22,7 +22,7 @@ use super::{
     GroupId, GroupLog, GroupState, LogEntry, LogKind, LogPosition, Lost, OnSynced, SavedVote,
     SpaceLevel, Storage, StorageContext, rejected,
 };
-use crate::node::planted_bugs;
+use crate::planted_bugs;
 
 /// The part of a log that all its [`GroupLog`] handles share with the storage's threads.
 pub struct LogInner {

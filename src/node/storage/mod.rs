@@ -55,19 +55,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message;
-use serde::{Deserialize, Serialize};
-
-use crate::model::{GroupId, NodeId, SyncMode};
-use disk::Faults;
-use engine::{StorageContext, StorageThreads};
-use group::LogInner;
-
+use chronik_model::{GroupId, NodeId, SyncMode};
 pub use clock::{decode_clock, encode_clock};
 pub use compacted::{CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog};
+use disk::Faults;
 pub use disk::SpaceLevel;
+use engine::{StorageContext, StorageThreads};
+use group::LogInner;
 pub use log_start::{decode_log_start, encode_log_start};
+use prost::Message;
 pub use retention::RetentionLimits;
+use serde::{Deserialize, Serialize};
 pub use stats::{SYNC_BOUNDS_US, StorageStats};
 
 /// A position in a group's log. A term has only one leader, so the position identifies an entry.

@@ -14,9 +14,9 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronik_protocol::records::BatchHeader;
 use tokio::sync::Semaphore;
 
-use super::batches;
 use super::entries::{
     BatchCollector, ConsecutiveEntries, EntryBytes, SegmentRange, find_segment_range, payload_len,
     read_cached,
@@ -25,8 +25,7 @@ use super::group::LogInner;
 use super::index_row::IndexRow;
 use super::segment_file_cache::SegmentFileCache;
 use super::view::Segment;
-use super::{GroupLog, LogEntry, rejected};
-use crate::protocol::records::BatchHeader;
+use super::{GroupLog, LogEntry, batches, rejected};
 
 /// Maximum number of index rows per read.
 const ROWS_AT_ONCE: u64 = 512;

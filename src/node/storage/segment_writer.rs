@@ -14,12 +14,10 @@ use super::disk::{Disk, DiskFile};
 use super::group::{LogInner, directory};
 use super::index_row::{IndexRow, ROW};
 use super::record::{LogChange, StoredEntry, WalRecord};
-use super::sealed;
 use super::segment_file_cache::SegmentFileCache;
-use super::synced;
 use super::view::{LogView, Segment};
 use super::wal::{WalFileAllocator, WalPosition};
-use super::{GroupId, damaged};
+use super::{GroupId, damaged, sealed, synced};
 
 /// The write-ahead log batch that an entry came from.
 #[derive(Debug, Clone, Copy)]
@@ -296,9 +294,9 @@ impl FlushedLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::storage::Faults;
-    use crate::node::storage::snapshots::SnapshotFiles;
-    use crate::node::storage::tests::at;
+    use crate::storage::Faults;
+    use crate::storage::snapshots::SnapshotFiles;
+    use crate::storage::tests::at;
 
     #[test]
     fn cleaning_up_a_deleted_log_keeps_the_snapshot_of_a_new_log_with_the_same_id() {

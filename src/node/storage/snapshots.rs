@@ -22,8 +22,6 @@ use super::{GroupId, LogPosition, damaged};
 const SUFFIX: &str = ".state";
 
 const MAGIC: [u8; 8] = *b"chrstate";
-/// Older versions stored snapshots from the leader with this one.
-const MAGIC_RECEIVED: [u8; 8] = *b"chrsnaps";
 
 pub struct SnapshotFiles {
     disk: Arc<Disk>,
@@ -236,8 +234,7 @@ fn position_of((index, term): (&u64, &u64)) -> LogPosition {
 }
 
 fn check(at: LogPosition, bytes: &[u8]) -> Result<Bytes, FileDamage> {
-    let received = sealed::unseal(MAGIC_RECEIVED, bytes);
-    let body = received.or_else(|_| sealed::unseal(MAGIC, bytes))?;
+    let body = sealed::unseal(MAGIC, bytes)?;
     let (position, state) = body
         .split_at_checked(16)
         .ok_or(FileDamage::Content("it has no position"))?;

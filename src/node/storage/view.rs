@@ -16,8 +16,7 @@ use prost::Message;
 use super::epochs::EpochTable;
 use super::index_row::IndexRow;
 use super::record::{EntryKind, LogChange, StoredEntry};
-use super::sealed;
-use super::{LogKind, LogPosition, Lost, SavedVote};
+use super::{LogKind, LogPosition, Lost, SavedVote, sealed};
 
 /// Consecutive entries in one pair of files.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]

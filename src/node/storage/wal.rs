@@ -20,10 +20,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use chronik_model::{SyncMode, defaults};
+
 use super::disk::{DirectFile, Disk, DiskFile, SECTOR};
 use super::record::{BATCH, HEADER, LogChange, UNSYNCED, WalRecord, WalRecordHeader, padded};
 use super::stats::StorageStats;
-use crate::model::{SyncMode, defaults};
 
 pub const DIRECTORY: &str = "wal";
 /// Position of the first batch in a file.

@@ -16,8 +16,8 @@ use super::markers::end_transaction;
 use super::remote::call_broker;
 use super::table::TransactionTable;
 use super::transaction::Producer;
-use crate::node::cluster::Cluster;
-use crate::node::coordinator::{self, HostedCoordinators, InternalTopic};
+use crate::cluster::Cluster;
+use crate::coordinator::{self, HostedCoordinators, InternalTopic};
 
 /// The internal topic that holds the state of all transactional ids.
 pub const STATE_TOPIC: &str = "__transaction_state";

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, Bytes};
+use chronik_model::{Bug, GroupId, NodeId};
+use chronik_protocol::records::{Marker, TransactionResult};
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::error::ParseResponseErrorCode;
@@ -18,13 +20,11 @@ use kafka_protocol::protocol::StrBytes;
 use super::limits;
 use super::remote::call_broker;
 use super::table::{PendingMarkers, TransactionTable};
-use crate::model::{Bug, GroupId, NodeId};
-use crate::node::cluster::Cluster;
-use crate::node::coordinator::{self, LocalCoordinator};
-use crate::node::metadata::MetadataImage;
-use crate::node::planted_bugs::planted;
-use crate::node::retry::Retry;
-use crate::protocol::records::{Marker, TransactionResult};
+use crate::cluster::Cluster;
+use crate::coordinator::{self, LocalCoordinator};
+use crate::metadata::MetadataImage;
+use crate::planted_bugs::planted;
+use crate::retry::Retry;
 
 /// The version of WriteTxnMarkers between nodes.
 const WRITE_MARKERS: i16 = 1;

@@ -3,12 +3,14 @@
 //! Such a transaction would block `read_committed` for ever, or be committed with its producer's next one.
 //! Either its partition has lost the marker, or its coordinator has lost the producer.
 //!
-//! [`RecordLoss`]: crate::node::metadata::RecordLoss
+//! [`RecordLoss`]: crate::metadata::RecordLoss
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use chronik_model::GroupId;
+use chronik_protocol::records::{Marker, TransactionResult};
 use futures::future::{join_all, try_join_all};
 use kafka_protocol::ResponseError;
 use kafka_protocol::error::ParseResponseErrorCode;
@@ -21,10 +23,8 @@ use kafka_protocol::messages::{
 use super::coordinators::{STATE_TOPIC, TransactionCoordinators};
 use super::limits;
 use super::remote::call_broker;
-use crate::model::GroupId;
-use crate::node::partition::{Partition, ProducerState, ServingRole};
-use crate::node::retry::Retry;
-use crate::protocol::records::{Marker, TransactionResult};
+use crate::partition::{Partition, ProducerState, ServingRole};
+use crate::retry::Retry;
 
 /// The version of ListTransactions between nodes.
 const LIST_TRANSACTIONS: i16 = 0;

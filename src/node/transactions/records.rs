@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::node::coordinator::records::{Reader, RecordError, Writer};
+use crate::coordinator::records::{Reader, RecordError, Writer};
 
 const KEY: i16 = 0;
 /// The version in which values are written: the first one with tagged fields.

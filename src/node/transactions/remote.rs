@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use chronik_model::NodeId;
+use chronik_protocol::frame::{decode_response, encode_request};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 
-use crate::model::NodeId;
-use crate::node::cluster::Cluster;
-use crate::protocol::frame::{decode_response, encode_request};
+use crate::cluster::Cluster;
 
 /// Bytes of the length at the start of an encoded frame. The link has its own.
 const LENGTH: usize = 4;

@@ -3,16 +3,16 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
+use chronik_protocol::records::{Marker, TransactionResult};
 use kafka_protocol::ResponseError;
 
 use super::limits;
 use super::records::{NO_EPOCH, TransactionState, TransactionValue, decode_key, transaction_key};
 use super::transaction::{Change, Ending, Initialization, Step, Transaction, TransactionResponse};
-use crate::node::coordinator::records::{LogRecord, RecordError};
-use crate::node::coordinator::{
+use crate::coordinator::records::{LogRecord, RecordError};
+use crate::coordinator::{
     self, EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine, Timers,
 };
-use crate::protocol::records::{Marker, TransactionResult};
 
 pub type Effects = coordinator::Effects<TransactionResponse, TransactionWrite>;
 

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
+use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 
 use super::limits;
 use super::records::{
     NO_EPOCH, NO_PRODUCER_ID, ProtocolVersion, TransactionState, TransactionValue,
 };
-use crate::node::metadata::MetadataImage;
-use crate::node::planted_bugs;
-use crate::protocol::records::TransactionResult;
+use crate::metadata::MetadataImage;
+use crate::planted_bugs;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {

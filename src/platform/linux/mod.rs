@@ -8,16 +8,9 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use nix::sys::signal::Signal;
-
 pub use listener::listening_pid;
+use nix::sys::signal::Signal;
 pub use splice::Pipe;
-
-/// Returns the memory of deleted partitions to the system. glibc kept it: after 60 topics had been
-/// created and deleted ten times, a node used 78 MB instead of 36.
-#[cfg(target_env = "gnu")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A socket that is bound but does not listen refuses connections, so it can reserve a port.
 pub const HOLDS_PORTS: bool = true;

@@ -7,7 +7,6 @@ use std::io;
 use std::path::Path;
 
 use listeners::{Listener, SocketState};
-
 pub use splice::Pipe;
 
 /// macOS drops a connection to a socket that is bound but does not listen, instead of refusing it.

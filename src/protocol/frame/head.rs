@@ -3,7 +3,7 @@
 use kafka_protocol::messages::ApiKey;
 
 use super::FrameError;
-use crate::protocol::api;
+use crate::api;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RequestHead {

@@ -78,7 +78,7 @@ mod tests {
     use kafka_protocol::messages::{ApiKey, FetchResponse};
 
     use super::*;
-    use crate::protocol::api::supported_api;
+    use crate::api::supported_api;
 
     #[test]
     fn the_parts_of_a_fetch_response_share_its_large_records_and_equal_the_frame_in_every_version()

@@ -6,10 +6,10 @@
 //! metadata.
 
 use super::PARTITIONS;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{ClientKind, MinimumEvidence};
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::ScenarioError;
+use crate::history::{ClientKind, MinimumEvidence};
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,

@@ -4,16 +4,16 @@
 //! damaged only when all replicas are complete again, so that every record is on a majority of
 //! intact disks.
 
+use chronik_model::{Capability, NodeId};
+use chronik_supervisor::{DiskFault, Fault, FileClass};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{SMALL_SEGMENTS, load_orders};
-use crate::model::{Capability, NodeId};
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
-use crate::supervisor::{DiskFault, Fault, FileClass};
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::Stop, FaultKind::DiskDamage],

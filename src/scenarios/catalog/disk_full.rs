@@ -3,13 +3,14 @@
 //! The full node stores no more records but keeps running, and the others lead and serve. When it
 //! has space again, it must catch up without a restart.
 
+use chronik_model::Capability;
+use chronik_supervisor::{DiskFault, Fault};
+
 use super::load_orders;
-use crate::model::Capability;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
-use crate::supervisor::{DiskFault, Fault};
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::DiskFull],

@@ -7,13 +7,14 @@
 
 use std::time::Duration;
 
+use chronik_model::{Capability, NodeId};
+use chronik_supervisor::{DiskFault, Fault};
+
 use super::load_orders;
-use crate::model::{Capability, NodeId};
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::{LoadProfile, LoadTopic};
-use crate::supervisor::{DiskFault, Fault};
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::{LoadProfile, LoadTopic};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::DiskLoss, FaultKind::Slow],

@@ -5,15 +5,16 @@
 
 use std::time::Duration;
 
+use chronik_model::{NodeId, defaults};
+
 use super::load_orders;
-use crate::model::{NodeId, defaults};
-use crate::scenarios::error::{ScenarioError, Unmet, unmet};
-use crate::scenarios::history::{
+use crate::error::{ScenarioError, Unmet, unmet};
+use crate::history::{
     FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange, Phase, TopicPartition,
     millis,
 };
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,

@@ -4,12 +4,13 @@
 //! lost, and an idempotent producer must not create duplicates. The killed node must catch up after
 //! its restart.
 
+use chronik_model::defaults;
+
 use super::load_orders;
-use crate::model::defaults;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,

@@ -3,12 +3,13 @@
 //! An idempotent producer sends such a batch again. The leader must ack it with the offset of the first
 //! copy, and must not store a second one (KIP-98).
 
+use chronik_supervisor::{ClientFault, Fault};
+
 use super::load_orders;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
-use crate::supervisor::{ClientFault, Fault};
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Client],

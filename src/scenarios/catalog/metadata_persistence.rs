@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client::admin::{Admin, ConfigEntry};
+
 use super::PARTITIONS;
-use crate::client::admin::{Admin, ConfigEntry};
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::scenarios::history::{Event, FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::{LoadProfile, LoadTopic, committed_offsets};
+use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::history::{Event, FaultKind, MinimumEvidence, Phase};
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::{LoadProfile, LoadTopic, committed_offsets};
 
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,
@@ -120,7 +121,7 @@ async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, Un
     let (_, view) = views.first().ok_or("there are no nodes")?;
     let topics = view.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter();
-        let replicas = |nodes: &[crate::model::NodeId]| nodes.iter().map(|node| node.0).collect();
+        let replicas = |nodes: &[chronik_model::NodeId]| nodes.iter().map(|node| node.0).collect();
         let partitions = partitions.map(|partition| replicas(&partition.replicas));
         (topic.name.clone(), partitions.collect())
     });

@@ -24,12 +24,11 @@ pub mod topic_replication;
 pub mod transactions;
 
 use super::error::ScenarioError;
-use super::history::Header;
-use super::runner::{Need, Scenario, ScenarioRun, Target};
+use super::runner::{Need, Scenario, ScenarioRun};
 use super::workload::{LoadProfile, LoadTopic};
 
 /// In the order in which `scenario all` runs them.
-pub const ALL: &[Scenario] = &[
+pub static ALL: &[Scenario] = &[
     clean_startup::SCENARIO,
     topic_replication::SCENARIO,
     node_failure_recovery::SCENARIO,
@@ -78,17 +77,6 @@ pub fn for_existing_cluster() -> Vec<Scenario> {
         .collect()
 }
 
-/// Upgrades the header of a history file in the old format: marks the checks that do not apply to the recorded scenario
-/// as skipped. Does nothing if the header has the current format or names an unknown scenario.
-pub fn upgrade_header(header: &mut Header) {
-    if let (None, Ok(scenario)) = (header.limits, find(&header.scenario)) {
-        let nodes = header.nodes.len() as u16;
-        header
-            .skipped
-            .extend(scenario.inapplicable_invariants(&Target::Fresh(nodes), nodes.into()));
-    }
-}
-
 /// Creates a topic, puts load on it, and waits for acks before the first fault.
 async fn load_orders(
     run: &mut ScenarioRun,
@@ -103,7 +91,7 @@ async fn load_orders(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenarios::runner::RunPlan;
+    use crate::runner::{RunPlan, Target};
 
     #[test]
     fn every_scenario_is_found_by_its_name() {
@@ -116,12 +104,12 @@ mod tests {
 
     #[test]
     fn scenarios_that_inject_faults_reject_external_and_single_node_clusters() {
-        let dirs = crate::supervisor::UserDirs {
+        let dirs = chronik_supervisor::UserDirs {
             data_home: "/".into(),
             runtime: None,
             temp: "/".into(),
         };
-        let plan = |target| RunPlan::new(target, crate::model::Engine::Own, dirs.clone());
+        let plan = |target| RunPlan::new(target, chronik_model::Engine::Own, dirs.clone());
         let foreign = plan(Target::Foreign(Vec::new(), None));
         for scenario in ALL {
             let fits = scenario.check(&foreign).is_ok();

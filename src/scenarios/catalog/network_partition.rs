@@ -3,12 +3,13 @@
 //! The majority must keep serving. The minority must not ack a record that is lost later. After
 //! healing all logs must be equal. Records that the old leader never acked may disappear.
 
+use chronik_model::defaults;
+
 use super::load_orders;
-use crate::model::defaults;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,

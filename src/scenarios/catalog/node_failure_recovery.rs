@@ -4,11 +4,12 @@
 //! must catch up until the logs are equal. The killed node leads no partition, so that no leader
 //! changes.
 
-use crate::model::defaults;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use chronik_model::defaults;
+
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,

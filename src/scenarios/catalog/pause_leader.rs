@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
+use chronik_model::defaults;
+
 use super::PARTITIONS;
-use crate::model::defaults;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Pause],

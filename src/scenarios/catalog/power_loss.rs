@@ -4,16 +4,16 @@
 //! of files may be undone. An acked record was synced on a majority, so every acked record must be
 //! there after the start.
 
+use chronik_model::Capability;
+use chronik_supervisor::ControlError;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::load_orders;
-use crate::model::Capability;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
-use crate::supervisor::ControlError;
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Stop, FaultKind::Kill, FaultKind::PowerLoss],

@@ -4,15 +4,16 @@
 
 use std::time::Duration;
 
+use chronik_client::{ErrorCode, admin};
+use chronik_model::NodeId;
+
 use super::load_orders;
-use crate::client::{ErrorCode, admin};
-use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, unmet, until_sync};
-use crate::scenarios::history::{
+use crate::error::{ScenarioError, unmet, until_sync};
+use crate::history::{
     FaultKind, History, Micros, MinimumEvidence, Phase, ProduceOutcome, TopicPartition,
 };
-use crate::scenarios::runner::{IN_FLIGHT, Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::runner::{IN_FLIGHT, Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill],

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
+use chronik_client::ErrorCode;
+use chronik_model::{Capability, NodeId};
 use kafka_protocol::ResponseError;
 
 use super::PARTITIONS;
-use crate::client::ErrorCode;
-use crate::model::{Capability, NodeId};
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::history::{FaultKind, MinimumEvidence, Phase};
+use crate::runner::{Need, Placement, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::Slow],

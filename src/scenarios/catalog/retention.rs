@@ -3,12 +3,13 @@
 //! Each replica must keep at least `retention.bytes`. If a replica keeps less, the missing records
 //! count as lost.
 
+use chronik_model::Capability;
+
 use super::{PARTITIONS, SMALL_SEGMENTS};
-use crate::model::Capability;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Need, RunPlan, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Need, RunPlan, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill],

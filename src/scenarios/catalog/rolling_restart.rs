@@ -2,12 +2,13 @@
 //!
 //! No producer may give up on a record, and each outage must stay within the limit.
 
+use chronik_model::defaults;
+
 use super::load_orders;
-use crate::model::defaults;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase};
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Stop],

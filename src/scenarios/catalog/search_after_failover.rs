@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
+use chronik_model::Capability;
+
 use super::PARTITIONS;
-use crate::model::Capability;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::{LoadProfile, LoadTopic};
+use crate::error::ScenarioError;
+use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::{LoadProfile, LoadTopic};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Cut, FaultKind::Kill],

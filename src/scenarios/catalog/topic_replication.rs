@@ -5,10 +5,10 @@
 //! so it runs on any cluster.
 
 use super::PARTITIONS;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{ClientKind, LEAST_ACKS, MinimumEvidence};
-use crate::scenarios::runner::{Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::error::ScenarioError;
+use crate::history::{ClientKind, LEAST_ACKS, MinimumEvidence};
+use crate::runner::{Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     is_extended: false,

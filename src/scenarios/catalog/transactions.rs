@@ -5,11 +5,11 @@
 //! so that the node continues from a state that was stored in the middle of a transaction.
 
 use super::{PARTITIONS, SMALL_SEGMENTS};
-use crate::scenarios::Invariant;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{ClientKind, FaultKind, MinimumEvidence, Phase};
-use crate::scenarios::runner::{Need, Scenario, ScenarioRun};
-use crate::scenarios::workload::LoadProfile;
+use crate::Invariant;
+use crate::error::ScenarioError;
+use crate::history::{ClientKind, FaultKind, MinimumEvidence, Phase};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill],

@@ -1,7 +1,7 @@
 //! The result of a run, as reports and exit codes show it.
 
 use super::Verdict;
-use crate::scenarios::history::{EndReason, History};
+use crate::history::{EndReason, History};
 
 /// The checker's verdict, or that the run was interrupted. If the runs of a scenario have different
 /// conclusions, the scenario gets the one that is last in this enum.

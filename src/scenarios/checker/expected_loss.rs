@@ -8,8 +8,8 @@ use std::collections::HashSet;
 
 use super::facts::{HistoryIndex, PresenceOnReplicas};
 use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
-use crate::scenarios::Invariant;
-use crate::scenarios::history::{History, Phase, ProduceOutcome};
+use crate::Invariant;
+use crate::history::{History, Phase, ProduceOutcome};
 
 /// Checks `history` a second time, now tolerating the loss of acked records, because some engines are allowed to lose
 /// them during faults. The returned report marks the loss as expected. `strict_counts` has the record counts from the
@@ -70,9 +70,9 @@ fn without_lost_acks(history: &History) -> History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenarios::checker::check_history;
-    use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, NODES};
-    use crate::scenarios::history::{
+    use crate::checker::check_history;
+    use crate::checker::tests::history_builder::{HistoryBuilder, NODES};
+    use crate::history::{
         EnginePromises, Event, FaultBegan, FaultKind, FaultNumber, FaultProven,
         InapplicableInvariant, Micros, PhaseMark,
     };

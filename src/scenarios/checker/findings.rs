@@ -5,8 +5,8 @@ use serde::{Serialize, Serializer};
 
 use super::facts::HistoryIndex;
 use super::related_events;
-use crate::scenarios::Invariant;
-use crate::scenarios::history::{History, Micros, TopicPartition, ValueId};
+use crate::Invariant;
+use crate::history::{History, Micros, TopicPartition, ValueId};
 
 /// The overall result of a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]

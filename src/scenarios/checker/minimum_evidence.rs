@@ -1,7 +1,8 @@
 //! Checks that a history has enough evidence for the verdict "passed".
 
-use crate::model::NodeId;
-use crate::scenarios::history::{EndReason, History, Micros, Phase, PhaseMark, TopicPartition};
+use chronik_model::NodeId;
+
+use crate::history::{EndReason, History, Micros, Phase, PhaseMark, TopicPartition};
 
 /// Returns the reasons why the recorded run proves too little to count as passed, such as too few acked records. The
 /// list is empty if the run proves enough.

@@ -21,15 +21,15 @@ mod related_events;
 #[cfg(test)]
 pub(super) mod tests;
 
-use super::Invariant;
-use super::history::History;
+pub use conclusion::Conclusion;
 use facts::{HistoryIndex, PresenceOnReplicas};
 use findings::ViolationLog;
-
-pub use conclusion::Conclusion;
 pub use findings::{
     CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Verdict, Violation,
 };
+
+use super::Invariant;
+use super::history::History;
 
 /// Checks a history against all invariants.
 pub fn check_history(history: &History) -> CheckReport {
@@ -67,7 +67,7 @@ fn check(invariant: Invariant, facts: &HistoryIndex<'_>) -> InvariantReport {
         invariants::check(invariant, facts, &mut findings);
     }
     let report = findings.into_report();
-    // These two need the same evidence, and older histories know only the second.
+    // These two need the same evidence, so a scenario lists only the second.
     let listed = match invariant {
         Invariant::ReleaseBeforeAssignment => Invariant::OneOwnerPerGeneration,
         other => other,

@@ -4,7 +4,7 @@
 //! groups, the faults at that time, and the leader of each epoch.
 
 use super::findings::{RelatedEvent, ViolationLocation};
-use crate::scenarios::history::{
+use crate::history::{
     Commit, CommitOutcome, CommittedOffset, History, Micros, ProduceAttempt, ProduceOutcome, Read,
     ReadAnswer, Records, TopicPartition, Transaction, TransactionOutcome, ValueId, millis,
 };

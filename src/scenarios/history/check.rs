@@ -5,8 +5,8 @@
 //! size.
 
 use super::{
-    Event, History, Micros, ProduceAttempt, Read, ReadAnswer, Records, ReplicaRead, TopicPartition,
-    Transaction, ValueRange,
+    Event, History, Micros, ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead,
+    TopicPartition, Transaction, ValueRange,
 };
 
 /// Maximum number of values in a batch. A larger number means that the history file is damaged,
@@ -38,6 +38,8 @@ pub enum EventError {
         least: u64,
         most: u64,
     },
+    #[error("error code {0} is an ack, but the attempt is not recorded as one")]
+    AckAsFailure(i16),
     #[error("{offset} is not a valid offset")]
     Offset { offset: i64 },
     #[error("leader epochs are not sorted by offset at offset {offset}")]
@@ -137,7 +139,7 @@ fn check_read(read: &Read) -> Result<(), EventError> {
             log_start,
             last_stable_lag,
             records: read,
-        } => watermarks(*high_watermark, *last_stable_lag)
+        } => watermarks(*high_watermark, Some(*last_stable_lag))
             .and(reported_offset(*log_start))
             .and(records(read)),
         ReadAnswer::Error { .. } | ReadAnswer::Lost { .. } => Ok(()),
@@ -145,6 +147,10 @@ fn check_read(read: &Read) -> Result<(), EventError> {
 }
 
 fn check_attempt(attempt: &ProduceAttempt) -> Result<(), EventError> {
+    // The checker would not look for the records of such an ack.
+    if let Some(code @ (0 | ProduceOutcome::DUPLICATE)) = attempt.code() {
+        return Err(EventError::AckAsFailure(code));
+    }
     in_time(attempt.sent, attempt.answered)?;
     let values = u64::from(attempt.values.1);
     count("values", values, 1, u64::from(MAX_BATCH))?;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     MachineDelay, MemberLost, ProduceAttempt, Read, ReplicaRead, SearchRead, StableRead,
     Transaction,
 };
-use crate::model::NodeId;
 
 /// One line of a history. Events are in the order of recording.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -306,7 +306,6 @@ pub struct MetadataSeen {
 pub struct TopicSeen {
     pub name: String,
     /// The Kafka error code, 0 for none.
-    #[serde(default)]
     pub error: i16,
     pub partitions: Vec<PartitionSeen>,
 }
@@ -322,15 +321,13 @@ pub struct PartitionSeen {
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
     /// The Kafka error code, 0 for none.
-    #[serde(default)]
     pub error: i16,
 }
 
 /// The log end of a replica at one point in time, as reported by its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
-    /// When the request was sent. Older histories lack it, and get 0.
-    #[serde(default)]
+    /// When the request was sent.
     pub sent: Micros,
     pub at: Micros,
     pub node: NodeId,
@@ -338,7 +335,7 @@ pub struct LogEnd {
     /// The high watermark that the node returned: the offset after the last record that consumers
     /// can read from it.
     pub end: i64,
-    /// The high watermark minus the last stable offset. `None` for ListOffsets, and in older histories.
+    /// The high watermark minus the last stable offset. `None` for ListOffsets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_stable_lag: Option<i64>,
 }

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Micros;
-use crate::model::NodeId;
 
 /// The number of a fault within its history. One entry may stand for several of the supervisor's faults, such as
 /// the kills of all nodes.
@@ -62,10 +62,8 @@ pub struct FaultBegan {
     pub fault: FaultNumber,
     pub kind: FaultKind,
     /// The affected nodes.
-    #[serde(default)]
     pub nodes: Vec<NodeId>,
     /// The affected links, each in one direction: from the first node to the second.
-    #[serde(default)]
     pub edges: Vec<(NodeId, NodeId)>,
 }
 

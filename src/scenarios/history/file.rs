@@ -125,7 +125,7 @@ pub enum HistoryError {
     Read(#[from] io::Error),
     #[error("the file is empty")]
     Empty,
-    #[error("line 1 is not the header of a history: {0}")]
+    #[error("line 1 is not the header of a history of this version: {0}")]
     Header(serde_json::Error),
     #[error("format version {found} is not supported; this chronik-dev reads version {VERSION}")]
     Version {

@@ -1,10 +1,10 @@
 //! The header of a history: the scenario, its cluster, and the evidence that a verdict needs.
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{ClientKind, GapLimits};
-use crate::model::NodeId;
-use crate::scenarios::Invariant;
+use crate::Invariant;
 
 pub const VERSION: u32 = 1;
 /// A phase of a scenario needs at least this many acked records to count as tested.
@@ -27,17 +27,14 @@ pub struct Header {
     pub nodes: Vec<NodeId>,
     /// Options and cluster settings as name and value, for example messages and size. Also the load
     /// average of the machine and the time of a synced write, if known.
-    #[serde(default)]
     pub settings: Vec<(String, String)>,
     /// Checks that do not apply to this scenario or cluster.
-    #[serde(default, rename = "without")]
+    #[serde(rename = "without")]
     pub skipped: Vec<InapplicableInvariant>,
     /// `None` for our own node, which promises every invariant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<EnginePromises>,
-    /// `None` in older histories, which have no evidence of progress.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub limits: Option<GapLimits>,
+    pub limits: GapLimits,
     /// The evidence needed for the verdict "passed".
     #[serde(rename = "claims")]
     pub minimum: MinimumEvidence,
@@ -55,7 +52,6 @@ impl Header {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InapplicableInvariant {
-    #[serde(alias = "law")]
     pub invariant: Invariant,
     /// Why the invariant does not apply, for example "this scenario has no consumer group".
     pub why: String,
@@ -84,7 +80,6 @@ pub struct MinimumEvidence {
     pub leader_change: bool,
     /// Minimum number of acked records in each partition of the first topic. If the user chose a
     /// small segment size, this is enough to seal several segments. Otherwise it is 0.
-    #[serde(default)]
     pub each: u64,
     /// Minimum number of records that each replica must keep when older ones expire. `None` if no
     /// records expire.
@@ -92,10 +87,8 @@ pub struct MinimumEvidence {
     pub keeps: Option<u64>,
     /// The kinds of clients that must have run, each with the number of its topic. A group also
     /// needs its final offsets, and `read_committed` a final read of each replica.
-    #[serde(default)]
     pub clients: Vec<(ClientKind, u32)>,
     /// Minimum number of results of the scenario's own expectations.
-    #[serde(default)]
     pub expectations: u32,
 }
 

@@ -29,9 +29,8 @@ mod value_id;
 
 use std::ops::Range;
 
-use crate::model::NodeId;
-
 pub use check::EventError;
+use chronik_model::NodeId;
 pub use event::{
     ClientId, EndReason, Event, Expectation, ExpectationResult, Healed, LogEnd, MetadataSeen,
     Micros, Milestone, NO_EPOCH, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark,
@@ -122,7 +121,7 @@ impl History {
         match event {
             Event::Topic(topic) => self.topics.push(topic),
             Event::TopicDeleted(deleted) => self.deleted.push(deleted),
-            Event::Produce(attempt) => self.attempts.push(attempt.upgraded()),
+            Event::Produce(attempt) => self.attempts.push(attempt),
             Event::Read(read) => self.reads.push(read),
             Event::Replica(replica) => self.replicas.push(replica),
             Event::Search(search) => self.searches.push(search),

@@ -5,14 +5,14 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_model::NodeId;
+use chronik_model::defaults::{DELAY_COUNTS_FOR, DELAYED_PROCESSES, DELAYED_SYNCS};
 use serde::{Deserialize, Serialize};
 
 use super::{ClientId, Micros, TopicPartition};
-use crate::model::NodeId;
-use crate::model::defaults::{DELAY_COUNTS_FOR, DELAYED_PROCESSES, DELAYED_SYNCS};
 
 /// The longest time for which a client may go unserved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GapLimits {
     pub producers: Micros,
     /// Applies to consumers, and to the reads and the commits of groups.

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{ClientId, Micros, TopicPartition, ValueId, ValueRange};
-use crate::model::NodeId;
 
 /// One batch, sent once to one broker with acks=all.
 ///
@@ -78,15 +78,6 @@ impl ProduceOutcome {
 }
 
 impl ProduceAttempt {
-    /// Converts an attempt from an older history file, which stored an ack without an offset as an unknown outcome.
-    /// Other attempts are unchanged.
-    pub(super) fn upgraded(mut self) -> Self {
-        if let Some(code @ (0 | ProduceOutcome::DUPLICATE)) = self.code() {
-            self.outcome = ProduceOutcome::OkWithoutOffset { code };
-        }
-        self
-    }
-
     pub fn is_acked(&self) -> bool {
         matches!(
             self.outcome,
@@ -167,9 +158,8 @@ pub enum ReadAnswer {
     /// A response without an error. It may contain no records.
     Records {
         high_watermark: i64,
-        /// The high watermark minus the last stable offset. `None` in older histories.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        last_stable_lag: Option<i64>,
+        /// The high watermark minus the last stable offset.
+        last_stable_lag: i64,
         log_start: i64,
         /// The records of the first batch from the requested offset on, and all of later batches.
         records: Records,

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use chronik_model::NodeId;
+
 use super::*;
-use crate::model::NodeId;
-use crate::scenarios::Invariant;
+use crate::Invariant;
 
 const PLACE: TopicPartition = TopicPartition(0, 0);
 
 fn header() -> Header {
     Header {
         engine: None,
-        limits: None,
+        limits: crate::history::GapLimits::default(),
         version: VERSION,
         scenario: String::from("leader-failover"),
         seed: 7,
@@ -100,7 +101,7 @@ fn data() -> Vec<Event> {
             by_group,
             ReadAnswer::Records {
                 high_watermark: 3,
-                last_stable_lag: Some(0),
+                last_stable_lag: 0,
                 log_start: 0,
                 records: records(),
             },

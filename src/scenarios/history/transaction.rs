@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{ClientId, Micros, Records, TopicPartition, ValueRange};
-use crate::model::NodeId;
 
 /// A transaction in which a client processed the records `from..end` of one partition.
 ///
@@ -50,7 +50,7 @@ pub struct StableRead {
     pub partition: TopicPartition,
     pub sent: Micros,
     pub answered: Micros,
-    /// The high watermark in the response. `None` in older histories, and for a final read, whose
+    /// The high watermark in the response. `None` for a final read, whose
     /// responses are [`LogEnd`](super::LogEnd) events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub high_watermark: Option<i64>,

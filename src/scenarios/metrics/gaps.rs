@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::Interval;
 use super::leadership::{periods_without_majority, stops_node};
-use crate::scenarios::history::{
+use crate::history::{
     ClientId, ClientSpan, Commit, CommitOutcome, FaultKind, History, LoadClient, Micros,
     NodeChange, ProduceAttempt, Read, RecordedFault, Records, TopicPartition, TransactionOutcome,
     ValueId,

@@ -8,11 +8,10 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use chronik_model::NodeId;
+
 use super::Interval;
-use crate::model::NodeId;
-use crate::scenarios::history::{
-    FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition,
-};
+use crate::history::{FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition};
 
 #[derive(Debug)]
 pub struct LeaderLoss<'a> {

@@ -16,16 +16,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use serde::Serialize;
-
-use super::history::{History, Micros, TopicPartition, millis};
-use leadership::{Acks, LeaderLoss, leader_losses};
-
 pub use gaps::{
     ClientProgress, ExceptedTime, Gap, OffsetAtTime, allowed_stall_times, is_source_down,
     measure_waits, reached_offsets, readable_offsets, received_records,
 };
 pub use leadership::stops_node;
+use leadership::{Acks, LeaderLoss, leader_losses};
+use serde::Serialize;
+
+use super::history::{History, Micros, TopicPartition, millis};
 
 /// The milestone at which the supervisor reports the cluster as ready, as it does to `up`.
 pub const FORMED: &str = "formed";

@@ -3,11 +3,10 @@
 
 use std::ops::Range;
 
+use chronik_model::NodeId;
+
 use super::{FORMED, Interval, REJOINED};
-use crate::model::NodeId;
-use crate::scenarios::history::{
-    FaultKind, History, Micros, NodeChange, NodeEvent, TopicPartition,
-};
+use crate::history::{FaultKind, History, Micros, NodeChange, NodeEvent, TopicPartition};
 
 /// Returns the cluster's startup interval: from the first start of a node process until the cluster is first ready
 /// ([`FORMED`]). `None` if the history lacks either event.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::gaps::received_records;
-use crate::scenarios::history::{
+use crate::history::{
     ClientKind, History, LoadClient, Records, TopicPartition, ValueRange, ValueSet,
     ValuesFromOffset,
 };

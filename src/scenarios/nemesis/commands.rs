@@ -10,20 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use chronik_client::CallError;
+use chronik_client::admin::{self, Admin};
+use chronik_model::defaults::FAULT_COMMAND_TIMEOUT;
+use chronik_model::template::{LineError, Template, parse_toml, time_limit};
+use chronik_model::{Engine, NodeId, show_duration};
+use chronik_platform::sync_time::unnamed_file;
+use chronik_supervisor::{ExitWatcher, escape, run_shell_command};
 use futures::future::join_all;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use crate::client::CallError;
-use crate::client::admin::{self, Admin};
-use crate::model::defaults::FAULT_COMMAND_TIMEOUT;
-use crate::model::template::{LineError, Template, parse_toml, time_limit};
-use crate::model::{Engine, NodeId, show_duration};
-use crate::scenarios::error::{ScenarioError, poll_until, unmet};
-use crate::scenarios::history::FaultKind;
-use crate::scenarios::machine::unnamed_file;
-use crate::scenarios::workload::Brokers;
-use crate::supervisor::{ExitWatcher, escape, run_shell_command};
+use crate::error::{ScenarioError, poll_until, unmet};
+use crate::history::FaultKind;
+use crate::workload::Brokers;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// An error shows this many bytes of a command's stderr.

@@ -8,17 +8,17 @@ mod commands;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::error::{ScenarioError, poll_until, unmet};
-use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
-use super::workload::RunContext;
-use crate::model::NodeId;
-use crate::scenarios::history::Event;
-use crate::supervisor::{
+use chronik_model::NodeId;
+use chronik_supervisor::{
     ActiveFault, ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId,
     HealScope, LinkFault, NodeAction, ProcessFault, Selector,
 };
-
 pub use commands::{FaultCommands, RemoteNodes};
+
+use super::error::{ScenarioError, poll_until, unmet};
+use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
+use super::workload::RunContext;
+use crate::history::Event;
 
 /// Time limit for a probe over a link that should work, on a busy machine.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -15,10 +15,11 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use chronik_model::NodeId;
+
 use super::model::{Report, RunReport};
 use super::{full_report, html, junit};
-use crate::model::NodeId;
-use crate::scenarios::checker::Conclusion;
+use crate::checker::Conclusion;
 
 /// The files that [`write()`] creates.
 pub const REPORT_FILES: [&str; 4] = ["report.json", "junit.xml", "report.html", "history.jsonl"];

@@ -8,9 +8,9 @@
 use serde_json::{Map, Value, json};
 
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
-use crate::scenarios::checker::Conclusion;
-use crate::scenarios::history::{Micros, RecordedFault, millis};
-use crate::scenarios::metrics::{ExceptedTime, Interval, Metric, Unit};
+use crate::checker::Conclusion;
+use crate::history::{Micros, RecordedFault, millis};
+use crate::metrics::{ExceptedTime, Interval, Metric, Unit};
 
 /// Summarizes the scenario results as JSON. `scenario --json` prints this summary as its `data` field.
 pub fn json_summary(report: &Report) -> Value {

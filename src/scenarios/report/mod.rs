@@ -18,11 +18,9 @@ mod text;
 mod timeline_data;
 
 pub use directory::{NodeFiles, REPORT_FILES, create_history, save_node_files, write};
-pub use html::{application_html, html};
+pub use html::{Axis, LEFT, RIGHT, badge, document, html, shorten_to_fit, svg_number};
 pub use json::{full_report, json_summary};
-pub use junit::{application_junit, junit};
+pub use junit::junit;
 pub use model::{Report, RunReport, ScenarioReport, SkippedScenario};
 pub use summary::{Line, Span, SpanStyle, summary};
-#[cfg(test)]
-pub use tests::samples;
 pub use text::title;

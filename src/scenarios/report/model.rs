@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::timeline_data::TimelineData;
-use crate::scenarios::checker::{CheckReport, Conclusion, Counts, Violation};
-use crate::scenarios::history::{Header, History, RecordedFault};
-use crate::scenarios::metrics::{Distribution, ExceptedTime, Metric, Metrics, allowed_stall_times};
+use crate::checker::{CheckReport, Conclusion, Counts, Violation};
+use crate::history::{Header, History, RecordedFault};
+use crate::metrics::{Distribution, ExceptedTime, Metric, Metrics, allowed_stall_times};
 
 #[derive(Debug, Clone)]
 pub struct RunReport {

@@ -3,11 +3,12 @@
 //!
 //! Every result is shown as a word and a symbol, so that it can be read without colors.
 
+use chronik_model::Invariant;
+
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{count_with_noun, distribution, format_value, one_line, seconds, title};
-use crate::model::Invariant;
-use crate::scenarios::checker::Conclusion;
-use crate::scenarios::metrics::{Metric, Unit};
+use crate::checker::Conclusion;
+use crate::metrics::{Metric, Unit};
 
 /// The meaning of a span, from which `cli` chooses a color.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::scenarios::metrics::{Distribution, Metric, Unit};
+use crate::metrics::{Distribution, Metric, Unit};
 
 /// Turns `leader-failover` into `Leader Failover`.
 pub fn title(name: &str) -> String {

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use crate::model::NodeId;
-use crate::scenarios::history::{
-    FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition,
-};
-use crate::scenarios::metrics::{self, Interval, Metric, Metrics};
+use chronik_model::NodeId;
+
+use crate::history::{FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition};
+use crate::metrics::{self, Interval, Metric, Metrics};
 
 /// Time in µs that the detail chart shows before and after the outage and the election.
 const AROUND: (u64, u64) = (150_000, 350_000);

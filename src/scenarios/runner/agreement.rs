@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::client::admin::{ClusterView, PartitionView, TopicView};
-use crate::model::NodeId;
-use crate::scenarios::error::{Unmet, unmet};
-use crate::scenarios::history::NO_EPOCH;
+use chronik_client::admin::{ClusterView, PartitionView, TopicView};
+use chronik_model::NodeId;
+
+use crate::error::{Unmet, unmet};
+use crate::history::NO_EPOCH;
 
 /// Checks that all nodes describe `topic` alike in `views`, their Metadata responses. Fails if they differ, the
 /// partition count is not `partition_count`, or a partition lacks a leader or a complete ISR.
@@ -123,9 +124,10 @@ pub fn addresses_to_probe(
 
 #[cfg(test)]
 mod tests {
+    use chronik_client::admin::BrokerEndpoint;
+    use chronik_model::TopicId;
+
     use super::*;
-    use crate::client::admin::BrokerEndpoint;
-    use crate::model::TopicId;
 
     const ONE: NodeId = NodeId(1);
 

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_client::admin::ClusterView;
+use chronik_client::http;
+use chronik_model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
+use chronik_supervisor::has_all_kinds;
+
 use super::agreement;
 use super::scenario_run::ScenarioRun;
-use crate::client::admin::ClusterView;
-use crate::client::http;
-use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
-use crate::scenarios::history::{ClientKind, TopicPartition};
-use crate::scenarios::workload::{LoadTopic, Replica, Workload};
-use crate::supervisor::has_all_kinds;
+use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::history::{ClientKind, TopicPartition};
+use crate::workload::{LoadTopic, Replica, Workload};
 
 /// Time limit for replicas to appear and become complete, and for a node to seal a segment.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -338,13 +339,14 @@ mod tests {
         let partition = serde_json::json!({
             "topic": "t", "topic_id": "00000000-0000-0000-0000-000000000001", "partition": 0,
             "role": role, "leader": 1, "term": 1, "replicas": [1, 2], "isr": isr,
-            "log_start": 0, "log_end": log_end, "high_watermark": log_end,
+            "log_start": 0, "log_end": log_end, "high_watermark": log_end, "voters": [1, 2],
         });
         let status = serde_json::json!({
             "node": node, "cluster_id": "00000000-0000-0000-0000-000000000002", "boot": 1,
             "uptime_ms": 1, "ready": true, "not_ready_reason": null, "leaving": false,
             "metadata": {"leader": 1, "term": 1, "applied": 1, "topics": 1},
             "links": [], "partitions": [partition],
+            "disk_full": false, "stuck": [], "retries": [], "losses": [],
         });
         serde_json::from_value(status).unwrap()
     }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_platform::sync_time;
 use tokio::task::JoinSet;
 
-use crate::scenarios::history::{DelaySource, Event, MachineDelay, Micros, time_limit_extension};
-use crate::scenarios::machine;
-use crate::scenarios::workload::Recorder;
+use crate::history::{DelaySource, Event, MachineDelay, Micros, time_limit_extension};
+use crate::workload::Recorder;
 
 /// Length of the timer that is started again and again, to measure how late it fires.
 const TIMER: Duration = Duration::from_millis(2);
@@ -61,12 +61,12 @@ async fn watch_timers(recorder: Recorder) {
 
 /// Stops at the first error: later delays of the disk then do not extend the time limits.
 async fn watch_syncs(recorder: Recorder, disk: PathBuf) {
-    let Ok(file) = machine::unnamed_file(&disk).map(Arc::new) else {
+    let Ok(file) = sync_time::unnamed_file(&disk).map(Arc::new) else {
         return;
     };
     loop {
         let file = Arc::clone(&file);
-        let took = tokio::task::spawn_blocking(move || machine::measure_sync_latency(&file));
+        let took = tokio::task::spawn_blocking(move || sync_time::measure_sync_latency(&file));
         let Ok(Ok(took)) = took.await else { return };
         record(&recorder, DelaySource::Sync, took);
         tokio::time::sleep(SYNC_PAUSE).await;

@@ -4,17 +4,17 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use chronik_model::Capability;
+use chronik_model::defaults::LONGEST_EXTENDED_LIMIT;
 use futures::future::{try_join, try_join_all};
 
 use super::scenario_run::ScenarioRun;
-use crate::model::Capability;
-use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
-use crate::scenarios::history::{
+use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
     ProduceAttempt, TopicPartition, millis, time_limit_extension,
 };
-use crate::scenarios::workload::{NewGroup, Recorder, Workload, request_producer_id};
+use crate::workload::{NewGroup, Recorder, Workload, request_producer_id};
 
 /// Records sent up to this time after a fault may still be acked without failing
 /// [`ScenarioRun::expect_no_acks`].
@@ -123,10 +123,7 @@ impl ScenarioRun {
             Err(late) => return self.expect_in_time(Err(late)),
         };
         let limits = recorder.with_history(|history| history.header.limits);
-        let limit = limits
-            .expect("a new history has limits")
-            .consumers
-            .duration();
+        let limit = limits.consumers.duration();
         let (took, extended) = (started.since(since), self.extended_timeout(limit, since));
         let why = format!(
             "it took {:.0} ms, and the limit is {:.0} ms; last status: {}",

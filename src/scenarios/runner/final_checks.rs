@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use chronik_client::admin::ClusterView;
+use chronik_model::NodeId;
 use tokio::time::Instant;
 
 use super::agreement::{addresses_to_probe, check_same_topic};
 use super::scenario_run::ScenarioRun;
-use crate::client::admin::ClusterView;
-use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, poll_until, unmet};
-use crate::scenarios::history::{Event, History, TopicPartition};
-use crate::scenarios::workload::{
+use crate::error::{ScenarioError, poll_until, unmet};
+use crate::history::{Event, History, TopicPartition};
+use crate::workload::{
     LoadTopic, Replica, Searcher, abort, committed_offsets, group_of, metadata_event,
 };
 

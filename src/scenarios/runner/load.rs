@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::scenario_run::ScenarioRun;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
-use crate::scenarios::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
-use crate::scenarios::metrics::{OffsetAtTime, is_source_down, reached_offsets, readable_offsets};
-use crate::scenarios::workload::{LoadProfile, LoadTopic, Workload};
+use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
+use crate::metrics::{OffsetAtTime, is_source_down, reached_offsets, readable_offsets};
+use crate::workload::{LoadProfile, LoadTopic, Workload};
 
 const DRAINED: &str = "every record is acked or rejected";
 /// Clients that work off a backlog get at most this many times the limit of a wait.

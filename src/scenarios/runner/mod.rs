@@ -28,6 +28,19 @@ mod topics;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use chronik_client::producer::Acks;
+use chronik_model::{Capability, Engine, Invariant, NodeId, Settings, defaults};
+use chronik_ports::{PlanPolicy, RegistryPort};
+use chronik_supervisor::{
+    ControlError, ControlErrorCode, Features, NodeAction, Selector, UserDirs,
+};
+pub use expectations::IN_FLIGHT;
+use expectations::missed_deadline;
+pub use moves::{Mover, Placement};
+pub use scenario::{Need, Scenario};
+pub use scenario_run::ScenarioRun;
+pub use target::Target;
+use target::TargetCluster;
 use tokio::sync::watch;
 
 use super::checker::{Conclusion, check_history};
@@ -42,19 +55,6 @@ use super::workload::{
     ATTEMPT_TIMEOUT, GroupKind, HistorySink, Leaders, Recorder, RunContext, SilentBrokers,
     check_responses,
 };
-use crate::client::producer::Acks;
-use crate::model::{Capability, Engine, Invariant, NodeId, Settings, defaults};
-use crate::platform;
-use crate::ports::{PlanPolicy, RegistryPort};
-use crate::supervisor::{ControlError, ControlErrorCode, Features, NodeAction, Selector, UserDirs};
-use expectations::missed_deadline;
-use target::TargetCluster;
-
-pub use expectations::IN_FLIGHT;
-pub use moves::{Mover, Placement};
-pub use scenario::{Need, Scenario};
-pub use scenario_run::ScenarioRun;
-pub use target::Target;
 
 /// After Ctrl-C, our own cluster may take this long to complete its start. The run can then remove it before it ends.
 const INTERRUPTED_START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -410,7 +410,7 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
             ..scenario.minimum_evidence(nodes.len(), plan)
         },
         engine: plan.promises(),
-        limits: Some(scenario.gap_limits(&plan.engine, plan.latency_allowance())),
+        limits: scenario.gap_limits(&plan.engine, plan.latency_allowance()),
         skipped: scenario.inapplicable_invariants(&plan.target, nodes.len()),
         nodes,
         settings: settings.chain(set).collect(),
@@ -429,7 +429,7 @@ async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioE
 fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
     let sync = plan.sync_p50;
     let sync = sync.map(|sync| ("sync_p50_ms", format!("{:.3}", millis(sync))));
-    let load = platform::load_average().map(|load| ("load_average", format!("{load:.2}")));
+    let load = chronik_platform::load_average().map(|load| ("load_average", format!("{load:.2}")));
     let round_trip = Some(plan.round_trip).filter(|time| !time.is_zero());
     let round_trip = round_trip.map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));
     sync.into_iter().chain(load).chain(round_trip)

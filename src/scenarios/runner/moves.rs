@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use chronik_client::CallError;
+use chronik_client::admin::{Admin, ClusterView};
+use chronik_model::NodeId;
+
 use super::conditions::node_status;
 use super::scenario_run::ScenarioRun;
-use crate::client::CallError;
-use crate::client::admin::{Admin, ClusterView};
-use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::scenarios::workload::{Brokers, Recorder};
+use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::workload::{Brokers, Recorder};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
 

@@ -1,13 +1,14 @@
 //! The conditions of a cluster that has started: its nodes know each other and serve clients.
 
+use chronik_client::{Connection, http};
+use chronik_model::{Invariant, NodeId};
+
 use super::agreement;
 use super::conditions::ANSWER_TIMEOUT;
 use super::scenario_run::ScenarioRun;
-use crate::client::{Connection, http};
-use crate::model::{Invariant, NodeId};
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::scenarios::history::TopicPartition;
-use crate::scenarios::workload::{Replica, write_probe};
+use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::history::TopicPartition;
+use crate::workload::{Replica, write_probe};
 
 /// Partition 0 of the topic that [`ScenarioRun::wait_until_usable`] creates. A [`TopicPartition`] contains the
 /// topic's number in the history. This topic is not in the history, so `u32::MAX` stands for it.

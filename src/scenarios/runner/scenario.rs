@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use chronik_client::producer::Acks;
+use chronik_model::{Capability, Engine, Invariant, defaults};
 use futures::future::LocalBoxFuture;
 
 use super::RunPlan;
 use super::scenario_run::ScenarioRun;
 use super::target::Target;
-use crate::client::producer::Acks;
-use crate::model::{Capability, Engine, Invariant, defaults};
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{
+use crate::error::ScenarioError;
+use crate::history::{
     ClientKind, FaultKind, GapLimits, InapplicableInvariant, Micros, MinimumEvidence,
 };
 

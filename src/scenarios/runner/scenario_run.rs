@@ -5,23 +5,21 @@
 
 use std::time::Duration;
 
+use chronik_client::admin::{self, ClusterView};
+use chronik_model::NodeId;
 use tokio::task::JoinSet;
 
 use super::expectations::ActiveException;
 use super::target::{Target, TargetCluster};
 use super::{RunPlan, delays};
-use crate::client::admin::{self, ClusterView};
-use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
-use crate::scenarios::history::{
+use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::history::{
     Event, FaultNumber, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
     TopicPartition,
 };
-use crate::scenarios::metrics::REJOINED;
-use crate::scenarios::nemesis::{Injector, Nemesis, RemoteNodes};
-use crate::scenarios::workload::{
-    LoadTopic, Replica, RunContext, Workload, abort, start_metadata_observers,
-};
+use crate::metrics::REJOINED;
+use crate::nemesis::{Injector, Nemesis, RemoteNodes};
+use crate::workload::{LoadTopic, Replica, RunContext, Workload, abort, start_metadata_observers};
 
 /// If the cluster was running before the scenario, its supervisor ends each fault after this time,
 /// in case the scenario is killed. This is longer than any fault of a scenario.

@@ -6,23 +6,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::task::JoinSet;
-
-use super::RunPlan;
-use crate::client::admin::Admin;
-use crate::client::bootstrap;
-use crate::client::profiles::BrokerProfile;
-use crate::model::defaults::ADAPTED_ROUND_TRIPS;
-use crate::model::{Capability, ClusterSpec, NodeId};
-use crate::scenarios::FaultCommands;
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{Event, Milestone, NodeChange, NodeEvent};
-use crate::scenarios::metrics::FORMED;
-use crate::scenarios::workload::{Brokers, Recorder, brokers};
-use crate::supervisor::{
+use chronik_client::admin::Admin;
+use chronik_client::bootstrap;
+use chronik_client::profiles::BrokerProfile;
+use chronik_model::defaults::ADAPTED_ROUND_TRIPS;
+use chronik_model::{Capability, ClusterSpec, NodeId};
+use chronik_supervisor::{
     ClusterEvent, ClusterEvents, ClusterHandle, ClusterName, ControlError, ControlErrorCode,
     FaultGuard, LaunchRequest, Spawner, SupervisorProcess, launch, load_spec, register_profiles,
 };
+use tokio::task::JoinSet;
+
+use super::RunPlan;
+use crate::FaultCommands;
+use crate::error::ScenarioError;
+use crate::history::{Event, Milestone, NodeChange, NodeEvent};
+use crate::metrics::FORMED;
+use crate::workload::{Brokers, Recorder, brokers};
 
 /// Time limit for a running cluster to respond when the scenario connects to it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

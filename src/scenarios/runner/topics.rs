@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use chronik_client::admin::NewTopic;
+use chronik_client::{ErrorCode, bootstrap};
+use chronik_model::NodeId;
+
 use super::scenario_run::ScenarioRun;
-use crate::client::admin::NewTopic;
-use crate::client::{ErrorCode, bootstrap};
-use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::scenarios::history::{Event, Topic, TopicDeleted};
-use crate::scenarios::workload::LoadTopic;
+use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::history::{Event, Topic, TopicDeleted};
+use crate::workload::LoadTopic;
 
 /// What a scenario does with the replicas of a topic.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,10 +2,10 @@
 //! changed key or header, even if all replicas have the same change.
 
 use bytes::Bytes;
+use chronik_client::producer::now_ms;
+use chronik_protocol::records::{BatchBuilder, Header, Record, TimestampType};
 
-use crate::client::producer::now_ms;
-use crate::protocol::records::{BatchBuilder, Header, Record, TimestampType};
-use crate::scenarios::history::{ValueHeader, ValueId, encode_value};
+use crate::history::{ValueHeader, ValueId, encode_value};
 
 /// Name of the header that contains the record's timestamp in ms.
 const SENT_MS: &[u8] = b"sent-ms";

@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::ClientError;
+use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
 
 use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
 use super::route::{BrokerRotation, RETRY_PAUSE};
 use super::{LoadTopic, RunContext};
-use crate::client::ClientError;
-use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use crate::scenarios::history::{AssignmentId, ClientId, Event, Read, ReadAnswer, TopicPartition};
+use crate::history::{AssignmentId, ClientId, Event, Read, ReadAnswer, TopicPartition};
 
 /// The broker may hold a fetch for [`FetchOptions::wait`]. The client waits this much longer for
 /// the response.
@@ -168,7 +168,7 @@ impl Cursor {
                 }
             };
         let (high_watermark, log_start) = (data.high_watermark, data.log_start_offset);
-        let last_stable_lag = Some(last_stable_lag(&data));
+        let last_stable_lag = last_stable_lag(&data);
         let bounds = Bounds {
             from: self.position,
             to: NO_END,

@@ -3,18 +3,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use chronik_client::ErrorCode;
+use chronik_protocol::records::{
+    BatchHeader, Batches, Marker, Record, Records as BatchRecords, TimestampType,
+    TransactionResult, verify,
+};
 use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 
 use super::attributes;
-use crate::client::ErrorCode;
-use crate::protocol::records::{
-    BatchHeader, Batches, Marker, Record, Records as BatchRecords, TimestampType,
-    TransactionResult, verify,
-};
-use crate::scenarios::history::{
-    ParsedValue, Records, UnexpectedKind, UnexpectedRecord, parse_value,
-};
+use crate::history::{ParsedValue, Records, UnexpectedKind, UnexpectedRecord, parse_value};
 
 /// The records of a fetch response within some [`Bounds`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -243,10 +241,11 @@ fn mix(hash: u64, word: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::protocol::records::{BatchBuilder, patch};
-    use crate::scenarios::history::{ClientId, ValueHeader, ValueId, encode_value, topic_hash};
     use bytes::BytesMut;
+    use chronik_protocol::records::{BatchBuilder, patch};
+
+    use super::*;
+    use crate::history::{ClientId, ValueHeader, ValueId, encode_value, topic_hash};
 
     const RUN: u64 = 7;
 

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::{Api, CallError, Connection, ErrorCode};
+use chronik_model::NodeId;
+
 use super::route::RETRY_PAUSE;
 use super::{ANSWER_TIMEOUT, RunContext};
-use crate::client::admin::{Admin, CoordinatorOf};
-use crate::client::{Api, CallError, Connection, ErrorCode};
-use crate::model::NodeId;
 
 /// An earlier transaction is ending: the same coordinator answers soon.
 const WAITS: [i16; 2] = [

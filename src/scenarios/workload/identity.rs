@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
+use chronik_client::admin::{Admin, ProducerIdentity};
+use chronik_client::producer::Acks;
+use chronik_client::{CallError, ClientError};
+use chronik_model::defaults::PROGRESS_TIMEOUT;
+
 use super::{ANSWER_TIMEOUT, RunContext};
-use crate::client::admin::{Admin, ProducerIdentity};
-use crate::client::producer::Acks;
-use crate::client::{CallError, ClientError};
-use crate::model::defaults::PROGRESS_TIMEOUT;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until};
+use crate::error::{ScenarioError, Unmet, poll_until};
 
 /// Gets a new producer id for an idempotent producer. Returns `None` if the test run uses acks=1, which rules out
 /// idempotence.

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use chronik_client::{ClientError, Connection};
 use tokio::task::JoinSet;
 
 use super::tasks::resume_panic;
 use super::{ANSWER_TIMEOUT, RunContext, partition_data, write_probe};
-use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use crate::client::{ClientError, Connection};
-use crate::scenarios::error::{ScenarioError, poll_until, unmet};
+use crate::error::{ScenarioError, poll_until, unmet};
 
 /// Their largest responses are three times the memory that a node has for responses.
 const PER_NODE: usize = 24;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::admin::{Admin, OffsetSpec};
+use chronik_model::NodeId;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{ANSWER_TIMEOUT, RunContext};
-use crate::client::admin::{Admin, OffsetSpec};
-use crate::model::NodeId;
-use crate::scenarios::history::{Event, LogEnd, TopicPartition};
+use crate::history::{Event, LogEnd, TopicPartition};
 
 /// Shorter than the time for which a scenario isolates a leader that was replaced.
 const POLL_EVERY: Duration = Duration::from_millis(100);

@@ -13,21 +13,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::consumer::{FETCH_BYTES, FetchOptions};
+use chronik_client::group::{
+    self, MemberKind, MemberTimeouts, Membership, MembershipError, offsets,
+};
+use chronik_client::{ClientError, Connection, ErrorCode};
+use chronik_model::NodeId;
 use kafka_protocol::messages::OffsetCommitResponse;
 use tokio::sync::watch;
 
 use super::consumer::{Cursor, ReaderIdentity};
 use super::route::{ATTEMPT_TIMEOUT, RETRY_PAUSE};
 use super::{LoadTopic, Recorder, RunContext};
-use crate::client::admin::{Admin, CoordinatorOf};
-use crate::client::consumer::{FETCH_BYTES, FetchOptions};
-use crate::client::group::{
-    self, MemberKind, MemberTimeouts, Membership, MembershipError, offsets,
-};
-use crate::client::{ClientError, Connection, ErrorCode};
-use crate::model::NodeId;
-use crate::scenarios::error::Unmet;
-use crate::scenarios::history::{
+use crate::error::Unmet;
+use crate::history::{
     AssignmentId, ClientId, Commit, CommitOutcome, CommittedOffset, Event, MemberLost, Micros,
     TopicPartition,
 };

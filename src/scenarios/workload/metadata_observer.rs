@@ -6,14 +6,16 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use chronik_client::admin::{Admin, ClusterView, PartitionView, TopicView};
+use chronik_client::{CallError, ErrorCode};
+use chronik_model::NodeId;
+use chronik_platform::IS_DEV_BUILD;
+
 use super::{Recorder, RunContext};
-use crate::client::admin::{Admin, ClusterView, PartitionView, TopicView};
-use crate::client::{CallError, ErrorCode};
-use crate::model::NodeId;
-use crate::scenarios::history::{Event, MetadataSeen, PartitionSeen, TopicPartition, TopicSeen};
+use crate::history::{Event, MetadataSeen, PartitionSeen, TopicPartition, TopicSeen};
 
 /// Polling interval. Election times cannot be measured more precisely than this.
-const ASK_EVERY: Duration = Duration::from_millis(5);
+const ASK_EVERY: Duration = Duration::from_millis(if IS_DEV_BUILD { 20 } else { 5 });
 /// Timeout of a metadata request. After a timeout, the next request uses a new connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use chronik_client::group::{Member, MemberTimeouts, Membership, MembershipError};
+
 use super::member::TIMEOUTS;
 use super::{ANSWER_TIMEOUT, LoadTopic, Recorder};
-use crate::client::group::{Member, MemberTimeouts, Membership, MembershipError};
-use crate::scenarios::error::{Unmet, unmet};
-use crate::scenarios::history::Micros;
+use crate::error::{Unmet, unmet};
+use crate::history::Micros;
 
 /// The offset that the group commits for each partition.
 const COMMITTED: i64 = 1;

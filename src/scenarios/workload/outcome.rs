@@ -1,10 +1,10 @@
 //! Decides from the response to a produce request whether the batch was appended: yes, no or
 //! unknown. Without a response, it is unknown.
 
+use chronik_client::{ClientError, ErrorCode};
 use kafka_protocol::messages::ProduceResponse;
 
-use crate::client::{ClientError, ErrorCode};
-use crate::scenarios::history::ProduceOutcome;
+use crate::history::ProduceOutcome;
 
 /// Errors that mean that the batch was not appended. The cluster's brokers, like those of Apache
 /// Kafka, check for these errors before the append. `NOT_LEADER_OR_FOLLOWER` (6) and

@@ -4,6 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use chronik_client::InVersion;
+use chronik_client::admin::ProducerIdentity;
+use chronik_client::producer::{Acks, produce_request};
+use chronik_client::transactions::TransactionalProducer;
 use kafka_protocol::messages::ProduceRequest;
 
 use super::outcome::{self, AttemptDecision};
@@ -12,11 +16,7 @@ use super::recorder::PendingEntry;
 use super::route::{BrokerRotation, RETRY_PAUSE};
 use super::session::ProcessorConfig;
 use super::{ANSWER_TIMEOUT, CONNECTIONS, attributes};
-use crate::client::InVersion;
-use crate::client::admin::ProducerIdentity;
-use crate::client::producer::{Acks, produce_request};
-use crate::client::transactions::TransactionalProducer;
-use crate::scenarios::history::{
+use crate::history::{
     BatchIdentity, ProduceAttempt, ProduceOutcome, TopicPartition, ValueHeader, ValueId,
     ValueRange, topic_hash,
 };

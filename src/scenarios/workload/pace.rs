@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 /// The full load on a partition, in records per second. An idempotent and a plain producer that
 /// send to the same partition share this load.
-/// An unoptimized build gets less, because the full rate would saturate two cores.
-const PER_SECOND: f64 = if cfg!(debug_assertions) {
+/// The `dev` build gets less, because the full rate would saturate two cores.
+const PER_SECOND: f64 = if chronik_platform::IS_DEV_BUILD {
     400.0
 } else {
     1_000.0

@@ -12,6 +12,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_client::admin::{Admin, ProducerIdentity};
+use chronik_client::producer::{Acks, produce_request};
+use chronik_client::{ClientError, PendingResponse};
+use chronik_model::NodeId;
+use chronik_platform::IS_DEV_BUILD;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
@@ -24,11 +29,7 @@ use super::recorder::Recorder;
 use super::route::{ATTEMPT_TIMEOUT, BrokerRotation, RETRY_PAUSE};
 use super::window::{Batch, NextStep, Window};
 use super::{attributes, outcome};
-use crate::client::admin::{Admin, ProducerIdentity};
-use crate::client::producer::{Acks, produce_request};
-use crate::client::{ClientError, PendingResponse};
-use crate::model::NodeId;
-use crate::scenarios::history::{
+use crate::history::{
     BatchIdentity, ClientId, Event, Micros, ProduceAttempt, ProduceOutcome, TopicPartition,
     ValueHeader, ValueId, ValueRange,
 };
@@ -40,7 +41,10 @@ const PLAIN_IN_FLIGHT: usize = 1;
 /// Pause after a failure, for a producer that sends only to one broker.
 const STAYING_PAUSE: Duration = Duration::from_millis(25);
 /// Interval of the check for due records.
-const TICK: Duration = Duration::from_millis(1);
+const TICK: Duration = Duration::from_millis(if IS_DEV_BUILD { 5 } else { 1 });
+/// The shortest time between two new batches, like `linger.ms`. With a batch for each record, the `dev` build would
+/// saturate two cores, and groups would miss their time limits.
+const LINGER: Duration = Duration::from_millis(if IS_DEV_BUILD { 40 } else { 0 });
 /// The timeout of an attempt grows to at most four times its length.
 const MAX_DOUBLINGS: u32 = 2;
 /// Maximum size of a batch, well below Kafka's default `message.max.bytes` of 1 MiB.
@@ -110,6 +114,7 @@ pub struct PartitionProducer {
     /// Attempts in flight, by [`ProduceAttempt::number`].
     pending: BTreeMap<u64, ProduceAttempt>,
     sealed: u64,
+    next_seal_at: Instant,
     sequence: i32,
     again_at: Option<Instant>,
     /// How often in a row the oldest pending batch has timed out.
@@ -129,6 +134,7 @@ impl PartitionProducer {
             landings: PendingAttempts::new(),
             pending: BTreeMap::new(),
             sealed: 0,
+            next_seal_at: Instant::now(),
             sequence: 0,
             again_at: None,
             timeouts: 0,
@@ -176,7 +182,7 @@ impl PartitionProducer {
         }
     }
 
-    /// Puts due records into a batch, as many as fit; `None` if none are due.
+    /// Puts due records into a batch, as many as fit; `None` if none are due, or during the [`LINGER`].
     fn seal(&mut self) -> Option<Batch> {
         let due = self
             .config
@@ -184,9 +190,10 @@ impl PartitionProducer {
             .records_due(*self.config.load.borrow(), Instant::now());
         let most = (MAX_BATCH_BYTES / self.config.options.size).max(1) as u64;
         let records = due.saturating_sub(self.sealed).min(most);
-        if records == 0 {
+        if records == 0 || (records < most && Instant::now() < self.next_seal_at) {
             return None;
         }
+        self.next_seal_at = Instant::now() + LINGER;
         let bytes = self.fill(records as u32);
         let batch = Batch::new(bytes, self.sealed, records as u32, self.sequence);
         self.sealed += records;

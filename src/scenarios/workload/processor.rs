@@ -9,13 +9,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use chronik_client::transactions::TransactionProtocol;
 use tokio::sync::watch;
 
 use super::pace::LoadState;
 use super::route::ATTEMPT_TIMEOUT;
 use super::session::{Ending, OpenTransaction, ProcessorConfig, Session};
-use crate::client::transactions::TransactionProtocol;
-use crate::scenarios::history::Expectation;
+use crate::history::Expectation;
 
 /// What happens to transactions, in turn.
 const PLAN: [Plan; 6] = [

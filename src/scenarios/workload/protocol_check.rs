@@ -7,15 +7,15 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Once, OnceLock};
 
+use chronik_client::ClientError;
+use chronik_client::profiles::{ResponseObserver, set_observer};
+use chronik_protocol::assign;
 use kafka_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, MetadataRequest, MetadataResponse, OffsetFetchRequest,
     OffsetFetchResponse, RequestKind, ResponseKind, TopicName,
 };
 
 use super::{Brokers, Recorder};
-use crate::client::ClientError;
-use crate::client::profiles::{ResponseObserver, set_observer};
-use crate::protocol::assign;
 
 /// The topic and index of each partition of a message, sorted. The generated types of the protocol have
 /// no common trait, so the arguments name the fields.
@@ -235,17 +235,16 @@ fn no_others(api: &str, asked: &[Partition<'_>], listed: &[Partition<'_>]) -> Re
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::FetchResponse;
+    use chronik_client::admin::topic_name;
+    use chronik_client::consumer::{FetchOptions, Position, fetch_request};
+    use chronik_client::group::{Membership, offsets};
+    use chronik_client::producer::{Acks, produce_request};
     use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
     use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-    use kafka_protocol::messages::{OffsetCommitResponse, ProduceResponse};
+    use kafka_protocol::messages::{FetchResponse, OffsetCommitResponse, ProduceResponse};
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
-    use crate::client::admin::topic_name;
-    use crate::client::consumer::{FetchOptions, Position, fetch_request};
-    use crate::client::group::{Membership, offsets};
-    use crate::client::producer::{Acks, produce_request};
 
     const SOON: std::time::Duration = std::time::Duration::from_secs(1);
 

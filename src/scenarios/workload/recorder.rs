@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::scenarios::history::{
+use crate::history::{
     ClientId, Event, EventError, Expectation, FaultNumber, Header, History, Micros, Milestone,
     ProduceAttempt, Recording, RecordingError, TopicPartition,
 };
-use crate::scenarios::metrics::OVERLAPPED;
+use crate::metrics::OVERLAPPED;
 
 /// Output for the lines of a history.
 pub type HistorySink = Box<dyn Write + Send>;
@@ -129,7 +129,7 @@ impl Recorder {
             .filter(|millis| *millis > 0)?;
         let pause = Duration::from_millis(millis);
         let limits = self.with_history(|history| history.header.limits);
-        if limits.is_some_and(|limits| pause > limits.consumers.duration()) {
+        if pause > limits.consumers.duration() {
             let why = format!("a response has a throttle time of {millis} ms");
             self.record_failed_check(
                 "no client is throttled for longer than the limit of a gap",
@@ -285,8 +285,8 @@ impl std::fmt::Debug for Recorder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, read};
-    use crate::scenarios::history::{ExpectationResult, GapLimits};
+    use crate::checker::tests::history_builder::{HistoryBuilder, read};
+    use crate::history::{ExpectationResult, GapLimits};
 
     #[test]
     fn an_offset_of_i64_max_from_a_broker_is_recorded_as_a_failure_in_the_history() {
@@ -302,10 +302,10 @@ mod tests {
     fn the_recorder_detects_reused_producer_ids_and_excessive_throttle_times() {
         let mut header = HistoryBuilder::new().cut().header;
         let limit = Micros::of(Duration::from_secs(2));
-        header.limits = Some(GapLimits {
+        header.limits = GapLimits {
             producers: limit,
             consumers: limit,
-        });
+        };
         let recorder = Recorder::begin(Box::new(std::io::sink()), header).unwrap();
         assert_eq!(
             [7, 8, 7].map(|id| recorder.record_producer_id(id)),

@@ -9,6 +9,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use chronik_client::producer::{Acks, now_ms, produce_request};
+use chronik_client::{Connection, ErrorCode};
+use chronik_model::NodeId;
+use chronik_protocol::records::BatchBuilder;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::time::Instant;
@@ -17,13 +22,8 @@ use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
 use super::outcome::partition_result;
 use super::route::RETRY_PAUSE;
 use super::{RunContext, holds};
-use crate::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use crate::client::producer::{Acks, now_ms, produce_request};
-use crate::client::{Connection, ErrorCode};
-use crate::model::NodeId;
-use crate::protocol::records::BatchBuilder;
-use crate::scenarios::error::{Unmet, unmet};
-use crate::scenarios::history::{
+use crate::error::{Unmet, unmet};
+use crate::history::{
     ClientId, Event, LogEnd, MIN_VALUE_LEN, Micros, Records, ReplicaRead, StableRead,
     TopicPartition, ValueHeader, ValueId, encode_value, topic_hash,
 };

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::client::{ClientError, Connection};
-use crate::model::NodeId;
+use chronik_client::{ClientError, Connection};
+use chronik_model::NodeId;
 
 /// Pause between a failure and the next attempt.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(5);

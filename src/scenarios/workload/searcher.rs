@@ -7,15 +7,15 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_client::http;
+use chronik_model::NodeId;
 use futures::future::join_all;
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::LoadTopic;
 use super::recorder::Recorder;
-use crate::client::http;
-use crate::model::NodeId;
-use crate::scenarios::history::{
+use crate::history::{
     Event, Records, SearchRead, TopicPartition, UnexpectedKind, UnexpectedRecord, ValueId,
 };
 

@@ -5,6 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use chronik_client::ErrorCode;
+use chronik_client::admin::{CoordinatorOf, ProducerIdentity};
+use chronik_client::consumer::FetchOptions;
+use chronik_client::group::offsets;
+use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
+use chronik_model::NodeId;
+use chronik_protocol::records::TransactionResult;
 use futures::future::join_all;
 use kafka_protocol::messages::{
     InitProducerIdResponse, OffsetFetchResponse, TransactionalId, TxnOffsetCommitResponse,
@@ -17,15 +24,8 @@ use super::output::Output;
 use super::partition_producer::Producer;
 use super::recorder::PendingEntry;
 use super::{LoadTopic, RunContext, group_of};
-use crate::client::ErrorCode;
-use crate::client::admin::{CoordinatorOf, ProducerIdentity};
-use crate::client::consumer::FetchOptions;
-use crate::client::group::offsets;
-use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
-use crate::model::NodeId;
-use crate::protocol::records::TransactionResult;
-use crate::scenarios::error::Unmet;
-use crate::scenarios::history::{
+use crate::error::Unmet;
+use crate::history::{
     AssignmentId, ClientId, Commit, CommitOutcome, CommittedOffset, Event, Micros, TopicPartition,
     Transaction, TransactionOutcome,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::partition_producer::{BrokerChoice, LoadConfig};
 use super::route::ATTEMPT_TIMEOUT;
 use super::{LoadTopic, Recorder};
-use crate::scenarios::history::{ClientSpan, Event, LoadClient, Micros, TopicPartition};
+use crate::history::{ClientSpan, Event, LoadClient, Micros, TopicPartition};
 
 #[derive(Debug)]
 pub struct ClientSpans {

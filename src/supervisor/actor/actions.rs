@@ -1,15 +1,13 @@
 //! Commands for the supervisor. Its event loop starts them but does not wait for their effect.
 
+use chronik_model::NodeId;
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
 use super::{Supervisor, SupervisorExit};
-use crate::model::NodeId;
-use crate::supervisor::api::{
-    ClusterEvent, Command, ControlError, ControlErrorCode, NodeAction, NodeState,
-};
-use crate::supervisor::process::event::NodeEvent;
-use crate::supervisor::process::task::ProcessCommand;
+use crate::api::{ClusterEvent, Command, ControlError, ControlErrorCode, NodeAction, NodeState};
+use crate::process::event::NodeEvent;
+use crate::process::task::ProcessCommand;
 
 impl Supervisor {
     /// Carries out a control command, such as killing a node, ending a fault or stopping the cluster. Returns without

@@ -4,17 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::Engine;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::Event;
-use crate::model::Engine;
-use crate::supervisor::api::{
-    ClusterEvent, ClusterStatus, Command, ControlError, ControlErrorCode,
-};
-use crate::supervisor::relay::kafka::recorder::SharedRecorder;
-use crate::supervisor::relay::peers::link_probe::RelayProbe;
-use crate::supervisor::state_dir::ClusterDir;
+use crate::api::{ClusterEvent, ClusterStatus, Command, ControlError, ControlErrorCode};
+use crate::relay::kafka::recorder::SharedRecorder;
+use crate::relay::peers::link_probe::RelayProbe;
+use crate::state_dir::ClusterDir;
 
 /// What a connection needs to serve a request.
 #[derive(Debug, Clone)]

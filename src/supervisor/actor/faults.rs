@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use chronik_model::{Capability, NodeId};
 use tokio::time::Instant;
 
 use super::Supervisor;
-use crate::model::{Capability, NodeId};
-use crate::supervisor::api::{
+use crate::api::{
     ActiveFault, ClusterEvent, ControlError, ControlErrorCode, DiskFault, Fault, FaultError,
     FaultId, NodeState, Problem, ProcessFault,
 };
-use crate::supervisor::relay::kafka::no_client_links;
+use crate::relay::kafka::no_client_links;
 
 /// The most network faults at one time. The others are limited by the number of nodes.
 const MAX_FAULTS: usize = 64;

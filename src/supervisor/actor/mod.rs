@@ -17,6 +17,10 @@ mod stopping;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::{ClientListener, ClusterSpec, NodeId};
+use chronik_ports::PortLease;
+use node_entry::NodeEntry;
+use readiness::ClusterStart;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -32,10 +36,6 @@ use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::prepare::PreparedCluster;
 use super::state_dir::{ClaimedDir, DirectoryError};
-use crate::model::{ClientListener, ClusterSpec, NodeId};
-use crate::ports::PortLease;
-use node_entry::NodeEntry;
-use readiness::ClusterStart;
 
 /// Capacity of the event queue.
 const MAX_EVENTS: usize = 1024;

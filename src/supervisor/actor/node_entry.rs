@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
+use chronik_model::{NodeId, NodePorts, ReplicaRole};
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::model::{NodeId, NodePorts, ReplicaRole};
-use crate::supervisor::api::{LastErrors, NodeState, NodeView, ProcessExit};
-use crate::supervisor::process::event::NodeProcessId;
-use crate::supervisor::process::task::ProcessCommand;
-use crate::supervisor::startup::conditions::ObservedState;
+use crate::api::{LastErrors, NodeState, NodeView, ProcessExit};
+use crate::process::event::NodeProcessId;
+use crate::process::task::ProcessCommand;
+use crate::startup::conditions::ObservedState;
 
 #[derive(Debug)]
 pub struct NodeEntry {
@@ -231,8 +231,9 @@ impl NodeEntry {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::NodeReport;
+
     use super::*;
-    use crate::model::NodeReport;
 
     fn running(pid: u32) -> NodeEntry {
         let ports = NodePorts {

@@ -2,22 +2,22 @@
 
 use std::path::PathBuf;
 
+use chronik_model::{Capability, ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
+use chronik_ports::BindError;
 use tokio::sync::mpsc;
 
 use super::{Event, Supervisor};
-use crate::model::{Capability, ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
-use crate::ports::BindError;
-use crate::supervisor::api::{
+use crate::api::{
     ClusterEvent, ControlError, ControlErrorCode, Fault, NodeState, Problem, ProcessExit,
     ProcessFault,
 };
-use crate::supervisor::engine::launch::NodeTemplates;
-use crate::supervisor::engine::poll::NodePoller;
-use crate::supervisor::probe;
-use crate::supervisor::process::event::NodeEvent;
-use crate::supervisor::process::task::{self, MAX_COMMANDS};
-use crate::supervisor::relay::kafka::ClientRelays;
-use crate::supervisor::state_dir::DirectoryError;
+use crate::engine::launch::NodeTemplates;
+use crate::engine::poll::NodePoller;
+use crate::probe;
+use crate::process::event::NodeEvent;
+use crate::process::task::{self, MAX_COMMANDS};
+use crate::relay::kafka::ClientRelays;
+use crate::state_dir::DirectoryError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {

@@ -3,19 +3,19 @@
 
 use std::time::Duration;
 
+use chronik_model::engine::LeaderSource;
+use chronik_model::{NodeId, show_duration};
 use tokio::time::Instant;
 
 use super::node_entry::NodeEntry;
 use super::nodes::SpawnError;
 use super::{Supervisor, SupervisorExit};
-use crate::model::engine::LeaderSource;
-use crate::model::{NodeId, show_duration};
-use crate::supervisor::api::{
+use crate::api::{
     ClusterEvent, CompletedPhase, ControlError, ControlErrorCode, LaunchRequest, Problem,
     ProcessExit, StartPhase,
 };
-use crate::supervisor::startup::conditions::{Progress, StartConditions, StartKind};
-use crate::supervisor::state_dir::ClusterDir;
+use crate::startup::conditions::{Progress, StartConditions, StartKind};
+use crate::state_dir::ClusterDir;
 
 /// The start of the cluster, until READY is reported.
 #[derive(Debug)]

@@ -1,14 +1,14 @@
 //! Stops a cluster: asks all nodes to stop at once, waits, and kills those that are still running.
 
+use chronik_model::NodeId;
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
 use super::node_entry::NodeEntry;
 use super::readiness::ClusterStart;
 use super::{Supervisor, SupervisorExit};
-use crate::model::NodeId;
-use crate::supervisor::api::{ClusterEvent, ControlError, ControlErrorCode, Fault};
-use crate::supervisor::process::task::ProcessCommand;
+use crate::api::{ClusterEvent, ControlError, ControlErrorCode, Fault};
+use crate::process::task::ProcessCommand;
 
 impl Supervisor {
     /// Tells all nodes to stop, without waiting for them to exit. `reason` says why the cluster is stopping. Does

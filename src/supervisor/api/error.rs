@@ -5,10 +5,9 @@
 
 use std::path::PathBuf;
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::model::NodeId;
 
 /// The kind of an error. Each kind has one exit code of the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +59,8 @@ impl ControlErrorCode {
 pub enum Problem {
     /// The supervisor does not understand the caller, or the reverse.
     OtherVersion,
+    /// The stored cluster has a format that this version does not read.
+    OtherFormat,
     NoCluster,
     NotRunning,
     /// Another process holds the lock of this directory.

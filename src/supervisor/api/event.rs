@@ -6,12 +6,12 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::error::ControlError;
 use super::exit::ProcessExit;
 use super::status::{ClusterStatus, CompletedPhase};
-use crate::model::NodeId;
 
 /// A phase of the start. The variants are in the order in which phases are completed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -5,12 +5,12 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
+use chronik_model::NodeExit;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::error::ControlError;
 use super::log_tail::last_errors;
-use crate::model::NodeExit;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_model::security::SecurityOptions;
+use chronik_model::{ClientListener, ClusterSpec, Engine, Settings, defaults};
+use chronik_ports::{PlanPolicy, PortLayout, RegistryPort, SearchPortUse};
 use serde::{Deserialize, Serialize};
 
 use super::cluster_name::ClusterName;
-use crate::model::security::SecurityOptions;
-use crate::model::{ClientListener, ClusterSpec, Engine, Settings, defaults};
-use crate::ports::{PlanPolicy, PortLayout, RegistryPort, SearchPortUse};
 
 /// Where the directory of a cluster is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
+use chronik_model::NodeId;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::error::ControlError;
 use super::fault::{Fault, FaultId, HealScope, InjectedFault, ProcessFault};
 use super::selector::Selector;
-use crate::model::NodeId;
 
 /// An action on the process of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,10 +7,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ControlError, ControlErrorCode, Problem};
-use crate::model::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]

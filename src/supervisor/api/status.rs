@@ -5,6 +5,9 @@
 
 use std::fmt;
 
+use chronik_client::LeaderlessPartition;
+use chronik_client::status::StatusPort;
+use chronik_model::{ClusterId, LastingRetry, LostRecords, NodeId, NodePorts, ReplicaRole};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -12,9 +15,6 @@ use super::error::{ControlError, ControlErrorCode, Problem};
 use super::event::StartPhase;
 use super::exit::LastErrors;
 use super::fault::{Fault, FaultId};
-use crate::client::LeaderlessPartition;
-use crate::client::status::StatusPort;
-use crate::model::{ClusterId, LastingRetry, LostRecords, NodeId, NodePorts, ReplicaRole};
 
 /// A completed phase of the start.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]

@@ -7,10 +7,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
 
 use super::fault::{Fault, FaultApi, FaultId};
-use crate::protocol::records::Record;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Traffic {

@@ -3,19 +3,18 @@
 
 use std::time::Duration;
 
+use chronik_model::{Capability, NodeId};
 use tokio::time::Instant;
 
 use super::election::{ElectionGroup, ElectionMeasurement};
 use super::injector;
 use super::node_waits::{selected_nodes, wait_started};
-use crate::model::Capability;
-use crate::model::NodeId;
-use crate::supervisor::actor::context::ControlContext;
-use crate::supervisor::api::{
+use crate::actor::context::ControlContext;
+use crate::api::{
     ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode, Fault,
     InjectedFault, NodeAction, NodeState, NodeView, Problem, SelectorContext,
 };
-use crate::supervisor::probe::end_idle_state;
+use crate::probe::end_idle_state;
 
 /// Kills, stops, starts, restarts, pauses, resumes or signals the nodes that `request` selects, and waits until that
 /// has taken effect. Fails if the selector cannot be resolved to nodes, a node to start is paused, or the wait times
@@ -53,6 +52,8 @@ pub async fn act(
             .iter()
             .map(|fault| fault.took)
             .max()
+            // A restart goes on after its faults.
+            .filter(|_| request.action != NodeAction::Restart)
             .unwrap_or_else(|| began.elapsed());
         Ok::<_, ControlError>((faults, took))
     };
@@ -128,12 +129,12 @@ async fn apply(
         return Err(ControlError::new(ControlErrorCode::Precondition, message));
     }
     // One node at a time, so that a majority keeps running.
+    let mut stops = Vec::new();
     for node in nodes {
-        for action in [NodeAction::Stop, NodeAction::Start] {
-            apply_one(context, action, None, &[*node]).await?;
-        }
+        stops.extend(apply_one(context, NodeAction::Stop, None, &[*node]).await?);
+        apply_one(context, NodeAction::Start, None, &[*node]).await?;
     }
-    Ok(Vec::new())
+    Ok(stops)
 }
 
 async fn apply_one(

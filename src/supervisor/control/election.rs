@@ -7,13 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::admin::PartitionView;
+use chronik_model::{NodeId, NodePorts};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::client::admin::PartitionView;
-use crate::model::{NodeId, NodePorts};
-use crate::supervisor::api::{ActionRequest, ClusterStatus, NodeAction, NodeView, Selector};
-use crate::supervisor::probe;
+use crate::api::{ActionRequest, ClusterStatus, NodeAction, NodeView, Selector};
+use crate::probe;
 
 /// How long to wait for a new leader after a paused leader has been resumed (`pause --for`). If the
 /// other nodes elected one during the pause, they report it within this time.

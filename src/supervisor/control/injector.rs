@@ -12,19 +12,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::{Capability, NodeId, NodeStatus};
 use futures::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::node_waits::{REAP_TIMEOUT, wait, wait_started};
-use crate::model::{Capability, NodeId, NodeStatus};
-use crate::supervisor::actor::Event;
-use crate::supervisor::actor::context::ControlContext;
-use crate::supervisor::api::{
+use crate::actor::Event;
+use crate::actor::context::ControlContext;
+use crate::api::{
     ActiveFault, ClusterStatus, Command, ControlError, ControlErrorCode, DiskFault, Fault,
     HealScope, InjectedFault, LinkEffect, LinkFault, NodeAction, NodeState, NodeView, Problem,
     ProcessFault,
 };
-use crate::supervisor::probe::{
+use crate::probe::{
     detached_broker_error, end_idle_state, metadata_within, node_statuses, wait_until_ports_close,
 };
 

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::{NodeId, show_duration};
 use tokio::time::{Instant, timeout_at};
 
-use crate::model::{NodeId, show_duration};
-use crate::supervisor::actor::context::ControlContext;
-use crate::supervisor::api::{
-    ClusterStatus, ControlError, ControlErrorCode, NodeState, NodeView, Problem,
-};
+use crate::actor::context::ControlContext;
+use crate::api::{ClusterStatus, ControlError, ControlErrorCode, NodeState, NodeView, Problem};
 
 /// Timeout until a process has started, or has exited after its grace period.
 pub const REAP_TIMEOUT: Duration = Duration::from_secs(10);

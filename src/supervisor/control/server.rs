@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_model::defaults::CHECK_FILES_EVERY;
+use chronik_model::show_duration;
+use chronik_ports::ACCEPT_PAUSE;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -20,21 +23,18 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{act, injector};
-use crate::model::defaults::CHECK_FILES_EVERY;
-use crate::model::show_duration;
-use crate::ports::ACCEPT_PAUSE;
-use crate::supervisor::actor::context::ControlContext;
-use crate::supervisor::api::{
+use crate::actor::context::ControlContext;
+use crate::api::{
     ClusterName, ClusterState, ClusterStatus, ControlError, ControlErrorCode, HealScope, NodeState,
     Problem, Request, Response,
 };
-use crate::supervisor::probe;
-use crate::supervisor::process::lines::Lines;
-use crate::supervisor::relay::kafka::no_client_links;
-use crate::supervisor::relay::kafka::recorder::SharedRecorder;
-use crate::supervisor::startup::error::StartError;
-use crate::supervisor::state_dir::ClusterDir;
-use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
+use crate::probe;
+use crate::process::lines::Lines;
+use crate::relay::kafka::no_client_links;
+use crate::relay::kafka::recorder::SharedRecorder;
+use crate::startup::error::StartError;
+use crate::state_dir::ClusterDir;
+use crate::state_dir::user_dirs::{UserDirError, UserDirs};
 
 /// Maximum number of connections. More clients wait in the backlog.
 const MAX_CONNECTIONS: usize = 64;
@@ -311,13 +311,12 @@ fn not_ready(status: &ClusterStatus, within: Duration) -> ControlError {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::Engine;
     use tokio::sync::{mpsc, watch};
 
     use super::*;
-    use crate::model::Engine;
-    use crate::supervisor::api::LaunchRequest;
-    use crate::supervisor::api::{ActionRequest, NodeAction};
-    use crate::supervisor::startup::prepare::claim_directory;
+    use crate::api::{ActionRequest, LaunchRequest, NodeAction};
+    use crate::startup::prepare::claim_directory;
 
     fn picture(nodes: &[Value]) -> Arc<ClusterStatus> {
         let status = json!({

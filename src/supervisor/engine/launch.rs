@@ -5,13 +5,13 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use chronik_model::engine::ExternalEngine;
+use chronik_model::template::Template;
+use chronik_model::{ClusterSpec, NodeId, Service, Settings};
 
-use crate::model::engine::ExternalEngine;
-use crate::model::template::Template;
-use crate::model::{ClusterSpec, NodeId, Service, Settings};
-use crate::supervisor::process::spawn::EngineCommand;
-use crate::supervisor::relay::peers::relay_ip;
-use crate::supervisor::state_dir::ClusterDir;
+use crate::process::spawn::EngineCommand;
+use crate::relay::peers::relay_ip;
+use crate::state_dir::ClusterDir;
 
 pub struct NodeTemplates<'a> {
     pub engine: &'a ExternalEngine,

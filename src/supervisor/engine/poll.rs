@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::admin::{Admin, ClusterView};
+use chronik_client::{CallError, http};
+use chronik_model::engine::{ExternalEngine, LeaderSource};
+use chronik_model::{NodeId, NodePorts};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::client::admin::{Admin, ClusterView};
-use crate::client::{CallError, http};
-use crate::model::engine::{ExternalEngine, LeaderSource};
-use crate::model::{NodeId, NodePorts};
-use crate::supervisor::probe::loopback;
-use crate::supervisor::process::event::{NodeEvent, NodeProcessId, PolledState, ProcessEvent};
+use crate::probe::loopback;
+use crate::process::event::{NodeEvent, NodeProcessId, PolledState, ProcessEvent};
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
 /// A JVM that has just started needs more than a second for its first answers.

@@ -7,6 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use chronik_model::defaults::{READY_TIMEOUT, STOP_GRACE};
+use chronik_model::{Capability, Engine, NodeId};
 use futures::future::{join_all, try_join_all};
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
@@ -15,19 +17,17 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::stored_cluster::{find_dir, locked, not_running};
-use crate::model::defaults::{READY_TIMEOUT, STOP_GRACE};
-use crate::model::{Capability, Engine, NodeId};
-use crate::supervisor::api::traffic::{Activity, Traffic};
-use crate::supervisor::api::{
+use crate::api::traffic::{Activity, Traffic};
+use crate::api::{
     ActionRequest, ActionResult, ActiveFault, ClusterEvent, ClusterName, ClusterStatus, Command,
     ControlError, ControlErrorCode, Fault, HealScope, InjectedFault, NodeAction, NodeView, Problem,
     Request, Response, Selector,
 };
-use crate::supervisor::probe::{metadata_within, wait_until_ports_close};
-use crate::supervisor::process::lines::Lines;
-use crate::supervisor::relay::peers::link_probe::{self, LinkProbeError};
-use crate::supervisor::state_dir::ClusterDir;
-use crate::supervisor::state_dir::user_dirs::{UserDirs, socket_name};
+use crate::probe::{metadata_within, wait_until_ports_close};
+use crate::process::lines::Lines;
+use crate::relay::peers::link_probe::{self, LinkProbeError};
+use crate::state_dir::ClusterDir;
+use crate::state_dir::user_dirs::{UserDirs, socket_name};
 
 /// How long a new supervisor may take to bind its socket.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +49,6 @@ const ACTION_TIMEOUT: Duration = Duration::from_mins(10);
 pub struct ClusterHandle {
     name: ClusterName,
     dir: ClusterDir,
-    user_dirs: UserDirs,
     /// The process id of the only supervisor that this handle may reach; `None` for any.
     supervisor: Option<i32>,
 }
@@ -61,7 +60,6 @@ impl ClusterHandle {
         let handle = Self {
             name: name.clone(),
             dir,
-            user_dirs: user_dirs.clone(),
             supervisor: None,
         };
         drop(handle.dial().await?);
@@ -387,16 +385,7 @@ impl ClusterHandle {
     }
 
     async fn connect_once(&self) -> io::Result<UnixStream> {
-        // The supervisor of an earlier version has not stored the path.
-        let computed = |_| {
-            self.user_dirs
-                .socket_path(self.name.as_str(), self.dir.path())
-        };
-        let path = self
-            .dir
-            .socket_path()
-            .or_else(computed)
-            .map_err(io::Error::other)?;
+        let path = self.dir.socket_path()?;
         // The path is empty while the supervisor writes it. A copy of a directory has the path of the original.
         if !path.ends_with(socket_name(self.name.as_str(), self.dir.path())) {
             return Err(io::ErrorKind::NotFound.into());

@@ -9,18 +9,18 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use chronik_model::defaults::STOP_GRACE;
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, timeout_at};
 
-use crate::model::defaults::STOP_GRACE;
-use crate::supervisor::api::{
+use crate::api::{
     ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, ProcessExit,
 };
-use crate::supervisor::process::lines::Lines;
-use crate::supervisor::process::spawn::{Spawner, send_signal};
+use crate::process::lines::Lines;
+use crate::process::spawn::{Spawner, send_signal};
 
 /// The launcher sends this line before it exits, to leave the cluster running.
 const DETACH: &str = "detach";

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use chronik_client::profiles::{BrokerProfile, IdentityCheck};
+use chronik_model::{Capability, ClusterSpec, NodeId};
 use futures::FutureExt;
 
 use super::cluster_handle::ClusterHandle;
-use crate::client::profiles::{BrokerProfile, IdentityCheck};
-use crate::model::{Capability, ClusterSpec, NodeId};
-use crate::supervisor::probe::loopback;
+use crate::probe::loopback;
 
 /// Configures this process's Kafka clients with the highest API versions that they may use with each broker. If
 /// `supervisor` is given, each new connection also verifies that the broker's port still belongs to this cluster.

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use chronik_model::{NodeId, NodeStatus};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{NodeId, NodeStatus};
-use crate::supervisor::api::ClusterStatus;
-use crate::supervisor::probe::node_statuses;
+use crate::api::ClusterStatus;
+use crate::probe::node_statuses;
 
 /// If a node finds this file in its data directory, it gives up the log entries that no replica has
 /// any more.

@@ -2,18 +2,26 @@
 
 use std::path::Path;
 
-use crate::model::ClusterSpec;
-use crate::supervisor::api::{ClusterName, ControlError, ControlErrorCode, Problem};
-use crate::supervisor::state_dir::user_dirs::UserDirs;
-use crate::supervisor::state_dir::{ClaimResult, ClusterDir, claim_existing, find};
+use chronik_model::ClusterSpec;
+
+use crate::api::{ClusterName, ControlError, ControlErrorCode, Problem};
+use crate::state_dir::user_dirs::UserDirs;
+use crate::state_dir::{ClaimResult, ClusterDir, DirectoryError, claim_existing, find};
 
 /// The stored spec of a cluster, running or not. Fails if the cluster does not exist, or its spec is
 /// unreadable.
 pub fn load_spec(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
     let dir = find_dir(user_dirs, name)?;
     let spec = dir.load_spec();
-    let spec =
-        spec.map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
+    let spec = spec.map_err(|error| {
+        let refused = ControlError::from_error(ControlErrorCode::Precondition, &error);
+        match error {
+            DirectoryError::Version { .. } => {
+                refused.with_problem(name.as_str(), Problem::OtherFormat)
+            }
+            _ => refused,
+        }
+    })?;
     spec.ok_or_else(|| no_cluster(name))
 }
 

@@ -1,7 +1,8 @@
 //! What the tasks that watch a node's process report to the supervisor.
 
-use crate::model::{NodeId, NodeReport};
-use crate::supervisor::api::ProcessExit;
+use chronik_model::{NodeId, NodeReport};
+
+use crate::api::ProcessExit;
 
 #[derive(Debug)]
 pub enum NodeEvent {

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use chronik_model::unseal;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
@@ -26,14 +27,8 @@ use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-use crate::model::unseal;
-use crate::platform;
-use crate::supervisor::api::ProcessExit;
+use crate::api::ProcessExit;
 
-/// The options of jemalloc in nodes and supervisors: unused memory goes back to the system after one
-/// second. The default is ten seconds, in which a node that creates and deletes many topics grows by
-/// 30 %.
-const ALLOCATOR_OPTIONS: &str = "dirty_decay_ms:1000";
 const SHELL: &str = "/bin/sh";
 /// Pause between two checks whether a process group is empty.
 const CHECK_GROUP_EVERY: Duration = Duration::from_millis(5);
@@ -77,8 +72,7 @@ impl Spawner {
     /// Spawns a node process as `PROGRAM node --spec FILE`. `spec` is the node's configuration file, and `log` receives
     /// its stderr. Fails if the program cannot be executed.
     pub fn spawn_node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
-        let mut child = self
-            .command()
+        let mut child = Command::new(&self.program)
             .args([OsStr::new("node"), OsStr::new("--spec"), spec.as_os_str()])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -87,8 +81,8 @@ impl Spawner {
             .kill_on_drop(true)
             .spawn()?;
         // A paused node does not notice the end of its stdin.
-        let watcher =
-            (!platform::HAS_PARENT_DEATH_SIGNAL).then(|| ExitWatcher::spawn_for_group(&child));
+        let watcher = (!chronik_platform::HAS_PARENT_DEATH_SIGNAL)
+            .then(|| ExitWatcher::spawn_for_group(&child));
         Ok(NodeProcess {
             stdin: child.stdin.take(),
             reports: child.stdout.take(),
@@ -127,7 +121,7 @@ impl Spawner {
     /// The supervisor must be able to detach with `setsid`, which fails in a process group leader. It therefore starts
     /// in the caller's process group.
     pub fn spawn_supervisor(&self, log: File) -> io::Result<Child> {
-        self.command()
+        Command::new(&self.program)
             .arg("supervise")
             .current_dir("/")
             .stdin(Stdio::piped())
@@ -154,12 +148,6 @@ impl Spawner {
         );
         child.wait()
     }
-
-    fn command(&self) -> Command {
-        let mut command = Command::new(&self.program);
-        command.env("_RJEM_MALLOC_CONF", ALLOCATOR_OPTIONS);
-        command
-    }
 }
 
 /// Replaces this process with an external broker, such as Apache Kafka. `spec` is the path of a file with the broker's
@@ -169,7 +157,7 @@ impl Spawner {
 /// On Linux the kernel kills the broker when the supervisor exits (`PDEATHSIG`).
 pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
     let spec: EngineCommand = unseal(&std::fs::read_to_string(spec)?).map_err(io::Error::other)?;
-    platform::die_with_parent()?;
+    chronik_platform::die_with_parent()?;
     if std::os::unix::process::parent_id() != spec.parent_pid {
         return Err(io::Error::other("the supervisor has exited"));
     }

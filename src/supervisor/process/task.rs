@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use chronik_platform::ProcessInfo;
 use nix::sys::signal::Signal;
 use tokio::io::AsyncRead;
 use tokio::signal::unix::{SignalKind, signal};
@@ -15,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 use super::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::lines::Lines;
 use super::spawn::NodeProcess;
-use crate::platform::ProcessInfo;
 
 /// A command for the task of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,7 +17,7 @@ impl TerminationSignals {
     /// After this call, SIGINT, SIGTERM and SIGHUP no longer end the process. Fails if a handler cannot be
     /// installed.
     pub fn listen() -> std::io::Result<Self> {
-        let hangup = (!crate::platform::ignores_hangup()).then(|| signal(SignalKind::hangup()));
+        let hangup = (!chronik_platform::ignores_hangup()).then(|| signal(SignalKind::hangup()));
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,

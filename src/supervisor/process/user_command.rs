@@ -38,7 +38,6 @@ pub struct UserCommand {
     child: Child,
     /// The id of a new process group, until it is killed.
     own_group: Option<u32>,
-    pub group: ProcessGroup,
     watcher: Option<ExitWatcher>,
 }
 
@@ -56,7 +55,7 @@ impl UserCommand {
     pub async fn spawn(
         command_line: &[OsString],
         environment: &[(&str, String)],
-        stdout: StdoutTarget,
+        stdout: &StdoutTarget,
         group: ProcessGroup,
     ) -> io::Result<Self> {
         let (program, arguments) = command_line
@@ -76,7 +75,7 @@ impl UserCommand {
         match stdout {
             StdoutTarget::Stdout => &mut command,
             StdoutTarget::Stderr => command.stdout(io::stderr()),
-            StdoutTarget::File(file) => command.stdout(file.try_clone()?).stderr(file),
+            StdoutTarget::File(file) => command.stdout(file.try_clone()?).stderr(file.try_clone()?),
         };
         let cluster = environment
             .iter()
@@ -90,7 +89,6 @@ impl UserCommand {
         Ok(Self {
             own_group: child.id().filter(|_| group == ProcessGroup::New),
             child,
-            group,
             watcher,
         })
     }

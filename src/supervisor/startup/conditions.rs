@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{NodeId, NodeReport};
-use crate::supervisor::api::{AwaitedNodes, StartPhase};
-use crate::supervisor::process::event::PolledState;
+use chronik_model::{NodeId, NodeReport};
+
+use crate::api::{AwaitedNodes, StartPhase};
+use crate::process::event::PolledState;
 
 /// What a node process has reported, and the results of probes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

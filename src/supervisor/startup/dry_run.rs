@@ -1,13 +1,14 @@
 //! Does the checks of a start, except that of free space, without changing anything (`--dry-run`).
 
+use chronik_model::defaults::{MAX_RELAYED_NODES, PORT_BASE};
+use chronik_model::{Engine, PortPlan};
+use chronik_ports::PlanPolicy;
+
 use super::error::StartError;
 use super::prepare::{acquire, conflict, loss_of_one, moved, next_ports, nodes, stored};
-use crate::model::defaults::{MAX_RELAYED_NODES, PORT_BASE};
-use crate::model::{Engine, PortPlan};
-use crate::ports::{self, PlanPolicy};
-use crate::supervisor::api::{LaunchRequest, LinkMode};
-use crate::supervisor::state_dir::ClusterDir;
-use crate::supervisor::state_dir::user_dirs::UserDirs;
+use crate::api::{LaunchRequest, LinkMode};
+use crate::state_dir::ClusterDir;
+use crate::state_dir::user_dirs::UserDirs;
 
 /// What a request would start.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,7 +34,7 @@ pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, 
         Some(spec) => {
             let plan = next_ports(spec, request)?;
             if !runs {
-                let lease = ports::lease(&user_dirs.port_locks()?, plan.clone());
+                let lease = chronik_ports::lease(&user_dirs.port_locks()?, plan.clone());
                 lease.map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
             }
             plan
@@ -74,6 +75,6 @@ fn planned(request: &LaunchRequest) -> Result<PortPlan, StartError> {
         PlanPolicy::Asked(base) => base,
         PlanPolicy::Default | PlanPolicy::Random => PORT_BASE,
     };
-    let plan = ports::plan(nodes(request), base, &request.layout());
+    let plan = chronik_ports::plan(nodes(request), base, &request.layout());
     plan.map_err(|error| StartError::NodePorts(error.into()))
 }

@@ -3,11 +3,12 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::model::{ClusterId, NodePorts};
-use crate::ports::{BindError, LeaseError, LockError, PortTaken};
-use crate::supervisor::api::ClusterName;
-use crate::supervisor::state_dir::user_dirs::{UserDirError, UserDirs};
-use crate::supervisor::state_dir::{DirectoryError, list};
+use chronik_model::{ClusterId, NodePorts};
+use chronik_ports::{BindError, LeaseError, LockError, PortTaken};
+
+use crate::api::ClusterName;
+use crate::state_dir::user_dirs::{UserDirError, UserDirs};
+use crate::state_dir::{DirectoryError, list};
 
 /// Why a cluster cannot be started.
 #[derive(Debug, thiserror::Error)]

@@ -7,27 +7,27 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
+use chronik_model::defaults::{
+    FIRST_WAL_BYTES, LOW_DISK_SPACE, MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT,
+    ORPHAN_RETRY_PAUSE, PORT_STRIDE, WAL_BYTES,
+};
+use chronik_model::security::Security;
+use chronik_model::{
+    Capability, ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service,
+    Settings,
+};
+use chronik_ports::{
+    AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, RegistryPort,
+    SearchPortUse,
+};
 use tokio::time::{Instant, sleep};
 
 use super::error::{PortConflict, StartError};
 use super::security;
-use crate::model::defaults::{
-    FIRST_WAL_BYTES, LOW_DISK_SPACE, MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT,
-    ORPHAN_RETRY_PAUSE, PORT_STRIDE, WAL_BYTES,
-};
-use crate::model::security::Security;
-use crate::model::{
-    Capability, ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service,
-    Settings,
-};
-use crate::ports::{
-    self, AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, RegistryPort,
-    SearchPortUse,
-};
-use crate::supervisor::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
-use crate::supervisor::state_dir::user_dirs::UserDirs;
-use crate::supervisor::state_dir::{
-    ClaimResult, ClaimedDir, ClusterDir, DirectoryError, claim, find, list, read_spec,
+use crate::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
+use crate::state_dir::user_dirs::UserDirs;
+use crate::state_dir::{
+    ClaimResult, ClaimedDir, ClusterDir, DirectoryError, claim, find, list, read_identity,
 };
 
 /// A cluster whose directory is locked and whose ports are leased by this process.
@@ -50,7 +50,11 @@ pub fn claim_directory(
     refuse_foreign(request)?;
     refuse_too_many_nodes(request)?;
     match claim(user_dirs, &request.cluster, &request.home)? {
-        ClaimResult::Taken(claimed) => Ok(claimed),
+        // Not even the path of the control socket is written into a directory of another format.
+        ClaimResult::Taken(claimed) => match claimed.dir().load_spec() {
+            Err(error @ DirectoryError::Version { .. }) => Err(error.into()),
+            _ => Ok(claimed),
+        },
         ClaimResult::Busy(_) => Err(StartError::Running(request.cluster.clone())),
     }
 }
@@ -60,23 +64,21 @@ pub fn claim_directory(
 fn refuse_foreign(request: &LaunchRequest) -> Result<(), StartError> {
     match &request.home {
         // If the directory cannot be read or its spec is corrupt, `claim` reports that later.
-        DataLocation::Chosen(path) => {
-            read_spec(path).map_or(Ok(()), |spec| check_name(path, &spec, request))
-        }
+        DataLocation::Chosen(path) => check_name(path, request),
         DataLocation::Default | DataLocation::Ephemeral => Ok(()),
     }
 }
 
-fn check_name(path: &Path, spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> {
-    if spec.name == request.cluster.as_str() {
-        return Ok(());
+fn check_name(path: &Path, request: &LaunchRequest) -> Result<(), StartError> {
+    match read_identity(path) {
+        Some(found) if found.name != request.cluster.as_str() => Err(StartError::WrongCluster {
+            path: path.to_owned(),
+            found: found.name,
+            id: found.id,
+            asked: request.cluster.clone(),
+        }),
+        _ => Ok(()),
     }
-    Err(StartError::WrongCluster {
-        path: path.to_owned(),
-        found: spec.name.clone(),
-        id: spec.id,
-        asked: request.cluster.clone(),
-    })
 }
 
 /// Prepares a cluster's start: loads or creates its configuration file, and reserves its ports. `cluster_dir` is the
@@ -147,7 +149,7 @@ async fn spec_with_ports(
         );
         return Ok((new_spec(request, acquired.lease.plan()), acquired.lease));
     };
-    check_name(dir.path(), &spec, request)?;
+    check_name(dir.path(), request)?;
     check(&spec, request)?;
     // A stored cluster starts anyway, so that topics can be deleted.
     notices.extend(
@@ -186,7 +188,7 @@ pub(super) fn next_ports(
         registry: RegistryPort::of(&spec.ports.0[0]),
         ..search.into()
     };
-    let plan = |base| ports::plan(spec.node_count(), base, &layout);
+    let plan = |base| chronik_ports::plan(spec.node_count(), base, &layout);
     let plan = match request.ports {
         PlanPolicy::Asked(base) => plan(base),
         _ if has_kafka_ports => Ok(spec.ports.clone()),
@@ -295,7 +297,7 @@ pub(super) fn loss_of_one(nodes: usize) -> Option<String> {
 async fn lease_again(locks: &PortLocks, plan: &PortPlan) -> Result<PortLease, LeaseError> {
     let deadline = Instant::now() + ORPHAN_EXIT_TIMEOUT;
     loop {
-        match ports::lease(locks, plan.clone()) {
+        match chronik_ports::lease(locks, plan.clone()) {
             Err(LeaseError::Taken(_)) if Instant::now() < deadline => {
                 sleep(ORPHAN_RETRY_PAUSE).await;
             }
@@ -340,7 +342,7 @@ pub(super) fn acquire(
             .collect(),
         ..request.layout()
     };
-    let acquired = ports::acquire(locks, nodes(request), &layout, request.ports);
+    let acquired = chronik_ports::acquire(locks, nodes(request), &layout, request.ports);
     acquired.map_err(|error| match conflict(user_dirs, None, error) {
         StartError::PortTaken(it) if layout.fixed_base_port(it.taken.service).is_some() => {
             StartError::FixedPortTaken(it)
@@ -377,7 +379,7 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         id: ClusterId::random(),
         secret,
         ports: plan.clone(),
-        settings: Settings::of_new_cluster(&request.layout().engine),
+        settings: Settings::default(),
         direct: false,
         client_links: None,
         containers: None,

@@ -2,17 +2,17 @@
 
 use std::io;
 
+use chronik_model::security::{
+    GeneratedCertificates, OWN_SERVER_NAME, Secret, Security, SecurityOptions, TlsIdentity,
+};
+use chronik_model::{ClusterId, ClusterSpec};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
 
 use super::error::StartError;
-use crate::model::security::{
-    GeneratedCertificates, OWN_SERVER_NAME, Secret, Security, SecurityOptions, TlsIdentity,
-};
-use crate::model::{ClusterId, ClusterSpec};
-use crate::supervisor::state_dir::ClusterDir;
+use crate::state_dir::ClusterDir;
 
 /// The names by which clients on this machine and in its containers reach a broker.
 const HOSTS: [&str; 5] = [

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use super::claim::{ClaimResult, ClaimedDir, claim_existing};
 use super::user_dirs::UserDirs;
-use super::{ClusterDir, DirectoryError, create_private, io_error, link, read_spec};
-use crate::supervisor::api::ClusterName;
+use super::{ClusterDir, DirectoryError, create_private, io_error, link, read_identity};
+use crate::api::ClusterName;
 
 #[derive(Debug)]
 pub struct ClusterEntry {
@@ -23,7 +23,7 @@ pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
 /// name. Does nothing if that name is already registered or `path` holds no cluster. Fails if the symlink cannot be
 /// created.
 pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
-    let name = read_spec(path).and_then(|spec| spec.name.parse::<ClusterName>().ok());
+    let name = read_identity(path).and_then(|found| found.name.parse::<ClusterName>().ok());
     let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {
         return Ok(());
     };
@@ -86,7 +86,7 @@ pub fn lock_abandoned(
     for entry in list(user_dirs)? {
         let path = user_dirs.clusters_dir().join(entry.name.as_str());
         // Skip a spec that cannot be read: the command that needs it reports the error.
-        let ephemeral = matches!(entry.dir.load_spec(), Ok(Some(spec)) if spec.ephemeral);
+        let ephemeral = read_identity(entry.dir.path()).is_some_and(|found| found.ephemeral);
         if !ephemeral || !path.is_symlink() {
             continue;
         }

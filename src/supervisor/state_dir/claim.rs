@@ -9,6 +9,8 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use chronik_model::NodeId;
+use chronik_model::defaults::CHECK_FILES_EVERY;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use tokio::task::spawn_blocking;
@@ -16,11 +18,9 @@ use tokio::task::spawn_blocking;
 use super::user_dirs::UserDirs;
 use super::{
     CONTROL, ClusterDir, DirectoryError, FORMED, KEEP_LOGS, MARKER, NODE_LOG, SPEC, create_private,
-    io_error, link,
+    io_error, link, read_identity,
 };
-use crate::model::defaults::CHECK_FILES_EVERY;
-use crate::model::{ClusterSpec, NodeId};
-use crate::supervisor::api::{ClusterName, DataLocation};
+use crate::api::{ClusterName, DataLocation};
 
 pub enum ClaimResult {
     Taken(ClaimedDir),
@@ -116,7 +116,7 @@ impl ClaimedDir {
 /// The spec and the marker are the last files, so that an interrupted wipe can be repeated.
 fn remove_contents(path: &Path) -> io::Result<()> {
     let keeps_logs = path.join(KEEP_LOGS).exists();
-    let nodes = read_spec(path).map_or(usize::MAX, |spec| spec.node_count());
+    let nodes = read_identity(path).map_or(usize::MAX, |found| found.node_count());
     let entries = paths_in(path)?;
     let is_node = |entry: &&PathBuf| node_id(entry).is_some_and(|id| (1..=nodes).contains(&id));
     for node in entries.iter().filter(is_node) {
@@ -356,12 +356,6 @@ fn mark(claimed: ClaimedDir) -> Result<ClaimResult, DirectoryError> {
         return Err(DirectoryError::Headless(path.to_owned()));
     }
     Ok(ClaimResult::Taken(claimed))
-}
-
-/// Reads the cluster configuration stored in the directory `path`. Returns `None` if it is missing or invalid.
-pub fn read_spec(path: &Path) -> Option<ClusterSpec> {
-    let path = std::fs::canonicalize(path).ok()?;
-    ClusterDir { path }.load_spec().ok().flatten()
 }
 
 fn same(entry: &Path, chosen: &Path) -> bool {

@@ -4,12 +4,12 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
+use chronik_model::NodeId;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::ClusterDir;
-use crate::model::NodeId;
-use crate::supervisor::api::{DiskFault, FileClass};
+use crate::api::{DiskFault, FileClass};
 
 /// Number of bytes that are zeroed in a damaged file: a page of the file system.
 const PAGE: u64 = 4096;

@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::{DirectoryError, create_file, io_error, read_spec};
+use super::{DirectoryError, create_file, io_error, read_identity};
 
 /// Creates the symlink `link` to a cluster's `directory`, so that commands can find the cluster by name. Saves the
 /// cluster's id beside the link, so that they notice if the directory later holds another cluster. Fails if `link`
@@ -27,8 +27,8 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
 /// If `entry` is not a symlink to a persistent cluster, no id is needed, and the file is removed instead. Fails if the
 /// file cannot be written or removed.
 pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
-    let spec = read_spec(entry).filter(|spec| entry.is_symlink() && !spec.ephemeral);
-    let Some(id) = spec.map(|spec| spec.id.to_string()) else {
+    let found = read_identity(entry).filter(|found| entry.is_symlink() && !found.ephemeral);
+    let Some(id) = found.map(|found| found.id.to_string()) else {
         return remove_id(entry);
     };
     if stored_id(entry).as_ref() == Some(&id) {
@@ -42,7 +42,7 @@ pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
 /// Returns whether a cluster's symlink `entry` is stale: its target directory is gone, or now holds a cluster with a
 /// different name.
 pub fn is_stale(entry: &Path) -> bool {
-    let has_other_name = || read_spec(entry).is_some_and(|spec| !entry.ends_with(&spec.name));
+    let has_other_name = || read_identity(entry).is_some_and(|found| !entry.ends_with(&found.name));
     entry.is_symlink() && (!entry.exists() || has_other_name())
 }
 
@@ -50,7 +50,7 @@ pub fn is_stale(entry: &Path) -> bool {
 /// backup is restored. Compares the cluster ids, and returns false if either cannot be read.
 pub fn has_other_id(entry: &Path) -> bool {
     let stored = stored_id(entry).filter(|_| entry.is_symlink());
-    stored.is_some_and(|id| read_spec(entry).is_some_and(|spec| spec.id.to_string() != id))
+    stored.is_some_and(|id| read_identity(entry).is_some_and(|found| found.id.to_string() != id))
 }
 
 /// Removes the symlink to a cluster's directory, and the file beside it that stores the cluster id. Fails if the

@@ -15,6 +15,7 @@
 mod catalog;
 mod claim;
 pub mod disk_faults;
+mod identity;
 mod link;
 pub mod project_state;
 #[cfg(test)]
@@ -28,11 +29,11 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::model::{Capability, ClusterSpec, NodeId, SealError, seal, unseal};
-use crate::platform::{DiskSpace, disk_space};
-
 pub use catalog::{ClusterEntry, find, list, lock_abandoned, register, remove_abandoned};
-pub use claim::{ClaimResult, ClaimedDir, claim, claim_existing, read_spec};
+use chronik_model::{Capability, ClusterSpec, NodeId, SealError, seal, unseal};
+use chronik_platform::{DiskSpace, disk_space};
+pub use claim::{ClaimResult, ClaimedDir, claim, claim_existing};
+pub use identity::read_identity;
 
 const MARKER: &str = ".chronik-dev";
 const SPEC: &str = "cluster.json";

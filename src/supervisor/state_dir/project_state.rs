@@ -5,10 +5,10 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::PathBuf;
 
+use chronik_model::TopicId;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterDir, DirectoryError, PROJECT, create_private, io_error, write_atomic};
-use crate::model::TopicId;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProjectState {

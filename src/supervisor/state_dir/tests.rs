@@ -1,11 +1,12 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use chronik_model::{ClusterId, NodePorts, PortPlan, Settings};
+
 use super::claim::is_locked;
 use super::user_dirs::UserDirs;
 use super::*;
-use crate::model::{ClusterId, NodePorts, PortPlan, Settings};
-use crate::supervisor::api::{ClusterName, DataLocation};
+use crate::api::{ClusterName, DataLocation};
 
 fn user_dirs(root: &Path) -> UserDirs {
     UserDirs {
@@ -24,7 +25,7 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         name: "dev".into(),
         id: ClusterId::random(),
         secret: "s".into(),
-        security: crate::model::security::Security::default(),
+        security: chronik_model::security::Security::default(),
         ports: PortPlan(vec![NodePorts {
             kafka: 1,
             raft: 2,
@@ -36,7 +37,7 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         direct: false,
         client_links: None,
         containers: None,
-        engine: crate::model::Engine::Own,
+        engine: chronik_model::Engine::Own,
         ephemeral,
     }
 }

@@ -8,12 +8,12 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use chronik_platform::MAX_SOCKET_PATH;
+use chronik_ports::{LockError, PortLocks};
 use nix::unistd::{AccessFlags, access};
 
 use super::{create_private, open_log};
-use crate::platform::MAX_SOCKET_PATH;
-use crate::ports::{self, LockError, PortLocks};
-use crate::supervisor::api::ClusterName;
+use crate::api::ClusterName;
 
 /// The directories that contain all files of this user.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -121,7 +121,7 @@ pub fn ensure_private(path: &Path) -> Result<(), UserDirError> {
         path: path.to_owned(),
         source,
     };
-    if !ports::create_private_dir(path).map_err(unusable)? {
+    if !chronik_ports::create_private_dir(path).map_err(unusable)? {
         return Err(UserDirError::Foreign(path.to_owned()));
     }
     access(path, AccessFlags::W_OK).map_err(|errno| unusable(errno.into()))

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use chronik_dev::client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use chronik_dev::client::{CallError, Connection};
-use chronik_dev::model::NodeId;
-use chronik_dev::protocol::records::{BatchHeader, split};
-use chronik_dev::scenarios::Invariant;
-use chronik_dev::scenarios::checker::CheckReport;
+use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use chronik_client::{CallError, Connection};
+use chronik_model::NodeId;
+use chronik_protocol::records::{BatchHeader, split};
+use chronik_scenarios::Invariant;
+use chronik_scenarios::checker::CheckReport;
 
 use super::{ORDERS, check_during, infested, replace_leader};
 use crate::support::cluster::{Cluster, NODES, SOON};

@@ -9,10 +9,10 @@ mod reads;
 
 use std::future::Future;
 
-use chronik_dev::client::admin::Admin;
-use chronik_dev::model::{Bug, NodeId};
-use chronik_dev::scenarios::checker::CheckReport;
-use chronik_dev::scenarios::workload::LoadProfile;
+use chronik_client::admin::Admin;
+use chronik_model::{Bug, NodeId};
+use chronik_scenarios::checker::CheckReport;
+use chronik_scenarios::workload::LoadProfile;
 
 use crate::support::cluster::{Cluster, Data, SOON, others};
 use crate::support::load::Loaded;

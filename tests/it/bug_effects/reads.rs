@@ -1,8 +1,8 @@
 //! Bugs that return wrong data or wrong metadata to clients.
 
-use chronik_dev::client::admin::{Admin, NewTopic, OffsetSpec};
-use chronik_dev::model::NodeId;
-use chronik_dev::scenarios::history::TopicPartition;
+use chronik_client::admin::{Admin, NewTopic, OffsetSpec};
+use chronik_model::NodeId;
+use chronik_scenarios::history::TopicPartition;
 
 use super::{ORDERS, ask, infested, replace_leader};
 use crate::consume;

@@ -7,16 +7,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_dev::model::NodeId;
-use chronik_dev::scenarios::Invariant;
-use chronik_dev::scenarios::checker::{CheckReport, InvariantResult, check_history};
-use chronik_dev::scenarios::history::{
-    EndReason, Event, Header, Healed, History, LoadClient, Micros, MinimumEvidence, ProduceAttempt,
-    ProduceOutcome, ScenarioEnd, Topic, TopicPartition, VERSION, ValueHeader, ValueId,
-    encode_value, topic_hash,
+use chronik_model::NodeId;
+use chronik_scenarios::Invariant;
+use chronik_scenarios::checker::{CheckReport, InvariantResult, check_history};
+use chronik_scenarios::history::{
+    EndReason, EnginePromises, Event, GapLimits, Header, Healed, History, InapplicableInvariant,
+    LoadClient, Micros, MinimumEvidence, ProduceAttempt, ProduceOutcome, ScenarioEnd, Topic,
+    TopicPartition, VERSION, ValueHeader, ValueId, encode_value, topic_hash,
 };
-use chronik_dev::scenarios::metrics::measure_waits;
-use chronik_dev::scenarios::workload::{
+use chronik_scenarios::metrics::measure_waits;
+use chronik_scenarios::workload::{
     Leaders, LoadProfile, LoadTopic, Recorder, Replica, RunContext, SilentBrokers, Workload,
     brokers,
 };
@@ -70,8 +70,8 @@ impl<'a> Loaded<'a> {
         let loaded = Self {
             cluster,
             context: RunContext {
-                group_kind: chronik_dev::scenarios::workload::GroupKind::Eager,
-                acks: chronik_dev::client::producer::Acks::All,
+                group_kind: chronik_scenarios::workload::GroupKind::Eager,
+                acks: chronik_client::producer::Acks::All,
                 recorder: recorder.expect("nothing is written"),
                 brokers: brokers(NODES.map(|node| (node, cluster.kafka(node)))),
                 leaders: Leaders::default(),
@@ -309,9 +309,18 @@ impl<'a> Loaded<'a> {
 }
 
 fn header() -> Header {
+    let progress = InapplicableInvariant {
+        invariant: Invariant::Progress,
+        why: String::from(
+            "each test waits for its own acks, and shares the cores with other tests",
+        ),
+    };
     Header {
-        engine: None,
-        limits: None,
+        engine: Some(EnginePromises {
+            excepted: vec![progress],
+            allowed_loss: None,
+        }),
+        limits: GapLimits::default(),
         version: VERSION,
         scenario: String::from("integration test"),
         seed: 0,

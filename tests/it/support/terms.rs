@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_dev::model::NodeId;
+use chronik_model::NodeId;
 
 use crate::support::cluster::{Cluster, NODES};
 use crate::support::wait::until;

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::bootstrap;
+use chronik_client::consumer::ConsumerEvent;
+use chronik_client::group::{
+    GroupConsumer, GroupError, GroupEvent, GroupSettings, MembershipError,
+};
+
 use super::sink::Sink;
-use super::{Args, GIVE_UP_AFTER, Target, failure, report};
+use super::{Args, Target, failure, report};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
-use crate::client::bootstrap;
-use crate::client::consumer::ConsumerEvent;
-use crate::client::group::{GroupConsumer, GroupError, GroupEvent, GroupSettings, MembershipError};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -22,7 +25,7 @@ pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) 
         group: group.to_owned(),
         topic: args.topic.clone(),
         start: args.start(),
-        give_up_after: GIVE_UP_AFTER,
+        give_up_after: args.timeout,
     });
     let mut reading = GroupPrinter {
         printer,

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
+use chronik_client::ErrorCode;
+use chronik_client::consumer::{
+    ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start,
+};
+use chronik_model::parse_duration;
+use sink::Sink;
+
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure};
 use crate::cli::output::printer::Printer;
-use crate::client::ErrorCode;
-use crate::client::consumer::{
-    ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start,
-};
-use sink::Sink;
-
-const GIVE_UP_AFTER: Duration = Duration::from_mins(1);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -28,7 +28,7 @@ With --group, the partitions are shared with the group's other consumers. Any cl
 Reading starts at the committed offset; if there is none, at the first record with --from-beginning, otherwise at new records. \
 It continues until --max or Ctrl-C. Printed records are committed every half second and at the end.\n\n\
 --format is a template with {topic} {partition} {offset} {timestamp} {key} {value} \\t and \\n, or the word json.\n\n\
-Exit codes:\n  0    ok\n  2    usage error\n  3    a partition had no leader for 10 s, or could not be read for a minute, or the group could not be joined for a minute\n  5    no such topic or partition, or the group rejected this consumer\n  6    no such cluster, or not running\n\n\
+Exit codes:\n  0    ok\n  2    usage error\n  3    a partition had no leader for 10 s, or --timeout has passed\n  5    no such topic or partition, or the group rejected this consumer\n  6    no such cluster, or not running\n\n\
 Example:\n  chronik-dev consume orders --offset 10 --max 5 --format '{partition}@{offset} {key}={value}'"
 )]
 pub struct Args {
@@ -63,6 +63,9 @@ pub struct Args {
     /// Do not decode records with the Schema Registry
     #[arg(long)]
     raw: bool,
+    /// Give up if a partition cannot be read, or the group cannot be joined, for this long
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
+    timeout: Duration,
     #[command(flatten)]
     target: TargetArgs,
 }
@@ -106,8 +109,8 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
         partitions: partitions(args, target).await?,
         start: args.start(),
         end: args.end(),
-        place_within: GIVE_UP_AFTER,
-        give_up_after: GIVE_UP_AFTER,
+        place_within: args.timeout,
+        give_up_after: args.timeout,
     };
     let mut leaderless = pin!(leaderless(args, target));
     let mut consumer = tokio::select! {

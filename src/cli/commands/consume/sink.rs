@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::LazyLock;
 
+use chronik_client::json_record::decoded_to_json;
+use chronik_protocol::records::Record;
+use chronik_registry::client::Decoder;
 use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{Args, Target};
 use crate::cli::output::outcome::{Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
-use crate::client::json_record::decoded_to_json;
-use crate::client::registry::Decoder;
-use crate::protocol::records::Record;
 
 /// Default of `--max` with `--json`, which keeps all records in memory until the end.
 const MAX_IN_ENVELOPE: u64 = 10_000;

@@ -5,18 +5,18 @@
 
 use std::path::{Path, PathBuf};
 
+use chronik_model::defaults::{MAX_CONNECTIONS, MAX_PARTITIONS, MAX_RELAYED_NODES};
+use chronik_model::{NodeId, PortPlan};
+use chronik_platform::MAX_SOCKET_PATH;
+use chronik_ports::Family;
+use chronik_supervisor::{
+    ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, find, list, lock_abandoned,
+};
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::disk;
 use crate::cli::context::client_options::{CONTAINER_HOST, container_bridge};
 use crate::cli::output::advice::{command, for_port};
-use crate::model::defaults::{MAX_CONNECTIONS, MAX_PARTITIONS, MAX_RELAYED_NODES};
-use crate::model::{NodeId, PortPlan};
-use crate::platform::MAX_SOCKET_PATH;
-use crate::ports::{self, Family};
-use crate::supervisor::{
-    ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, find, list, lock_abandoned,
-};
 
 /// The most files that a node has open for one partition.
 const FILES_PER_PARTITION: usize = 3;
@@ -227,7 +227,7 @@ fn files_needed(nodes: usize) -> usize {
 }
 
 fn ipv6() -> Finding {
-    if ports::families().contains(&Family::V6) {
+    if chronik_ports::families().contains(&Family::V6) {
         return Finding::good("ipv6", "127.0.0.1 and [::1] are available");
     }
     Finding::good("ipv6", "127.0.0.1 is available, [::1] is not").with_problem(
@@ -265,7 +265,7 @@ fn port_plan(user_dirs: &UserDirs, plan: &PortPlan, stored: Option<&ClusterName>
         Ok(locks) => locks,
         Err(error) => return vec![Finding::unknown("ports", error)],
     };
-    let taken = match ports::find_taken(&locks, plan) {
+    let taken = match chronik_ports::find_taken(&locks, plan) {
         Ok(taken) => taken,
         Err(error) => return vec![Finding::unknown("ports", error)],
     };
@@ -333,9 +333,10 @@ fn orphaned_logs(user_dirs: &UserDirs) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::Service;
+    use chronik_ports::{PlanPolicy, PortTaken, SearchPortUse};
+
     use super::*;
-    use crate::model::Service;
-    use crate::ports::{PlanPolicy, PortTaken, SearchPortUse};
 
     fn fix(finding: Finding) -> Option<String> {
         finding.problem?.fix
@@ -387,8 +388,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let user_dirs = user_dirs(root.path());
         let locks = user_dirs.port_locks().unwrap();
-        let free =
-            ports::acquire(&locks, 1, &SearchPortUse::On.into(), PlanPolicy::Random).unwrap();
+        let free = chronik_ports::acquire(&locks, 1, &SearchPortUse::On.into(), PlanPolicy::Random)
+            .unwrap();
         let plan = free.lease.plan().clone();
         drop(free);
         let findings = check_machine(&user_dirs, &plan, PortPlanOwner::New);

@@ -7,8 +7,9 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use chronik_platform::disk_space;
+
 use super::checks::{Finding, Severity};
-use crate::platform::disk_space;
 
 /// With less free space, `doctor` reports [`Severity::Poor`], because a cluster soon fills it.
 const TIGHT_BYTES: u64 = 2 << 30;

@@ -3,6 +3,8 @@
 mod checks;
 mod disk;
 
+use checks::{Finding, PortPlanOwner, Severity, check_machine, outages};
+use chronik_supervisor::find;
 use serde_json::{Value, json};
 
 use super::ports::default_plan;
@@ -11,8 +13,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
-use crate::supervisor::find;
-use checks::{Finding, PortPlanOwner, Severity, check_machine, outages};
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -4,8 +4,9 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;
 
+use chronik_model::NodeId;
+
 use super::line::Line;
-use crate::model::NodeId;
 
 /// Maximum number of bytes read from one file at a time.
 pub const MAX_READ: u64 = 64 << 20;

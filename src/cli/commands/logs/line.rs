@@ -1,8 +1,9 @@
 //! A log line with its node and timestamp.
 
+use chronik_model::NodeId;
+use chronik_supervisor::{escape, is_error};
+
 use crate::cli::output::render::Style;
-use crate::model::NodeId;
-use crate::supervisor::{escape, is_error};
 
 /// Length of `2026-01-31T12:00:00`, the part by which a timestamp is recognized.
 const STAMP: usize = 19;

@@ -5,6 +5,10 @@ mod line;
 
 use std::time::{Duration, SystemTime};
 
+use chronik_model::parse_duration;
+use chronik_supervisor::{Selector, find, is_error};
+pub use file::LogFile;
+pub use line::Line;
 use regex::Regex;
 use serde_json::json;
 
@@ -13,11 +17,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::clock::timestamp;
-use crate::model::parse_duration;
-use crate::supervisor::{Selector, find, is_error};
-
-pub use file::LogFile;
-pub use line::Line;
 
 /// Interval at which the log files are checked for new lines. They are polled, because not all
 /// systems have file notifications.

@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use chronik_model::{NodeId, NodePorts};
 use serde_json::json;
 
 use super::dashboard;
 use crate::cli::output::advice::command;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
-use crate::model::{NodeId, NodePorts};
 
 const MANIFEST: &str = ".chronik-dev-export.json";
 

@@ -14,21 +14,20 @@ mod watch;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_model::{Capability, NodeId, NodePorts, parse_duration, show_duration};
+use chronik_supervisor::Selector;
+#[cfg(test)]
+pub use digest::{Latency, digest};
+pub use digest::{LatencyScope, NodeFigures, OperationFigures};
+pub use histogram::Quantile;
 use serde_json::json;
+pub use watch::NodeDigest;
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::model::{Capability, NodeId, NodePorts, parse_duration, show_duration};
-use crate::supervisor::Selector;
-
-#[cfg(test)]
-pub use digest::{Latency, digest};
-pub use digest::{LatencyScope, NodeFigures, OperationFigures};
-pub use histogram::Quantile;
-pub use watch::NodeDigest;
 
 /// Maximum of `--over`. Prometheus, which `--export` configures, is better for longer measurements.
 const LONGEST: Duration = Duration::from_mins(10);

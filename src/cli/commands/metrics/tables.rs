@@ -193,9 +193,10 @@ pub fn json(node: &NodeDigest) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::NodeId;
+
     use super::*;
     use crate::cli::commands::metrics::{Latency, digest, samples};
-    use crate::model::NodeId;
 
     fn nodes() -> Vec<NodeDigest> {
         vec![

@@ -3,13 +3,13 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use chronik_client::http;
+use chronik_model::{NodeId, NodePorts};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep_until};
 
 use super::digest::{NodeFigures, TimedScrape, digest};
 use super::scrape::Scrape;
-use crate::client::http;
-use crate::model::{NodeId, NodePorts};
 
 /// Number of scrapes after the first one: enough for a plot, and no noticeable load for a node.
 const STEPS: u32 = 10;

@@ -1,9 +1,10 @@
 //! The arguments of faults between clients and nodes.
 
+use chronik_client::ErrorCode;
+use chronik_supervisor::{ClientEffect, ClientFault, FaultApi, RequestFilter, Selector};
+
 use crate::cli::context::cluster::Cluster;
 use crate::cli::output::outcome::Failure;
-use crate::client::ErrorCode;
-use crate::supervisor::{ClientEffect, ClientFault, FaultApi, RequestFilter, Selector};
 
 /// Kafka's error codes are below this.
 const ERROR_CODES: i16 = 256;
@@ -105,7 +106,7 @@ pub fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
     let found = known().find(|code| code.name() == wanted || code.0.to_string() == wanted);
     found.map(|code| code.0).ok_or_else(|| {
         let names: Vec<String> = known().map(ErrorCode::name).collect();
-        let similar = crate::model::closest_match(&wanted, names.iter().map(String::as_str));
+        let similar = chronik_model::closest_match(&wanted, names.iter().map(String::as_str));
         UnknownErrorCode {
             example: similar.unwrap_or("NOT_ENOUGH_REPLICAS").to_owned(),
         }

@@ -5,6 +5,9 @@ mod clients;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_model::{DurationError, NodeId, parse_duration};
+use chronik_supervisor::{ClientEffect, Fault, HealScope, LinkFault};
+use clients::{ClientEnds, RequestArgs};
 use serde_json::json;
 
 use crate::cli::context::cluster::ClusterNameArgs;
@@ -13,9 +16,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
-use crate::model::{DurationError, NodeId, parse_duration};
-use crate::supervisor::{ClientEffect, Fault, HealScope, LinkFault};
-use clients::{ClientEnds, RequestArgs};
 
 /// Long help of the commands that inject a fault. Only the example differs.
 macro_rules! long {

@@ -5,7 +5,7 @@ use std::io::{BufRead, Read};
 use tokio::sync::mpsc;
 
 /// Maximum length of a line. No topic takes a larger record.
-pub const MAX_LINE: u64 = crate::model::defaults::MAX_BATCH_BYTES as u64;
+pub const MAX_LINE: u64 = chronik_model::defaults::MAX_BATCH_BYTES as u64;
 const READ_AHEAD: usize = 256;
 
 pub enum Source {

@@ -7,24 +7,24 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_client::producer::{
+    Acked, Acks, AttemptError, Failed, Idempotence, OpenError, Producer, ProducerEvent,
+    ProducerSettings, PushError,
+};
+use chronik_client::{CallError, ClientError, ErrorCode, LeaderlessPartition, bootstrap};
+use chronik_project::json_error_message;
+use chronik_registry::client::Encoder;
 use clap::builder::NonEmptyStringValueParser;
+use input::{Line, MAX_LINE, Source};
 use serde_json::{Value, json};
 
 use super::bench::acks_parser;
 use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
-use crate::cli::output::mistake;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::format_count;
-use crate::client::producer::{
-    Acked, Acks, AttemptError, Failed, Idempotence, OpenError, Producer, ProducerEvent,
-    ProducerSettings, PushError,
-};
-use crate::client::registry::Encoder;
-use crate::client::{CallError, ClientError, ErrorCode, LeaderlessPartition, bootstrap};
-use input::{Line, MAX_LINE, Source};
 
 /// Topic setting: the maximum size of a batch.
 const MAX_BYTES: &str = "max.message.bytes";
@@ -299,7 +299,7 @@ impl ProduceRun {
         let record = args
             .record
             .parse_record(line, &self.encoder)
-            .inspect_err(|error| self.invalid_line = Some(mistake::json_error_message(error)));
+            .inspect_err(|error| self.invalid_line = Some(json_error_message(error)));
         let Ok(Some(record)) = record else {
             return true;
         };

@@ -1,10 +1,9 @@
 //! The options that turn a line of input into a record.
 
 use bytes::Bytes;
-
-use crate::client::json_record::InputRecord;
-use crate::client::registry::Encoder;
-use crate::protocol::records::Header;
+use chronik_client::json_record::InputRecord;
+use chronik_protocol::records::Header;
+use chronik_registry::client::Encoder;
 
 #[derive(Debug, clap::Args)]
 pub struct RecordArgs {

@@ -5,18 +5,19 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use chronik_client::producer::Acks;
+use chronik_model::{Engine, closest_match, defaults, show_duration};
+use chronik_ports::{PlanPolicy, RegistryPort};
+use chronik_scenarios::catalog;
+use chronik_scenarios::report::{REPORT_FILES, SkippedScenario};
+use chronik_scenarios::runner::{RunPlan, Scenario, Target};
+use chronik_supervisor::ClusterName;
+
 use crate::cli::commands::bench::acks_parser;
 use crate::cli::commands::verdict::remove_old_report;
 use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::output::outcome::Failure;
-use crate::client::producer::Acks;
-use crate::model::{Engine, closest_match, defaults, show_duration};
-use crate::ports::{PlanPolicy, RegistryPort};
-use crate::scenarios::catalog;
-use crate::scenarios::report::{REPORT_FILES, SkippedScenario};
-use crate::scenarios::runner::{RunPlan, Scenario, Target};
-use crate::supervisor::ClusterName;
 
 /// Value size in bytes for runs with small segments.
 const SMALL_SIZE: u32 = 16_384;
@@ -201,7 +202,7 @@ impl Args {
             return 1;
         }
         // Such runs need several cores to keep their time limits.
-        let is_heavy = cfg!(debug_assertions) || nodes > 3 || !plan.engine.is_built_in();
+        let is_heavy = chronik_platform::IS_DEV_BUILD || nodes > 3 || !plan.engine.is_built_in();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         match self.jobs {
             Some(jobs) => jobs.into(),
@@ -335,7 +336,7 @@ mod tests {
     }
 
     fn plan(args: &Args) -> RunPlan {
-        use crate::scenarios::runner::Target;
+        use chronik_scenarios::runner::Target;
         let target = match (&args.cluster, &args.bootstrap) {
             (Some(name), _) => Target::Named(name.clone()),
             (None, Some(_)) => Target::Foreign(Vec::new(), None),
@@ -386,7 +387,7 @@ mod tests {
         assert!(runs("leader-failover") && !runs("disk-loss") && !runs("lost-responses"));
         assert_eq!(
             chosen.len() + extended.skipped(&plan(&extended)).len(),
-            crate::scenarios::catalog::ALL.len()
+            chronik_scenarios::catalog::ALL.len()
         );
         assert_eq!(count("all --bootstrap localhost:9092"), (2, 5));
         assert_eq!(count("clean-startup --bootstrap localhost:9092"), (1, 0));

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use chronik_scenarios::workload::ProgressSnapshot;
 use indicatif::ProgressBar;
 
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::progress::spinner;
-use crate::scenarios::workload::ProgressSnapshot;
 
 /// Interval at which the live line is redrawn and the scenario's current step is read.
 const FRAME: Duration = Duration::from_millis(50);

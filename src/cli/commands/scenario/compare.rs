@@ -1,5 +1,12 @@
 //! `compare`: runs a scenario and a benchmark on several engines, one after the other.
 
+use chronik_model::{Engine, defaults};
+use chronik_platform::ProcessInfo;
+use chronik_scenarios::catalog;
+use chronik_scenarios::metrics::Metric;
+use chronik_scenarios::report::{Report, ScenarioReport};
+use chronik_scenarios::runner::{RunPlan, Scenario, Target};
+use chronik_supervisor::{ClusterName, LaunchRequest, TerminationSignals, remove_abandoned};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -15,13 +22,6 @@ use crate::cli::output::outcome::{CommandResult, Failure, Outcome, termination_s
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Table;
 use crate::cli::output::render::tables::or_dash;
-use crate::model::{Engine, defaults};
-use crate::platform::ProcessInfo;
-use crate::scenarios::catalog;
-use crate::scenarios::metrics::Metric;
-use crate::scenarios::report::{Report, ScenarioReport};
-use crate::scenarios::runner::{RunPlan, Scenario, Target};
-use crate::supervisor::{ClusterName, LaunchRequest, TerminationSignals, remove_abandoned};
 
 const TIMES: [(&str, Metric); 4] = [
     ("formation", Metric::Formation),

@@ -4,6 +4,9 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
+use chronik_scenarios::history::RecordingError;
+use chronik_scenarios::runner::{ArtifactTarget, RunPlan, Scenario, Target};
+use chronik_scenarios::{ScenarioError, catalog};
 use tokio::sync::watch;
 
 use super::arguments::{Args, SizeChoice};
@@ -14,9 +17,6 @@ use crate::cli::output::advice::command;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::summary::header;
-use crate::scenarios::history::RecordingError;
-use crate::scenarios::runner::{ArtifactTarget, RunPlan, Scenario, Target};
-use crate::scenarios::{ScenarioError, catalog};
 
 /// A run that is not reported yet.
 struct StartedRun {

@@ -10,6 +10,13 @@ mod run_thread;
 use std::path::Path;
 use std::sync::Arc;
 
+pub use arguments::Args;
+use chronik_client::bootstrap;
+use chronik_model::{Capability, Engine, Settings};
+use chronik_platform::sync_time;
+use chronik_scenarios::runner::{RunPlan, Target};
+use chronik_scenarios::{FaultCommands, catalog};
+use chronik_supervisor::{load_spec, remove_abandoned};
 use serde_json::json;
 
 use crate::cli::context::cluster::{Cluster, user_dirs};
@@ -18,13 +25,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
-use crate::client::bootstrap;
-use crate::model::{Capability, Engine, Settings};
-use crate::scenarios::runner::{RunPlan, Target};
-use crate::scenarios::{FaultCommands, catalog, machine};
-use crate::supervisor::{load_spec, remove_abandoned};
-
-pub use arguments::Args;
 
 /// Runs the selected scenarios, or lists all with `--list`. Fails if the arguments do not fit the cluster, a
 /// run cannot be completed, or a report cannot be written.
@@ -59,7 +59,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     drop(remove_abandoned(&user_dirs()));
     // With `--bootstrap`, the disks of the brokers cannot be measured.
     if plan.target.is_supervised() {
-        plan.sync_p50 = machine::sync_p50(&user_dirs().temp).ok();
+        plan.sync_p50 = sync_time::sync_p50(&user_dirs().temp).ok();
     }
     block_on(drive::run_scenarios(printer, args, plan, chosen))
 }

@@ -1,16 +1,16 @@
 //! Collects the results of all runs, writes the reports and determines the command's outcome.
 
+use chronik_scenarios::checker::Conclusion;
+use chronik_scenarios::report::{
+    self, Report, RunReport, ScenarioReport, SkippedScenario, json_summary, junit,
+};
+use chronik_scenarios::runner::{RunResult, Scenario};
 use serde_json::json;
 
 use super::arguments::Args;
 use crate::cli::output::outcome::{Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
-use crate::scenarios::checker::Conclusion;
-use crate::scenarios::report::{
-    self, Report, RunReport, ScenarioReport, SkippedScenario, json_summary, junit,
-};
-use crate::scenarios::runner::{RunResult, Scenario};
 
 #[derive(Debug)]
 pub struct ResultCollector {
@@ -111,13 +111,7 @@ pub fn failure_of(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
     // bug (70) has already ended the command with a [`Failure`].
-    let (exit, code) = match conclusion {
-        Conclusion::Pass => return None,
-        Conclusion::Interrupted => (Exit::Interrupted, "INTERRUPTED"),
-        Conclusion::Fail => (Exit::Failed, "SCENARIO_FAILED"),
-        Conclusion::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
-        Conclusion::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
-    };
+    let (exit, code) = error_codes(conclusion)?;
     let reported = report.scenarios.iter();
     let reported = reported.filter(|one| one.conclusion() == conclusion);
     let message = match conclusion {
@@ -133,6 +127,16 @@ pub fn failure_of(report: &Report) -> Option<Failure> {
         "failed": names(report, Conclusion::Fail),
         "unknown": names(report, Conclusion::Unknown),
     })))
+}
+
+fn error_codes(conclusion: Conclusion) -> Option<(Exit, &'static str)> {
+    Some(match conclusion {
+        Conclusion::Pass => return None,
+        Conclusion::Interrupted => (Exit::Interrupted, "INTERRUPTED"),
+        Conclusion::Fail => (Exit::Failed, "SCENARIO_FAILED"),
+        Conclusion::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
+        Conclusion::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
+    })
 }
 
 fn names(report: &Report, conclusion: Conclusion) -> Vec<&str> {
@@ -174,21 +178,13 @@ pub fn timeline(run: &RunReport) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenarios::report::samples::one_of_each;
 
     #[test]
-    fn the_exit_code_reflects_the_most_severe_scenario_result() {
-        let mut report = one_of_each();
-        for (conclusion, code) in [
-            (Conclusion::Interrupted, 130),
-            (Conclusion::Fail, 1),
-            (Conclusion::Unknown, 7),
-        ] {
-            assert_eq!(failure_of(&report).unwrap().exit.code(), code);
-            let scenarios = &mut report.scenarios;
-            scenarios.retain(|scenario| scenario.conclusion() != conclusion);
-            report.interrupted = false;
-        }
-        assert!(failure_of(&report).is_none());
+    fn each_conclusion_has_its_exit_code() {
+        let code = |conclusion| error_codes(conclusion).map(|(exit, _)| exit.code());
+        assert_eq!(code(Conclusion::Interrupted), Some(130));
+        assert_eq!(code(Conclusion::Fail), Some(1));
+        assert_eq!(code(Conclusion::Unknown), Some(7));
+        assert_eq!(code(Conclusion::Pass), None);
     }
 }

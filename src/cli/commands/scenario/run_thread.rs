@@ -2,6 +2,8 @@
 
 use std::thread::JoinHandle;
 
+use chronik_scenarios::runner::{CurrentRecorder, RunPlan, RunResult, Scenario, run};
+use chronik_supervisor::TerminationSignals;
 use tokio::sync::{oneshot, watch};
 
 use super::bar::ProgressLine;
@@ -9,8 +11,6 @@ use super::drive::to_failure;
 use super::result_collector::result_line;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{Exit, Failure};
-use crate::scenarios::runner::{CurrentRecorder, RunPlan, RunResult, Scenario, run};
-use crate::supervisor::TerminationSignals;
 
 /// As much as a main thread has.
 const STACK_BYTES: usize = 8 << 20;

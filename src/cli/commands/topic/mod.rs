@@ -2,6 +2,10 @@
 
 mod show;
 
+use chronik_client::admin::{Admin, ConfigEntry, NewTopic};
+use chronik_client::{CallError, ErrorCode, bootstrap};
+use chronik_model::configs::check_topic_config;
+use chronik_model::{TopicId, closest_match, defaults};
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
@@ -9,10 +13,6 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::client::admin::{Admin, ConfigEntry, NewTopic};
-use crate::client::{CallError, ErrorCode, bootstrap};
-use crate::model::configs::check_topic_config;
-use crate::model::{TopicId, closest_match, defaults};
 
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 

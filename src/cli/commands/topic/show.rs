@@ -1,16 +1,18 @@
 //! `topic list` and `topic describe`.
 
+use std::collections::BTreeMap;
+
+use chronik_client::CallError;
+use chronik_client::admin::{
+    Admin, ClusterView, ConfigEntry, ConfigSource, OffsetSpec, PartitionView, TopicView,
+};
+use chronik_model::NodeId;
+use serde_json::{Value, json};
+
 use super::{List, TIMEOUT, TopicArg, any};
 use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Table;
-use crate::client::CallError;
-use crate::client::admin::{
-    Admin, ClusterView, ConfigEntry, ConfigSource, OffsetSpec, PartitionView, TopicView,
-};
-use crate::model::NodeId;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 /// Lists all topics. Fails if no broker answers.
 pub(super) async fn list(printer: &Printer, args: &List) -> CommandResult {

@@ -1,9 +1,10 @@
 //! The commands that the dashboard's keys run, and the equivalent command lines.
 
+use chronik_model::NodeId;
+use chronik_scenarios::runner::Scenario;
+use chronik_supervisor::NodeAction;
+
 use crate::cli::output::advice::command;
-use crate::model::NodeId;
-use crate::scenarios::runner::Scenario;
-use crate::supervisor::NodeAction;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DashboardCommand {
@@ -44,8 +45,9 @@ impl DashboardCommand {
 
 #[cfg(test)]
 mod tests {
+    use chronik_scenarios::catalog;
+
     use super::*;
-    use crate::scenarios::catalog;
 
     #[test]
     fn a_dashboard_action_shows_its_equivalent_cli_command() {

@@ -10,15 +10,16 @@ pub mod model;
 mod shell;
 mod view;
 
+use chronik_supervisor::{ControlError, ControlErrorCode, StopOutcome, SupervisorProcess};
+use model::QuitChoice;
+use shell::{ExitReason, OwnedCluster};
+use view::Theme;
+
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::launch;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, termination_signals};
 use crate::cli::output::printer::{Format, Printer};
-use crate::supervisor::{ControlError, ControlErrorCode, StopOutcome, SupervisorProcess};
-use model::QuitChoice;
-use shell::{ExitReason, OwnedCluster};
-use view::Theme;
 
 #[derive(Debug, clap::Args)]
 #[command(

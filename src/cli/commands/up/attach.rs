@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
+use chronik_project::Project;
+use chronik_supervisor::{
+    AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
+    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, check_option_conflicts,
+    load_spec, stuck_groups,
+};
 use tokio::time::{Instant, sleep};
 
 use super::{Args, LOOK_AGAIN};
 use crate::cli::context::cluster::user_dirs;
 use crate::cli::context::launch::ReadyCluster;
-use crate::cli::context::project::Project;
-use crate::cli::output::advice::command;
+use crate::cli::output::advice::{command, with_advice};
 use crate::cli::output::outcome::{CommandResult, Failure};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::tables;
-use crate::supervisor::{
-    AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, check_option_conflicts,
-    load_spec, stuck_groups,
-};
 
 /// One of our own nodes that runs and is not ready after this time waits for the end of a network fault.
 /// Without `--timeout`, `up` then gives up.
@@ -33,7 +33,7 @@ pub async fn attach(
     let deadline = Instant::now() + request.timeout;
     let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
     check_option_conflicts(&user_dirs(), request)
-        .map_err(|error| error.with_advice(&request.cluster))?;
+        .map_err(|error| with_advice(&error, &request.cluster))?;
     if load_spec(&user_dirs(), &request.cluster).is_ok_and(|spec| !request.features.are_in(&spec)) {
         return Err(Failure::usage(
             "the Schema Registry, SASL and TLS cannot be changed while the cluster runs",

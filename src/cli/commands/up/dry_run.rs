@@ -1,17 +1,18 @@
 //! `up --dry-run`: shows what would be started.
 
+use chronik_supervisor::{ClusterDir, DryRun, LaunchRequest, LinkMode, dry_run};
 use serde_json::json;
 
 use crate::cli::context::cluster::user_dirs;
+use crate::cli::output::advice::with_advice;
 use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::render::tables;
-use crate::supervisor::{ClusterDir, DryRun, LaunchRequest, LinkMode, dry_run};
 
 /// Describes the cluster that `up` would start, without starting it. Fails if `request` conflicts with the saved
 /// configuration of an existing cluster of that name, or a port is taken.
 pub fn plan(request: &LaunchRequest) -> CommandResult {
     let plan =
-        dry_run(&user_dirs(), request).map_err(|error| error.with_advice(&request.cluster))?;
+        dry_run(&user_dirs(), request).map_err(|error| with_advice(&error, &request.cluster))?;
     let data = json!({
         "cluster": request.cluster,
         "stored": plan.stored,

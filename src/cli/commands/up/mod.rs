@@ -8,6 +8,15 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
+use attach::attach;
+use chronik_model::parse_duration;
+use chronik_ports::{PlanPolicy, SearchPortUse};
+use chronik_project::{Project, refuse_other_project};
+use chronik_supervisor::{
+    AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
+    LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, find, load_spec,
+    remove_abandoned, supervise,
+};
 use clap::builder::FalseyValueParser;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
@@ -18,20 +27,12 @@ use crate::cli::context::client_options::ClientArgs;
 use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::launch::{ReadyCluster, detach, ready_line, start, start_with_project};
-use crate::cli::context::project::{Project, refuse_other_project};
 use crate::cli::context::runtime::block_on;
+use crate::cli::output::advice::with_advice;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::StartProgress;
 use crate::cli::output::{environment, render};
-use crate::model::parse_duration;
-use crate::ports::{PlanPolicy, SearchPortUse};
-use crate::supervisor::{
-    AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
-    LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, find, load_spec,
-    remove_abandoned, supervise,
-};
-use attach::attach;
 
 /// Polling interval while a stopping cluster still holds its lock.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
@@ -109,7 +110,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let project = Arc::new(args.options.load_project()?);
     let request = args.request(printer, &project)?;
     if let Some(path) = &project.path {
-        refuse_other_project(&request.cluster, path)?;
+        refuse_other_project(&user_dirs(), &request.cluster, path)?;
     }
     let cluster = args.cluster.named_cluster()?;
     if args.dry_run {
@@ -293,7 +294,7 @@ fn foreground(
         Ok(SupervisorExit::Killed) => Ok(Outcome::already_printed().with_exit(Exit::Interrupted)),
         Ok(SupervisorExit::Failed(error)) => Err(error.into()),
         Err(StartError::Running(..)) => block_on(attach(printer, args, request, project)),
-        Err(error) => Err(error.with_advice(&request.cluster).into()),
+        Err(error) => Err(with_advice(&error, &request.cluster).into()),
     }
 }
 
@@ -381,9 +382,10 @@ async fn detached(
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::ClusterId;
+    use chronik_supervisor::ClusterState;
+
     use super::*;
-    use crate::model::ClusterId;
-    use crate::supervisor::ClusterState;
 
     #[test]
     fn the_summary_line_that_the_up_command_prints_has_a_stable_format() {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_supervisor::escape;
 use console::{measure_text_width, truncate_str};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 use super::table::GAP;
 use super::tables::or_dash;
 use super::{Style, Table, clock, document, format_count, to_raw_json};
-use crate::supervisor::escape;
 
 /// Marks the start of a search match in a node's response. It is a private-use character, because
 /// normal text does not contain any.

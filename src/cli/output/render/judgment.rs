@@ -2,13 +2,14 @@
 //!
 //! A history file can come from anybody, so control characters in its texts are escaped.
 
-use super::{Style, Table};
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::{
+use chronik_scenarios::Invariant;
+use chronik_scenarios::checker::{
     CheckReport, Counts, InvariantReport, InvariantResult, Verdict, Violation,
 };
-use crate::scenarios::history::Header;
-use crate::supervisor::escape;
+use chronik_scenarios::history::Header;
+use chronik_supervisor::escape;
+
+use super::{Style, Table};
 
 /// Number of violations per invariant that are shown with their evidence. The JSON output has the
 /// evidence of all listed violations.

@@ -14,12 +14,11 @@ pub mod usage;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+pub use style::{ColorChoice, Style, Tone};
+pub use table::Table;
 
 use super::outcome::{CommandResult, Failure, Outcome};
 use super::printer::{Format, Printer};
-
-pub use style::{ColorChoice, Style, Tone};
-pub use table::Table;
 
 const SCHEMA_VERSION: u32 = 1;
 
@@ -142,9 +141,10 @@ fn text_of(failure: &Failure, style: Style) -> String {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::closest_match;
+
     use super::super::outcome::Exit;
     use super::*;
-    use crate::model::closest_match;
 
     fn failure() -> Failure {
         Failure::new(

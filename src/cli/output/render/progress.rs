@@ -10,12 +10,12 @@ use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use chronik_model::NodeId;
+use chronik_supervisor::{ClusterEvent, escape, last_line};
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 
 use super::{Style, format_count};
 use crate::cli::output::printer::{Printer, Verbosity};
-use crate::model::NodeId;
-use crate::supervisor::{ClusterEvent, escape, last_line};
 
 /// Redraw interval of the live lines.
 const FRAME: Duration = Duration::from_millis(100);
@@ -282,10 +282,11 @@ pub fn spinner() -> ProgressBar {
 
 #[cfg(test)]
 mod tests {
+    use chronik_supervisor::{ControlError, ControlErrorCode, ProcessExit, StartPhase};
+
     use super::*;
     use crate::cli::commands::ui::model::fixture::cluster;
     use crate::cli::output::printer::Format;
-    use crate::supervisor::{ControlError, ControlErrorCode, ProcessExit, StartPhase};
 
     fn progress() -> StartProgress {
         StartProgress::new(&Printer {

@@ -2,8 +2,9 @@
 //! for failure, magenta for headers, bold for metrics. Words and symbols say the same as the
 //! colors.
 
+use chronik_scenarios::report::{Line, Report, SpanStyle, summary, title};
+
 use super::Style;
-use crate::scenarios::report::{Line, Report, SpanStyle, summary, title};
 
 /// Formats the summary of all scenario runs for the terminal.
 pub fn text(report: &Report, style: Style) -> String {
@@ -33,23 +34,31 @@ fn paint(line: &Line, style: Style) -> String {
 
 #[cfg(test)]
 mod tests {
+    use chronik_scenarios::report::Span;
+
     use super::*;
-    use crate::scenarios::report::samples;
 
     #[test]
-    fn the_plain_summary_matches_its_snapshot() {
-        let text = text(&samples::one_of_each(), Style::plain());
-        assert!(!text.contains('\u{1b}'), "no control codes");
-        insta::assert_snapshot!(text);
-    }
-
-    #[test]
-    fn the_colored_summary_matches_its_snapshot() {
-        let text = text(&samples::one_of_each(), Style::colored());
-        let visible = text.replace('\u{1b}', "␛");
-        insta::assert_snapshot!(visible);
-        let plain = super::text(&samples::one_of_each(), Style::plain());
-        assert_eq!(console::strip_ansi_codes(&text), plain);
+    fn each_style_has_its_color_and_the_same_text_without_colors() {
+        for (style, code) in [
+            (SpanStyle::Header, "35m\u{1b}[1"),
+            (SpanStyle::Info, "34"),
+            (SpanStyle::Good, "32"),
+            (SpanStyle::Doubt, "33"),
+            (SpanStyle::Bad, "31m\u{1b}[1"),
+            (SpanStyle::Metric, "1"),
+            (SpanStyle::Aside, "2"),
+        ] {
+            let line = Line(vec![Span {
+                style,
+                text: "text".into(),
+            }]);
+            assert_eq!(
+                paint(&line, Style::colored()),
+                format!("\u{1b}[{code}mtext\u{1b}[0m")
+            );
+            assert_eq!(paint(&line, Style::plain()), "text");
+        }
     }
 
     #[test]

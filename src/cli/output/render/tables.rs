@@ -1,13 +1,13 @@
 //! Formats statuses and port plans as tables. Each state is shown as a symbol and a word.
 
+use chronik_model::{NodeId, PortPlan, ReplicaRole};
+use chronik_supervisor::{
+    ActiveFault, ClusterState, ClusterStatus, Fault, NodeState, NodeView, escape,
+};
 use serde_json::{Value, json};
 
 use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
-use crate::model::{NodeId, PortPlan, ReplicaRole};
-use crate::supervisor::{
-    ActiveFault, ClusterState, ClusterStatus, Fault, NodeState, NodeView, escape,
-};
 
 /// Describes a cluster: a headline, its nodes, and its faults and problems.
 pub fn status(status: &ClusterStatus, style: Style) -> String {

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
-
 use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
 use serde::Serialize;
 
 use super::ClusterAdmin;
-use crate::client::admin::groups::{GroupMember, GroupMembers};
-use crate::client::admin::{OffsetSpec, group_id};
-use crate::client::group::{MemberKind, Membership, offsets};
-use crate::client::{CallError, ErrorCode};
+use crate::admin::groups::{GroupMember, GroupMembers};
+use crate::admin::{OffsetSpec, group_id};
+use crate::group::{MemberKind, Membership, offsets};
+use crate::{CallError, ErrorCode};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupDescription {

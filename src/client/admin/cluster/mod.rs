@@ -7,22 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use chronik_model::{NodeId, NodePorts};
+use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::try_join_all;
+pub use groups::GroupDescription;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, ListTransactionsRequest};
+pub use records::OffsetRanges;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::configs::BROKER;
 use super::{Admin, ClusterView, CoordinatorOf, NewTopic, TopicView, topic_name};
-use crate::client::bootstrap::{self, BootstrapError};
-use crate::client::registry::SCHEMAS_TOPIC;
-use crate::client::transactions::init_request;
-use crate::client::{CallError, ClientError, ErrorCode};
-use crate::model::{NodeId, NodePorts};
-
-pub use groups::GroupDescription;
-pub use records::OffsetRanges;
+use crate::bootstrap::{self, BootstrapError};
+use crate::transactions::init_request;
+use crate::{CallError, ClientError, ErrorCode};
 
 /// Long enough to create a thousand partitions.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronik_protocol::records::Record;
 use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 
 use super::{CALL_TIMEOUT, ClusterAdmin};
-use crate::client::admin::{OffsetSpec, topic_name};
-use crate::client::consumer::{FetchedPartition, Position, fetch};
-use crate::client::producer::{Acks, produce_request};
-use crate::client::{CallError, ErrorCode};
-use crate::protocol::records::Record;
+use crate::admin::{OffsetSpec, topic_name};
+use crate::consumer::{FetchedPartition, Position, fetch};
+use crate::producer::{Acks, produce_request};
+use crate::{CallError, ErrorCode};
 
 /// Offsets by partition.
 pub type OffsetRanges = BTreeMap<u32, Range<i64>>;

@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_model::NodeId;
+use chronik_protocol::assign::{self, MemberAssignment, Subscriptions};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
@@ -20,12 +22,10 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::offsets;
-use crate::client::admin::{Admin, ClusterView, CoordinatorOf, group_id};
-use crate::client::api::Api;
-use crate::client::connection::Connection;
-use crate::client::error::{CallError, ClientError, ErrorCode};
-use crate::model::NodeId;
-use crate::protocol::assign::{self, MemberAssignment, Subscriptions};
+use crate::admin::{Admin, ClusterView, CoordinatorOf, group_id};
+use crate::api::Api;
+use crate::connection::Connection;
+use crate::error::{CallError, ClientError, ErrorCode};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Membership {
@@ -391,7 +391,7 @@ impl Member {
 }
 
 fn partitions_of(view: &ClusterView) -> BTreeMap<String, u32> {
-    let count = |topic: &crate::client::admin::TopicView| topic.partitions.len() as u32;
+    let count = |topic: &crate::admin::TopicView| topic.partitions.len() as u32;
     view.topics
         .iter()
         .map(|topic| (topic.name.clone(), count(topic)))

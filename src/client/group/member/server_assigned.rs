@@ -7,7 +7,7 @@ use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use uuid::Uuid;
 
 use super::{Member, MemberKind, MembershipError, REBALANCE, millis, text};
-use crate::client::admin::{group_id, topic_name};
+use crate::admin::{group_id, topic_name};
 
 type PartitionsByTopic = BTreeMap<Uuid, Vec<i32>>;
 

@@ -11,9 +11,10 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use chronik_model::NodeId;
+
 use super::batch::{NewRecord, OpenBatch, SealedBatch};
-use crate::client::admin::ProducerIdentity;
-use crate::model::NodeId;
+use crate::admin::ProducerIdentity;
 
 /// Maximum number of requests of one partition in flight.
 pub const MAX_FLYING: usize = 5;

@@ -1,9 +1,9 @@
 //! The order of one partition's batches, without a broker.
 
+use chronik_protocol::records::BatchHeader;
 use proptest::prelude::*;
 
 use super::*;
-use crate::protocol::records::BatchHeader;
 
 const LEADER: Leader = Leader {
     node: NodeId(1),

@@ -14,6 +14,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use chronik_client::tls::Stream;
+use chronik_model::defaults;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::io::{ReadHalf, WriteHalf};
@@ -25,8 +27,6 @@ use super::append_order::AppendOrder;
 use super::frame_buffer::{FrameBuffer, FrameTooLarge};
 use super::limits::{Limits, MemoryBudget, MemoryPermit};
 use super::response_queue::{EncodedResponse, ResponseQueue};
-use crate::client::tls::Stream;
-use crate::model::defaults;
 
 /// Whether a request may run concurrently with other requests of its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

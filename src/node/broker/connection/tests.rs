@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chronik_model::Settings;
 use futures::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -13,7 +14,6 @@ use tokio::task::JoinSet;
 use super::super::server;
 use super::super::stats::BrokerStats;
 use super::*;
-use crate::model::Settings;
 
 /// The first byte of a request selects what the service does.
 const ECHO: u8 = b'e';
@@ -283,7 +283,7 @@ async fn a_broker_connection_transfers_a_3_mib_request_and_response_intact() {
 #[tokio::test]
 async fn the_broker_closes_a_connection_that_sends_http_tls_or_an_invalid_frame() {
     let bench = bench(default_limits()).await;
-    let too_large = (crate::model::defaults::MAX_FRAME_BYTES as u32 + 1).to_be_bytes();
+    let too_large = (chronik_model::defaults::MAX_FRAME_BYTES as u32 + 1).to_be_bytes();
     for garbage in [
         too_large.as_slice(),
         &[&(1_u32 << 20).to_be_bytes()[..], &[GARBAGE; 4]].concat(),

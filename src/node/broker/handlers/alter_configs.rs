@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::{NodeId, TopicId, configs};
+use chronik_protocol::topic::{SCHEMAS_TOPIC, check_name};
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_configs_request::AlterableConfig;
@@ -15,11 +17,8 @@ use super::checks::{duplicates, find_topic};
 use super::describe_configs::{BROKER, GROUP, TOPIC, check_group, find_broker};
 use super::view::ClusterView;
 use super::{HandlerContext, text};
-use crate::client::registry::SCHEMAS_TOPIC;
-use crate::model::{NodeId, TopicId, configs};
-use crate::node::cluster::ApiError;
-use crate::node::metadata::{Command, ConfigChange};
-use crate::protocol::topic::check_name;
+use crate::cluster::ApiError;
+use crate::metadata::{Command, ConfigChange};
 
 /// The change of one resource, in a request of either API.
 pub struct ResourceChange<'a> {

@@ -2,6 +2,7 @@
 //!
 //! The response is sent when the target is stored. ListPartitionReassignments shows the progress.
 
+use chronik_model::NodeSpec;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -17,9 +18,8 @@ use tokio::time::Instant;
 
 use super::checks::{check_replicas, find_topic};
 use super::{HandlerContext, bounded_timeout, text};
-use crate::model::NodeSpec;
-use crate::node::cluster::{ApiError, NewReplicas};
-use crate::node::metadata::MetadataImage;
+use crate::cluster::{ApiError, NewReplicas};
+use crate::metadata::MetadataImage;
 
 /// The first version in which a client can forbid changes of the replication factor.
 const FACTOR_CHECK: i16 = 1;

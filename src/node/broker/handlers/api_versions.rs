@@ -1,13 +1,12 @@
 //! ApiVersions (18): the supported APIs and their versions (KIP-35, KIP-511).
 
+use chronik_protocol::api::{SUPPORTED_APIS, SupportedApi};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
-
-use crate::protocol::api::{SUPPORTED_APIS, SupportedApi};
 
 /// The first version in which clients send their software name, and get the features.
 const NAMED_SINCE: i16 = 3;

@@ -4,18 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use chronik_model::Bug;
+use chronik_protocol::records::{self, BatchHeader};
 use kafka_protocol::ResponseError;
 
-use crate::model::Bug;
-use crate::node::cluster::Cluster;
-use crate::node::partition::{Appended, Isolation, Partition, ServingRole};
-use crate::node::planted_bugs::records::{
+use crate::cluster::Cluster;
+use crate::partition::{Appended, Isolation, Partition, ServingRole};
+use crate::planted_bugs::records::{
     should_corrupt, with_wrong_value, without_last_record, without_producer,
 };
-use crate::node::planted_bugs::{
+use crate::planted_bugs::{
     FIRST_UNKNOWN_ID, TriggerCounter, is_newly_elected, is_restarted, planted,
 };
-use crate::protocol::records::{self, BatchHeader};
 
 /// Returns the partition to append to and the batch to append. Both are as requested, unless the planted bug
 /// `last-record-dropped`, `value-corrupted` or `wrong-partition` changes them.

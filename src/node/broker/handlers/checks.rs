@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_model::{NodeId, NodeSpec};
+use chronik_protocol::topic::check_name;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
 
-use crate::model::{NodeId, NodeSpec};
-use crate::node::cluster::ApiError;
-use crate::node::metadata::{MetadataImage, TopicImage};
-use crate::node::partition::ServingRole;
-use crate::protocol::topic::check_name;
+use crate::cluster::ApiError;
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::partition::ServingRole;
 
 /// Whether a Fetch request comes from a consumer, whose replica id is negative. Nodes of this
 /// cluster send no Fetch requests: Raft replicates the records.

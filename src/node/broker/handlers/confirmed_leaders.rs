@@ -7,8 +7,8 @@ use futures::future::join_all;
 use kafka_protocol::ResponseError;
 
 use super::checks::check_leader;
-use crate::node::cluster::Cluster;
-use crate::node::partition::Partition;
+use crate::cluster::Cluster;
+use crate::partition::Partition;
 
 /// A topic's name and the index of a partition.
 type PartitionName<'a> = (&'a str, i32);

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use chronik_model::{NodeId, NodeSpec};
+use chronik_protocol::topic::SCHEMAS_TOPIC;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
@@ -14,10 +16,8 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use super::checks::{check_replicas, duplicates, find_topic};
 use super::{HandlerContext, bounded_timeout, text};
-use crate::client::registry::SCHEMAS_TOPIC;
-use crate::model::{NodeId, NodeSpec};
-use crate::node::cluster::{ApiError, CreateMode, NewPartitions, too_many_partitions};
-use crate::node::metadata::{MetadataImage, TopicImage};
+use crate::cluster::{ApiError, CreateMode, NewPartitions, too_many_partitions};
+use crate::metadata::{MetadataImage, TopicImage};
 
 /// Responds to CreatePartitions (KIP-195): raises the partition count of each requested topic. A topic that cannot be
 /// changed gets its own error code in the response.

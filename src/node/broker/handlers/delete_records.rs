@@ -1,5 +1,7 @@
 //! DeleteRecords (21): deletes the records of partitions up to an offset (KIP-107).
 
+use chronik_model::configs::TopicConfigs;
+use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
@@ -10,9 +12,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use super::checks::check_leader;
 use super::{HandlerContext, bounded_timeout};
-use crate::client::registry::SCHEMAS_TOPIC;
-use crate::model::configs::TopicConfigs;
-use crate::node::metadata::TopicImage;
+use crate::metadata::TopicImage;
 
 /// The log start in responses with an error.
 const NO_OFFSET: i64 = -1;
@@ -74,7 +74,7 @@ fn result(index: i32, answer: Answer) -> DeleteRecordsPartitionResult {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::NodeId;
+    use chronik_model::NodeId;
     use kafka_protocol::messages::{ApiKey, TopicName};
 
     use super::super::fixture::{Fixture, encodes_at_all_versions};

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use chronik_model::TopicId;
+use chronik_protocol::topic::SCHEMAS_TOPIC;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -11,10 +13,8 @@ use uuid::Uuid;
 
 use super::checks::duplicates;
 use super::{HandlerContext, bounded_timeout, text};
-use crate::client::registry::SCHEMAS_TOPIC;
-use crate::model::TopicId;
-use crate::node::cluster::ApiError;
-use crate::node::metadata::{MetadataImage, TopicImage};
+use crate::cluster::ApiError;
+use crate::metadata::{MetadataImage, TopicImage};
 
 /// The first version that identifies topics by id.
 const IDS: i16 = 6;

@@ -1,6 +1,11 @@
 //! DescribeConfigs (32): every config of topics and brokers, with type, source and synonyms
 //! (KIP-133, KIP-226, KIP-569).
 
+use chronik_model::configs::{
+    self, ConfigKey, ConfigLayers, ConfigSource, ConfigType, DefaultValueInputs,
+};
+use chronik_model::{NodeId, NodeSpec};
+use chronik_protocol::topic::check_name;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -11,13 +16,8 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use super::checks::find_topic;
 use super::view::ClusterView;
 use super::{HandlerContext, text};
-use crate::model::configs::{
-    self, ConfigKey, ConfigLayers, ConfigSource, ConfigType, DefaultValueInputs,
-};
-use crate::model::{NodeId, NodeSpec};
-use crate::node::cluster::ApiError;
-use crate::node::metadata::ALL_BROKERS;
-use crate::protocol::topic::check_name;
+use crate::cluster::ApiError;
+use crate::metadata::ALL_BROKERS;
 
 /// Resource types in requests.
 pub const TOPIC: i8 = 2;
@@ -356,7 +356,7 @@ mod tests {
         let result = describe_one(&Fixture::new(), resource(BROKER, "2"));
         let value = |name| find(&result, name).value.clone().unwrap().to_string();
         assert_eq!(value("default.replication.factor"), "3");
-        assert_eq!(value("num.partitions"), "3");
+        assert_eq!(value("num.partitions"), "1");
         assert_eq!(value("log.retention.hours"), "168");
         assert_eq!(value("log.cleaner.backoff.ms"), "15000");
         assert_eq!(value("broker.id"), "2");

@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_producers_response::{
 use kafka_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
 
 use super::HandlerContext;
-use crate::node::partition;
+use crate::partition;
 
 /// Responds to DescribeProducers (KIP-664) with the active producers of each requested partition. A partition without a
 /// replica on this node gets an error code.

@@ -1,6 +1,7 @@
 //! DescribeQuorum (55): leader, term and voters of the metadata group, as the partition
 //! `__cluster_metadata`-0 (KIP-595). Offsets are indexes in the Raft log.
 
+use chronik_model::NodeId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -9,8 +10,7 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, To
 
 use super::view::{ClusterView, broker_id};
 use super::{HandlerContext, text};
-use crate::model::NodeId;
-use crate::node::cluster::{QuorumState, VoterState};
+use crate::cluster::{QuorumState, VoterState};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The first version with the addresses of the voters.
@@ -105,8 +105,7 @@ fn address(view: &ClusterView<'_>, node: NodeId) -> Option<Node> {
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::describe_quorum_request;
-    use kafka_protocol::messages::{ApiKey, ResponseKind};
+    use kafka_protocol::messages::{ApiKey, ResponseKind, describe_quorum_request};
 
     use super::super::fixture::{Fixture, encodes_at_all_versions};
     use super::*;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_protocol::topic::check_name;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -14,8 +15,7 @@ use kafka_protocol::messages::{
 use super::checks::topic_operations;
 use super::view::{ClusterView, broker_id};
 use super::{HandlerContext, text};
-use crate::node::metadata::TopicImage;
-use crate::protocol::topic::check_name;
+use crate::metadata::TopicImage;
 
 /// Maximum number of partitions in a response: the default of Kafka's
 /// `max.request.partition.size.limit`.

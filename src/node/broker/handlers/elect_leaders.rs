@@ -5,15 +5,15 @@
 
 use std::time::{Duration, Instant};
 
+use chronik_model::{GroupId, NodeId};
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
 use super::{HandlerContext, bounded_timeout, text};
-use crate::model::{GroupId, NodeId};
-use crate::node::cluster::{ApiError, Cluster};
-use crate::node::metadata::MetadataImage;
+use crate::cluster::{ApiError, Cluster};
+use crate::metadata::MetadataImage;
 
 /// Election types in requests.
 const PREFERRED: i8 = 0;

@@ -3,9 +3,9 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
-use crate::node::consumer_groups::GroupCoordinators;
-use crate::node::coordinator::find::{BATCHED, error_entry, response};
-use crate::node::transactions::TransactionCoordinators;
+use crate::consumer_groups::GroupCoordinators;
+use crate::coordinator::find::{BATCHED, error_entry, response};
+use crate::transactions::TransactionCoordinators;
 
 /// The key types of a FindCoordinator request.
 const GROUP: i8 = 0;

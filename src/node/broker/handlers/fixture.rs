@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_model::{ClusterId, GroupId, NodeId, NodePorts, NodeSpec, Peer, Settings, TopicId};
+use chronik_protocol::api::supported_api;
+use chronik_protocol::frame::{RequestHead, decode_response, encode_response};
 use kafka_protocol::messages::{ApiKey, ResponseKind};
 
 use super::view::ClusterView;
-use crate::model::{ClusterId, GroupId, NodeId, NodePorts, NodeSpec, Peer, Settings, TopicId};
-use crate::node::cluster::Leadership;
-use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
-use crate::protocol::api::supported_api;
-use crate::protocol::frame::{RequestHead, decode_response, encode_response};
+use crate::cluster::Leadership;
+use crate::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
 
 /// Three live nodes with the default ports; node 2 leads the metadata group.
 pub struct Fixture {
@@ -110,7 +110,7 @@ pub fn spec(settings: Settings) -> NodeSpec {
         cluster_name: "test".to_owned(),
         cluster_id: ClusterId::random(),
         secret: "00".repeat(32),
-        security: crate::model::security::Security::default(),
+        security: chronik_model::security::Security::default(),
         node: NodeId(1),
         parent_pid: None,
         advertised_port: None,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::configs;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -11,9 +12,8 @@ use super::alter_configs::{
     AlterRequest, ResourceChange, alter, check_names, checked_value, required_value,
 };
 use super::{HandlerContext, text};
-use crate::model::configs;
-use crate::node::cluster::ApiError;
-use crate::node::metadata::{ConfigChange, ConfigOperation, ListChange};
+use crate::cluster::ApiError;
+use crate::metadata::{ConfigChange, ConfigOperation, ListChange};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;

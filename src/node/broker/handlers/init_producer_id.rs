@@ -5,8 +5,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::HandlerContext;
-use crate::node::planted_bugs;
-use crate::node::transactions::Producer;
+use crate::planted_bugs;
+use crate::transactions::Producer;
 
 /// Responds to InitProducerId (KIP-98). A new producer gets an unused producer id. A producer with a known
 /// transactional id gets its existing producer id with the next epoch. A failure becomes the response's error code.

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::HandlerContext;
 use super::confirmed_leaders::ConfirmedLeaders;
-use crate::node::partition::{Isolation, Partition, TimestampHit};
+use crate::partition::{Isolation, Partition, TimestampHit};
 
 /// The first version with leader epochs.
 const EPOCHS: i16 = 4;

@@ -2,6 +2,7 @@
 //!
 //! Like Apache Kafka, reports no error for topics and partitions that do not exist.
 
+use chronik_model::NodeId;
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -10,8 +11,7 @@ use kafka_protocol::messages::{
 };
 
 use super::{HandlerContext, text};
-use crate::model::NodeId;
-use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 
 /// Handles ListPartitionReassignments (KIP-455): lists the replica moves in progress. If this node cannot reach a
 /// majority, it responds from its local metadata, which may be stale.
@@ -74,7 +74,7 @@ mod tests {
 
     use super::super::fixture::{Fixture, encodes_at_all_versions};
     use super::*;
-    use crate::node::metadata::Assignment;
+    use crate::metadata::Assignment;
 
     /// Partition 1 of topic "a" moves from nodes 1 and 2 to nodes 3 and 2.
     fn moving() -> Fixture {

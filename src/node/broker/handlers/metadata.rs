@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::{GroupId, TopicId, defaults};
+use chronik_protocol::topic::check_name;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -17,11 +19,9 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use super::checks::{check_new_name, cluster_operations, topic_operations};
 use super::view::{ClusterView, broker_id};
 use super::{HandlerContext, text};
-use crate::model::{GroupId, TopicId, defaults};
-use crate::node::cluster::{ApiError, CreateMode, NewTopic};
-use crate::node::metadata::{MetadataImage, PartitionImage, TopicImage};
-use crate::node::planted_bugs;
-use crate::protocol::topic::check_name;
+use crate::cluster::{ApiError, CreateMode, NewTopic};
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::planted_bugs;
 
 /// The last version in which an empty list requests all topics. Later versions use null.
 const EMPTY_MEANS_ALL: i16 = 0;

@@ -49,8 +49,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::limits::MemoryBudget;
 use super::stats::BrokerStats;
-use crate::node::cluster::Cluster;
-use crate::node::transactions::TransactionCoordinators;
+use crate::cluster::Cluster;
+use crate::transactions::TransactionCoordinators;
 
 /// State that the handlers share.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::security::Mechanism;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -15,10 +16,9 @@ use kafka_protocol::messages::{
 
 use super::checks::duplicates;
 use super::text;
-use crate::model::security::Mechanism;
-use crate::node::cluster::{ApiError, Cluster};
-use crate::node::metadata::Command;
-use crate::node::metadata::scram::ScramCredential;
+use crate::cluster::{ApiError, Cluster};
+use crate::metadata::Command;
+use crate::metadata::scram::ScramCredential;
 
 /// With their numbers in the protocol.
 const MECHANISMS: [(i8, Mechanism); 2] = [(1, Mechanism::ScramSha256), (2, Mechanism::ScramSha512)];

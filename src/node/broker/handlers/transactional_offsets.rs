@@ -10,8 +10,8 @@ use kafka_protocol::messages::{
 };
 
 use super::text;
-use crate::node::consumer_groups::GroupCoordinators;
-use crate::node::transactions::{PartitionCheck, Producer, TransactionCoordinators};
+use crate::consumer_groups::GroupCoordinators;
+use crate::transactions::{PartitionCheck, Producer, TransactionCoordinators};
 
 /// The first version of TxnOffsetCommit that adds the group's partition to the transaction itself
 /// (KIP-890).

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use chronik_model::{GroupId, NodeId, NodeSpec};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::model::{GroupId, NodeId, NodeSpec};
-use crate::node::cluster::{Cluster, Leadership};
-use crate::node::metadata::{MetadataImage, TopicImage};
+use crate::cluster::{Cluster, Leadership};
+use crate::metadata::{MetadataImage, TopicImage};
 
 /// The advertised address, whichever loopback address the client has used.
 const HOST: &str = "127.0.0.1";

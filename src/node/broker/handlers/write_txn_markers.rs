@@ -10,9 +10,9 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use crate::node::cluster::Cluster;
-use crate::node::partition::Marker;
-use crate::node::transactions::requested_marker;
+use crate::cluster::Cluster;
+use crate::partition::Marker;
+use crate::transactions::requested_marker;
 
 /// Coordinators repeat a marker that was not written in this time.
 const TIMEOUT: Duration = Duration::from_secs(5);

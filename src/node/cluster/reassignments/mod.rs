@@ -15,18 +15,18 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chronik_model::{Bug, GroupId, MemberId, MetadataOutcome, NodeId};
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
 use super::changes::{leader_timeout_error, unexpected_response};
 use super::placement::extra_voter;
 use super::{ApiError, Cluster};
-use crate::model::{Bug, GroupId, MemberId, MetadataOutcome, NodeId};
-use crate::node::leadership::{next_candidate, transfer_partition_leadership};
-use crate::node::metadata::{Assignment, Command, PartitionImage};
-use crate::node::planted_bugs::planted;
-use crate::node::raft::{Members, MembershipChange, RaftGroup};
-use crate::node::retry::Retry;
+use crate::leadership::{next_candidate, transfer_partition_leadership};
+use crate::metadata::{Assignment, Command, PartitionImage};
+use crate::planted_bugs::planted;
+use crate::raft::{Members, MembershipChange, RaftGroup};
+use crate::retry::Retry;
 
 /// Pause before the next attempt if a step is not possible yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

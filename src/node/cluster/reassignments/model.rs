@@ -3,11 +3,11 @@
 //! The metadata is the product's [`PartitionImage`], and the leader takes the product's [`next_step`]. Only Raft
 //! itself is modeled. A node that is down is one that takes no step, also for the whole of both moves.
 
+use chronik_model::Voters;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::*;
-use crate::model::Voters;
-use crate::node::metadata::{Reassignment, RecordLoss};
+use crate::metadata::{Reassignment, RecordLoss};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const TARGETS: [&[NodeId]; 2] = [&[NodeId(1)], &NODES];
@@ -18,6 +18,13 @@ const NOTHING_LOST: &str = "a leader has every entry that was committed before i
 const MAJORITY_HAS_IT: &str =
     "without a move, a majority of the replicas has every committed entry";
 const RETURNS: &str = "a replica that has returned becomes the leader";
+
+/// Whether each majority of one configuration has a voter in common with each majority of the other.
+fn majorities_intersect(one: &BTreeSet<MemberId>, other: &BTreeSet<MemberId>) -> bool {
+    let shared = one.intersection(other).count();
+    let needed_of_shared = |size: usize| (size / 2 + 1).saturating_sub(size - shared);
+    needed_of_shared(one.len()) + needed_of_shared(other.len()) > shared
+}
 
 /// Each entry repeats the membership that is in effect with it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -185,13 +192,16 @@ impl State {
             // openraft ends a joint membership without waiting for the followers.
             _ if required.is_err() && !members.is_joint => return Some(()),
             Step::Change(MembershipChange::SetVoters(voters)) => {
-                let last = next.configurations.last()?.clone();
                 next.learners = &next.learners - &voters;
-                next.configurations = if next.configurations.contains(&voters) {
-                    vec![voters]
-                } else {
-                    vec![last, voters]
-                };
+                // openraft needs no joint membership if the new majorities intersect those of a current configuration.
+                if next
+                    .configurations
+                    .iter()
+                    .any(|old| majorities_intersect(old, &voters))
+                {
+                    next.configurations.clear();
+                }
+                next.configurations.push(voters);
             }
             Step::TransferLeadership => return Some(()),
             Step::End => {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::node::metadata::{Reassignment, RecordLoss};
+use crate::metadata::{Reassignment, RecordLoss};
 
 fn assignment(replicas: &[u64]) -> Assignment {
     Assignment {

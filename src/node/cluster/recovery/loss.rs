@@ -1,17 +1,16 @@
 //! Stores that a partition goes on without records that may have been committed.
 
-use std::io;
-use std::slice;
 use std::sync::Arc;
+use std::{io, slice};
 
+use chronik_model::{LostRecords, NodeReport};
 use tokio::time::Instant;
 
 use super::{REPORT_TIMEOUT, RETRY_PAUSE, Recoverer};
-use crate::model::{LostRecords, NodeReport};
-use crate::node::metadata::Command;
-use crate::node::now_ms;
-use crate::node::raft::RaftGroup;
-use crate::node::report::report;
+use crate::metadata::Command;
+use crate::now_ms;
+use crate::raft::RaftGroup;
+use crate::report::report;
 
 impl Recoverer {
     /// Stores a loss in the metadata, before the partition gets a leader. Producers and transactions

@@ -21,18 +21,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_model::{BootId, GroupId, NodeId, defaults};
 use futures::future::join_all;
+use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
 use super::requests::ReportReplicas;
-use crate::model::{BootId, GroupId, NodeId, defaults};
-use crate::node::link::PeerTable;
-use crate::node::metadata::MetadataImage;
-use crate::node::raft::{RaftGroup, RecoveryState, ReplicaNodes};
-use crate::node::retry::Retry;
-use crate::node::storage::LogPosition;
-use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
+use crate::link::PeerTable;
+use crate::metadata::MetadataImage;
+use crate::raft::{RaftGroup, RecoveryState, ReplicaNodes};
+use crate::retry::Retry;
+use crate::storage::LogPosition;
 
 /// Timeout of a request for a peer's reports. After a failure, this node asks again in its next
 /// pass over the replicas.

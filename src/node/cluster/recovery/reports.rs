@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::{MemberId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{MemberId, NodeId};
-use crate::node::raft::{RaftGroup, RecoveryState};
-use crate::node::storage::LogPosition;
+use crate::raft::{RaftGroup, RecoveryState};
+use crate::storage::LogPosition;
 
 /// A member's report about its replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,11 +14,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::{check_group, code, text};
-use crate::node::consumer_groups::coordinator::Coordinator;
-use crate::node::consumer_groups::coordinators::CoordinatorLookup;
-use crate::node::consumer_groups::group::{ConsumerGroup, Member};
-use crate::node::consumer_groups::shard::GroupShard;
-use crate::node::coordinator::StateLog;
+use crate::consumer_groups::coordinator::Coordinator;
+use crate::consumer_groups::coordinators::CoordinatorLookup;
+use crate::consumer_groups::group::{ConsumerGroup, Member};
+use crate::consumer_groups::shard::GroupShard;
+use crate::coordinator::StateLog;
 
 /// The first version of DescribeGroups with an error for a group that does not exist.
 const NOT_FOUND_ERROR: i16 = 6;

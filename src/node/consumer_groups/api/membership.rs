@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::Settings;
+use chronik_model::defaults::MAX_GROUP_MEMBERS;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -16,16 +18,14 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::{check_group_with_members, check_member, checked_instance, code, text};
-use crate::model::Settings;
-use crate::model::defaults::MAX_GROUP_MEMBERS;
-use crate::node::consumer_groups::coordinators::CoordinatorLookup;
-use crate::node::consumer_groups::group::{
+use crate::consumer_groups::coordinators::CoordinatorLookup;
+use crate::consumer_groups::group::{
     AssignmentProtocol, CommitIdentity, GroupResponse, JoinAccepted, JoinRefused, JoinRequest,
     JoinedMember, LeavingMember, RequestId, SyncAccepted, SyncRequest,
 };
-use crate::node::consumer_groups::limits;
-use crate::node::coordinator::StateLog;
-use crate::node::metadata::MetadataImage;
+use crate::consumer_groups::limits;
+use crate::coordinator::StateLog;
+use crate::metadata::MetadataImage;
 
 /// The first version of JoinGroup in which the protocol name may be null.
 const NULLABLE_PROTOCOL: i16 = 7;

@@ -19,12 +19,12 @@ use kafka_protocol::messages::{
     RequestKind, ResponseKind, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::StrBytes;
+use membership::JoinContext;
 
 use super::coordinators::{CoordinatorLookup, GroupCoordinators};
 use super::limits;
-use crate::node::partition::Partition;
-use crate::node::planted_bugs;
-use membership::JoinContext;
+use crate::partition::Partition;
+use crate::planted_bugs;
 
 #[derive(Debug, Clone, Copy)]
 enum MetadataState {

@@ -22,15 +22,14 @@ use kafka_protocol::messages::{
 };
 
 use super::{check_group, checked_instance, code, text};
-use crate::node::consumer_groups::coordinator::{DeleteResults, OffsetCommit};
-use crate::node::consumer_groups::coordinators::CoordinatorLookup;
-use crate::node::consumer_groups::group::{CommitIdentity, ConsumerGroup, OffsetChange};
-use crate::node::consumer_groups::limits;
-use crate::node::consumer_groups::records::OffsetValue;
-use crate::node::coordinator::{OpenTransaction, StateLog};
-use crate::node::metadata::{MetadataImage, TopicImage};
-use crate::node::now_ms;
-use crate::node::planted_bugs;
+use crate::consumer_groups::coordinator::{DeleteResults, OffsetCommit};
+use crate::consumer_groups::coordinators::CoordinatorLookup;
+use crate::consumer_groups::group::{CommitIdentity, ConsumerGroup, OffsetChange};
+use crate::consumer_groups::limits;
+use crate::consumer_groups::records::OffsetValue;
+use crate::coordinator::{OpenTransaction, StateLog};
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::{now_ms, planted_bugs};
 
 /// The first version of OffsetCommit with the error `GroupIdNotFound` (KIP-848).
 const GROUP_NOT_FOUND: i16 = 9;

@@ -1,5 +1,6 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848).
 
+use chronik_model::TopicId;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::{
@@ -15,17 +16,16 @@ use uuid::Uuid;
 use super::groups::ALL_OPERATIONS;
 use super::membership::{JoinContext, millis, truncated};
 use super::{check_group, check_group_with_members, text};
-use crate::model::TopicId;
-use crate::node::cluster::ApiError;
-use crate::node::consumer_groups::coordinators::CoordinatorLookup;
-use crate::node::consumer_groups::group::GroupResponse;
-use crate::node::consumer_groups::group::server_assigned::{
+use crate::cluster::ApiError;
+use crate::consumer_groups::coordinators::CoordinatorLookup;
+use crate::consumer_groups::group::GroupResponse;
+use crate::consumer_groups::group::server_assigned::{
     Assignor, GroupContext, Heartbeat, HeartbeatAccepted, JOIN_EPOCH, Partitions,
     STATIC_LEAVE_EPOCH, ServerAssignedGroup, compile_pattern,
 };
-use crate::node::consumer_groups::limits;
-use crate::node::coordinator::StateLog;
-use crate::node::coordinator::limits::WRITE_WAIT;
+use crate::consumer_groups::limits;
+use crate::coordinator::StateLog;
+use crate::coordinator::limits::WRITE_WAIT;
 
 /// The first version in which the client chooses its member id (KIP-1082).
 const CLIENT_CHOOSES_ID: i16 = 1;

@@ -12,9 +12,9 @@ use kafka_protocol::messages::{
 };
 
 use super::offsets::{all_partitions_unknown, checked_changes, commit_code, store};
-use crate::node::consumer_groups::coordinators::CoordinatorLookup;
-use crate::node::coordinator::{OpenTransaction, StateLog};
-use crate::node::metadata::MetadataImage;
+use crate::consumer_groups::coordinators::CoordinatorLookup;
+use crate::coordinator::{OpenTransaction, StateLog};
+use crate::metadata::MetadataImage;
 
 /// The first version with the member's id and generation (KIP-447).
 const MEMBERS: i16 = 3;

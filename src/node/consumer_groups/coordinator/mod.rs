@@ -14,18 +14,18 @@ mod tests;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
+pub use offset_cleanup::DeleteResults;
+pub use requests::OffsetCommit;
 
 use super::group::{
     ConsumerGroup, Effects, EventTime, GroupResponse, GroupWrite, OffsetChange, WriteCompletion,
 };
 use super::records::{GroupValue, Key, OffsetValue};
-use crate::node::coordinator::records::RecordError;
-use crate::node::coordinator::{LoggedRecord, ReplayMode, StateMachine, Timers};
-use crate::node::planted_bugs;
-use crate::protocol::records::TransactionResult;
-pub use offset_cleanup::DeleteResults;
-pub use requests::OffsetCommit;
+use crate::coordinator::records::RecordError;
+use crate::coordinator::{LoggedRecord, ReplayMode, StateMachine, Timers};
+use crate::planted_bugs;
 
 #[derive(Debug, Default)]
 pub struct Coordinator {

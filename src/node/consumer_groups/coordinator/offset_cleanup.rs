@@ -7,13 +7,13 @@ use kafka_protocol::ResponseError;
 
 use super::Coordinator;
 use super::requests::offset_record;
-use crate::node::consumer_groups::group::{
+use crate::consumer_groups::group::{
     ConsumerGroup, Effects, EventTime, GroupWrite, OffsetChange, RequestId, WriteCompletion,
 };
-use crate::node::consumer_groups::limits;
-use crate::node::consumer_groups::records::{OffsetValue, group_key};
-use crate::node::coordinator::records::LogRecord;
-use crate::node::metadata::MetadataImage;
+use crate::consumer_groups::limits;
+use crate::consumer_groups::records::{OffsetValue, group_key};
+use crate::coordinator::records::LogRecord;
+use crate::metadata::MetadataImage;
 
 /// One result per requested offset, or one error for the whole request.
 pub type DeleteResults = Result<Vec<Result<(), ResponseError>>, ResponseError>;

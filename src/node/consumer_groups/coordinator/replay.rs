@@ -1,10 +1,10 @@
 //! Loads groups from the log.
 
 use super::Coordinator;
-use crate::node::consumer_groups::group::{ConsumerGroup, EventTime, OffsetChange};
-use crate::node::consumer_groups::records::GroupValue;
-use crate::node::coordinator::ReplayMode;
-use crate::node::coordinator::records::RecordError;
+use crate::consumer_groups::group::{ConsumerGroup, EventTime, OffsetChange};
+use crate::consumer_groups::records::GroupValue;
+use crate::coordinator::ReplayMode;
+use crate::coordinator::records::RecordError;
 
 impl Coordinator {
     /// Applies a record from `__consumer_offsets` that sets or deletes a committed offset of the consumer group `id`.

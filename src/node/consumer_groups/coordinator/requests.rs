@@ -3,17 +3,17 @@
 use kafka_protocol::ResponseError;
 
 use super::Coordinator;
-use crate::node::consumer_groups::group::server_assigned::{GroupContext, Heartbeat, JOIN_EPOCH};
-use crate::node::consumer_groups::group::{
+use crate::consumer_groups::group::server_assigned::{GroupContext, Heartbeat, JOIN_EPOCH};
+use crate::consumer_groups::group::{
     CommitIdentity, ConsumerGroup, Effects, EventTime, GroupResponse, GroupWrite, JoinRequest,
     LeavingMember, OffsetChange, RequestId, SyncRequest, WriteCompletion,
 };
-use crate::node::consumer_groups::limits;
-use crate::node::consumer_groups::records::{OffsetValue, offset_key};
-use crate::node::coordinator::OpenTransaction;
-use crate::node::coordinator::records::LogRecord;
-use crate::node::metadata::MetadataImage;
-use crate::node::planted_bugs;
+use crate::consumer_groups::limits;
+use crate::consumer_groups::records::{OffsetValue, offset_key};
+use crate::coordinator::OpenTransaction;
+use crate::coordinator::records::LogRecord;
+use crate::metadata::MetadataImage;
+use crate::planted_bugs;
 
 impl Coordinator {
     /// Handles JoinGroup: lets a member join or rejoin the consumer group `group_id`. Responses are queued in

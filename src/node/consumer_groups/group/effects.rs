@@ -8,9 +8,9 @@ use kafka_protocol::ResponseError;
 
 use super::PendingRequest;
 use super::server_assigned::HeartbeatAccepted;
-use crate::node::consumer_groups::records::OffsetValue;
-use crate::node::coordinator::records::LogRecord;
-use crate::node::coordinator::{self, LogWrite, OpenTransaction, RequestId};
+use crate::consumer_groups::records::OffsetValue;
+use crate::coordinator::records::LogRecord;
+use crate::coordinator::{self, LogWrite, OpenTransaction, RequestId};
 
 /// A member in the leader's JoinGroup response.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use super::{
     AssignmentProtocol, ConsumerGroup, Effects, JoinAccepted, JoinedMember, Member, PendingRequest,
     RequestId, State, WriteCompletion,
 };
-use crate::node::consumer_groups::limits;
-use crate::node::planted_bugs;
+use crate::consumer_groups::limits;
+use crate::planted_bugs;
 
 /// The first JoinGroup version in which a dynamic member gets its id before it joins (KIP-394).
 const KNOWN_MEMBER_VERSION: i16 = 4;

@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError;
 
 use super::{CommitIdentity, ConsumerGroup, Effects, EventTime, State};
-use crate::node::planted_bugs;
+use crate::planted_bugs;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeavingMember {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::RequestId;
-use crate::node::consumer_groups::records::MemberValue;
+use crate::consumer_groups::records::MemberValue;
 
 /// An assignment strategy that a member offers, with its metadata for the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_protocol::assign;
 use kafka_protocol::ResponseError;
 
 use super::server_assigned::{
@@ -14,9 +15,8 @@ use super::{
     ConsumerGroup, Effects, GroupResponse, JoinRequest, LogRecord, Member, RequestId, State,
     WriteCompletion,
 };
-use crate::node::consumer_groups::limits;
-use crate::node::metadata::MetadataImage;
-use crate::protocol::assign;
+use crate::consumer_groups::limits;
+use crate::metadata::MetadataImage;
 
 /// The last record that was queued for a server-assigned group.
 #[derive(Debug, Default)]

@@ -32,13 +32,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kafka_protocol::ResponseError;
-
 pub use effects::{
     Effects, GroupResponse, GroupWrite, JoinAccepted, JoinRefused, JoinedMember, OffsetChange,
     SyncAccepted, WriteCompletion,
 };
 pub use join::JoinRequest;
+use kafka_protocol::ResponseError;
 pub use leave::LeavingMember;
 pub use member::{AssignmentProtocol, Member, PendingRequest};
 use migration::LastWrite;
@@ -47,8 +46,8 @@ use server_assigned::ServerAssignedGroup;
 pub use sync::SyncRequest;
 
 use super::records::{GroupValue, group_key};
-use crate::node::coordinator::records::{LogRecord, RecordError};
-pub use crate::node::coordinator::{EventTime, RequestId};
+use crate::coordinator::records::{LogRecord, RecordError};
+pub use crate::coordinator::{EventTime, RequestId};
 
 /// The state of a group, with the data that exists only in that state.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 
 use super::{ConsumerGroup, EventTime, OffsetChange, State};
-use crate::node::consumer_groups::records::{OffsetValue, subscribed_topics};
-use crate::protocol::records::TransactionResult;
+use crate::consumer_groups::records::{OffsetValue, subscribed_topics};
 
 /// The protocol type whose metadata is in Kafka's consumer format.
 const CONSUMER: &str = "consumer";

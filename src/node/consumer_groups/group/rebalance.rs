@@ -10,7 +10,7 @@ use super::{
     ConsumerGroup, Effects, EventTime, InitialDelay, JoinPhase, Member, PendingRequest, State,
     WriteCompletion,
 };
-use crate::node::consumer_groups::limits;
+use crate::consumer_groups::limits;
 
 impl ConsumerGroup {
     /// Starts a rebalance, unless the members are already rejoining or the group is being removed. Waiting SyncGroup

@@ -9,7 +9,7 @@ use super::{
     ConsumerGroup, Effects, GroupResponse, PendingRequest, RequestId, State, SyncAccepted,
     WriteCompletion,
 };
-use crate::node::consumer_groups::limits;
+use crate::consumer_groups::limits;
 
 #[derive(Debug, Clone)]
 pub struct SyncRequest {

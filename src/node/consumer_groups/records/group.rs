@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::node::coordinator::records::{Reader, RecordError, Writer};
+use crate::coordinator::records::{Reader, RecordError, Writer};
 
 /// The version in which group metadata is written: the first one with static members.
 const WRITTEN: i16 = 3;

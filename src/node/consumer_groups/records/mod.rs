@@ -11,10 +11,10 @@ mod offset;
 mod tests;
 
 use bytes::Bytes;
-
-use crate::node::coordinator::records::{Reader, RecordError, Writer};
 pub use group::{GroupValue, MemberValue};
 pub use offset::OffsetValue;
+
+use crate::coordinator::records::{Reader, RecordError, Writer};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Key {

@@ -1,10 +1,10 @@
 //! The value of a committed offset (Kafka's OffsetCommitValue).
 
 use bytes::Bytes;
+use chronik_model::TopicId;
 use uuid::Uuid;
 
-use crate::model::TopicId;
-use crate::node::coordinator::records::{Reader, RecordError, Writer};
+use crate::coordinator::records::{Reader, RecordError, Writer};
 
 /// The version in which offsets are written: the first one with the topic id, as in Kafka 4.1.
 const WRITTEN: i16 = 4;

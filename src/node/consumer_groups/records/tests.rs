@@ -1,11 +1,11 @@
 //! Golden bytes, written by hand from Kafka's message schemas.
 
 use bytes::Bytes;
+use chronik_model::TopicId;
 use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::*;
-use crate::model::TopicId;
 
 #[test]
 fn the_key_of_an_offset_commit_record_is_encoded_with_schema_version_1() {

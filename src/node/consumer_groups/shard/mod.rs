@@ -7,7 +7,7 @@ use kafka_protocol::ResponseError;
 
 use super::coordinator::Coordinator;
 use super::group::{Effects, GroupResponse, RequestId};
-use crate::node::coordinator::{CoordinatorShard, StateLog, limits};
+use crate::coordinator::{CoordinatorShard, StateLog, limits};
 
 /// The coordinator of one partition's groups.
 pub type GroupShard<L> = CoordinatorShard<Coordinator, L>;

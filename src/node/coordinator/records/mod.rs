@@ -3,7 +3,6 @@
 mod wire;
 
 use bytes::Bytes;
-
 pub use wire::{Reader, Writer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use chronik_protocol::records::BatchBuilder;
 use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{StandbyCoordinator, catch_up};
 use super::{ActiveCoordinator, CoordinatorShard, CoordinatorState, StateLog, now};
-use crate::node::coordinator::{LogWrite, StateMachine, limits};
-use crate::node::partition::{Appended, Offsets};
-use crate::node::retry::Retry;
-use crate::protocol::records::BatchBuilder;
+use crate::coordinator::{LogWrite, StateMachine, limits};
+use crate::partition::{Appended, Offsets};
+use crate::retry::Retry;
 
 type PendingAppend = Pin<Box<dyn Future<Output = Result<Appended, ResponseError>> + Send>>;
 

@@ -4,11 +4,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronik_protocol::records::{BatchHeader, Marker, Record, records, split};
 use kafka_protocol::ResponseError;
 
 use super::{CoordinatorShard, StateLog, now};
-use crate::node::coordinator::{LoggedRecord, ReplayMode, StateMachine, limits};
-use crate::protocol::records::{BatchHeader, Marker, Record, records, split};
+use crate::coordinator::{LoggedRecord, ReplayMode, StateMachine, limits};
 
 /// A coordinator that follows the log and serves no requests yet.
 pub struct StandbyCoordinator<M> {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_model::GroupId;
 use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 
-use crate::model::GroupId;
-use crate::node::coordinator::limits;
-use crate::node::metadata::RecordLoss;
-use crate::node::partition::{Acks, Appended, Offsets, Partition, TransactionGuard};
+use crate::coordinator::limits;
+use crate::metadata::RecordLoss;
+use crate::partition::{Acks, Appended, Offsets, Partition, TransactionGuard};
 
 /// A replica of one partition of an internal topic; see [`Partition`] for each method.
 pub trait StateLog: Send + Sync + 'static {

@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
+use chronik_model::GroupId;
+use chronik_protocol::records::{BatchBuilder, BatchHeader, patch};
 use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 
 use super::StateLog;
-use crate::model::GroupId;
-use crate::node::partition::{Appended, Offsets, ProducerTable, TransactionGuard};
-use crate::protocol::records::{BatchBuilder, BatchHeader, patch};
+use crate::partition::{Appended, Offsets, ProducerTable, TransactionGuard};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {

@@ -23,13 +23,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
+pub use log::StateLog;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use super::{Effects, EventTime, RequestId, StateMachine, limits};
-use crate::node::now_ms;
-use crate::node::partition::TransactionGuard;
-pub use log::StateLog;
+use crate::now_ms;
+use crate::partition::TransactionGuard;
 
 type EffectsOf<M> = Effects<<M as StateMachine>::Response, <M as StateMachine>::Write>;
 

@@ -1,11 +1,11 @@
 //! Metrics of the broker, the storage and search.
 
-use std::sync::Arc;
+use chronik_protocol::api::SUPPORTED_APIS;
 
 use super::families::{MetricFamilies, histogram};
-use crate::node::broker::{BrokerStats, Counter};
-use crate::node::storage::{SYNC_BOUNDS_US, StorageStats};
-use crate::protocol::api::SUPPORTED_APIS;
+use crate::broker::{BrokerStats, Counter};
+use crate::search::SearchLag;
+use crate::storage::{SYNC_BOUNDS_US, StorageStats};
 
 /// Adds the metrics of Kafka connections, traffic and requests.
 pub fn add_broker(families: &mut MetricFamilies, stats: &BrokerStats) {
@@ -122,19 +122,6 @@ pub fn add_syncs(families: &mut MetricFamilies, stats: &StorageStats) {
     let syncs = histogram(&bounds, stats.syncs.iter().copied(), seconds);
     let help = "Time of one sync of the write-ahead log.";
     families.add_histograms("chronik_wal_sync_seconds", help, [([], syncs)]);
-}
-
-/// Returns the search lag of each partition that this node leads and whose topic has
-/// `searchable.enabled=true`. Called on each scrape.
-pub type SearchLagReader = Arc<dyn Fn() -> Vec<SearchLag> + Send + Sync>;
-
-/// How far the search index of one partition is behind the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SearchLag {
-    pub topic: String,
-    pub partition: u32,
-    /// Committed records that searches do not find yet.
-    pub records: u64,
 }
 
 /// Adds a gauge per partition: the number of committed records that are not searchable yet.

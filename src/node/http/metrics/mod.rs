@@ -13,13 +13,11 @@ mod process;
 #[cfg(test)]
 mod tests;
 
+use families::MetricFamilies;
+pub use format::Format;
 use prometheus::TextEncoder;
 
 use super::StatusSources;
-use families::MetricFamilies;
-
-pub use components::{SearchLag, SearchLagReader};
-pub use format::Format;
 
 /// Renders all metrics of this node. Fails if the Prometheus encoder rejects a metric family.
 pub fn render(sources: &StatusSources, format: Format) -> prometheus::Result<String> {
@@ -30,8 +28,8 @@ pub fn render(sources: &StatusSources, format: Format) -> prometheus::Result<Str
     components::add_broker(&mut families, &sources.broker);
     components::add_storage(&mut families, &sources.cluster.storage.stats());
     process::add(&mut families);
-    if let Some(lags) = &sources.search {
-        components::add_search_lag(&mut families, lags());
+    if let Some(search) = &sources.search {
+        components::add_search_lag(&mut families, search.lags());
     }
     let families = families.into_sorted();
     match format {

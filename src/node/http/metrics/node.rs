@@ -1,9 +1,10 @@
 //! Metrics of the node: build, readiness, metadata group, peers and elections.
 
+use chronik_model::{GroupId, LinkStatus, NodeStatus, ReplicaRole};
+
 use super::families::MetricFamilies;
-use crate::model::{GroupId, LinkStatus, NodeStatus, ReplicaRole};
-use crate::node::http::StatusSources;
-use crate::node::raft::RecoveryState;
+use crate::http::StatusSources;
+use crate::raft::RecoveryState;
 
 pub const ROLES: [(ReplicaRole, &str); 3] = [
     (ReplicaRole::Leader, "leader"),
@@ -59,7 +60,7 @@ pub fn add(families: &mut MetricFamilies, sources: &StatusSources, status: &Node
 }
 
 fn add_build(families: &mut MetricFamilies) {
-    let profile = if cfg!(debug_assertions) {
+    let profile = if chronik_platform::IS_DEV_BUILD {
         "debug"
     } else {
         "release"

@@ -1,10 +1,11 @@
 //! Metrics of the replicas on this node: term, role, offsets and lag.
 
+use chronik_model::PartitionStatus;
+
 use super::families::{Labels, MetricFamilies};
 use super::node::ROLES;
-use crate::model::PartitionStatus;
-use crate::node::cluster::Cluster;
-use crate::node::partition::Partition;
+use crate::cluster::Cluster;
+use crate::partition::Partition;
 
 /// A gauge: its name, its help text and the function that returns its value.
 type PartitionGauge = (&'static str, &'static str, fn(&PartitionStatus) -> i64);

@@ -3,11 +3,11 @@
 //! The collector in the `prometheus` crate works on Linux only. It counts CPU time in whole seconds,
 //! which is too coarse for a node that uses a tenth of a second.
 
+use chronik_platform::{ProcessInfo, open_files};
 use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use nix::sys::time::TimeValLike;
 
 use super::families::MetricFamilies;
-use crate::platform::{ProcessInfo, open_files};
 
 /// Adds the `process_*` metrics, such as CPU time. Omits those that cannot be read.
 pub fn add(families: &mut MetricFamilies) {

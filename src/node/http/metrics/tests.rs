@@ -5,11 +5,12 @@ use std::time::Duration;
 use prometheus::TextEncoder;
 use prometheus::proto::MetricFamily;
 
-use super::components::{SearchLag, add_requests, add_search_lag, add_syncs};
+use super::components::{add_requests, add_search_lag, add_syncs};
 use super::families::MetricFamilies;
 use super::openmetrics;
-use crate::node::broker::BrokerStats;
-use crate::node::storage::StorageStats;
+use crate::broker::BrokerStats;
+use crate::search::SearchLag;
+use crate::storage::StorageStats;
 
 /// One family of each kind, with a label that needs escaping.
 fn families() -> Vec<MetricFamily> {

@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::model::{NodeId, Voters, defaults};
-use crate::node::link::PeerTable;
-use crate::node::raft::FIRST_COMMIT_TIMEOUT;
-use crate::node::storage::LogPosition;
+use chronik_model::{NodeId, Voters, defaults};
+
+use crate::link::PeerTable;
+use crate::raft::FIRST_COMMIT_TIMEOUT;
+use crate::storage::LogPosition;
 
 /// How long a voter waits for the log positions of the other voters before it decides without them.
 const POSITION_TIMEOUT: Duration = Duration::from_millis(15);

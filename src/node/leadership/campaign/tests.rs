@@ -1,6 +1,7 @@
+use chronik_model::BootId;
+
 use super::*;
-use crate::model::BootId;
-use crate::node::link::PeerState;
+use crate::link::PeerState;
 
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 

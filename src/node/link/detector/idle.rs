@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use chronik_model::defaults;
+
 use super::{Detector, LATENESS_FACTOR};
-use crate::model::defaults;
 
 impl Detector {
     /// Postpones the idle state by [`defaults::IDLE_AFTER`]. Returns true if the node was idle: [`Self::on_tick`] is

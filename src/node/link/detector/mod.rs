@@ -20,8 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::model::{BootId, NodeId, defaults};
-
+use chronik_model::{BootId, NodeId, defaults};
 pub use peer_table::{PeerState, PeerTable};
 
 /// A timer delay of up to this is normal and does not extend the ping timeouts.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::model::{BootId, NodeId, Voters};
+use chronik_model::{BootId, NodeId, Voters};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerState {

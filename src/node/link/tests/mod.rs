@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
 
+use chronik_model::{ClusterId, NodePorts, Peer, Settings, TopicId};
 use futures::FutureExt;
 use socket2::{Domain, Socket, Type};
 use uuid::Uuid;
 
 use super::*;
-use crate::model::{ClusterId, NodePorts, Peer, Settings, TopicId};
 
 /// The timeout of every wait.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -37,7 +37,7 @@ impl Reservation {
         socket.bind(&any.into()).unwrap();
         let port = socket.local_addr().unwrap().as_socket().unwrap().port();
         Self {
-            _socket: crate::platform::HOLDS_PORTS.then_some(socket),
+            _socket: chronik_platform::HOLDS_PORTS.then_some(socket),
             port,
         }
     }
@@ -70,7 +70,7 @@ impl Plan {
             cluster_name: "test".to_owned(),
             cluster_id: self.cluster,
             secret: "0123".repeat(16),
-            security: crate::model::security::Security::default(),
+            security: chronik_model::security::Security::default(),
             node,
             parent_pid: None,
             advertised_port: None,

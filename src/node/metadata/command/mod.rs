@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_model::{GroupId, MetadataOutcome, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::Assignment;
 use super::config_change::ConfigChange;
 use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage};
 use super::scram::ScramChanges;
-use crate::model::{GroupId, MetadataOutcome, NodeId, TopicId};
 
 /// Number of producer ids that a node gets at a time.
 pub const PRODUCER_ID_BLOCK: i64 = 1000;
@@ -84,21 +84,6 @@ pub enum Command {
         offset: i64,
         at_ms: i64,
     },
-    /// [`Self::Move`] in the logs of older versions.
-    Reassign {
-        topic: TopicId,
-        partition: u32,
-        replicas: Vec<NodeId>,
-        extra_voter: Option<NodeId>,
-    },
-    /// [`Self::EndMove`] in the logs of older versions.
-    EndReassignment {
-        topic: TopicId,
-        partition: u32,
-        replicas: Vec<NodeId>,
-    },
-    /// Unused: no node proposes this command.
-    Noop,
 }
 
 impl Command {
@@ -148,32 +133,12 @@ impl Command {
                 topic,
                 partition,
                 version,
-            } => end_move(image, topic, partition, |moving| {
-                moving.reassignment.version == version
+            } => change_partition(image, topic, partition, |moving| {
+                if moving.reassignment.version == version {
+                    moving.complete_reassignment();
+                }
             }),
             Self::RecordLoss { id, offset, at_ms } => record_loss(image, id, offset, at_ms),
-            Self::Reassign {
-                topic,
-                partition,
-                replicas,
-                extra_voter,
-            } => {
-                let target = Assignment {
-                    replicas,
-                    extra_voter,
-                };
-                change_partition(image, topic, partition, |moving| {
-                    moving.move_without_member_ids(&target, index);
-                })
-            }
-            Self::EndReassignment {
-                topic,
-                partition,
-                replicas,
-            } => end_move(image, topic, partition, |moving| {
-                moving.target_assignment().replicas == replicas
-            }),
-            Self::Noop => MetadataOutcome::Done,
         }
     }
 }
@@ -309,20 +274,6 @@ fn cancel_move(image: &mut MetadataImage, id: TopicId, partition: u32, at: u64) 
     }
     partition.start_reassignment(&partition.original_assignment(), at);
     MetadataOutcome::Done
-}
-
-/// Ends a move, unless its target has changed since the command was proposed.
-fn end_move(
-    image: &mut MetadataImage,
-    id: TopicId,
-    partition: u32,
-    has_same_target: impl FnOnce(&PartitionImage) -> bool,
-) -> MetadataOutcome {
-    change_partition(image, id, partition, |partition| {
-        if has_same_target(partition) {
-            partition.complete_reassignment();
-        }
-    })
 }
 
 fn find_partition(

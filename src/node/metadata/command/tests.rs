@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::node::metadata::Reassignment;
+use crate::metadata::Reassignment;
 
 fn topic(name: &str, partitions: usize) -> TopicImage {
     let replicas = vec![NodeId(1), NodeId(2)];

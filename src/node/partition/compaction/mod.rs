@@ -21,15 +21,15 @@ mod thread;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::applier::SharedProducers;
-use crate::model::configs::TopicConfigs;
-use crate::node::now_ms;
-use crate::node::raft::RaftGroup;
-use crate::node::retry::Retry;
-use crate::node::storage::{CompactionPlan, DirtyLog, SpaceLevel};
-
+use chronik_model::configs::TopicConfigs;
 pub use thread::CompactionThread;
 use thread::{CompactionJob, JobState};
+
+use super::applier::SharedProducers;
+use crate::now_ms;
+use crate::raft::RaftGroup;
+use crate::retry::Retry;
+use crate::storage::{CompactionPlan, DirtyLog, SpaceLevel};
 
 /// Entries stay for this long after they were compacted. A follower that was restarted in between
 /// needs only the entries that it lacks, and not all compacted segments.

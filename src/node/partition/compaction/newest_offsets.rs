@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
-use crate::protocol::records::KeyedRecord;
+use chronik_protocol::records::KeyedRecord;
 
 /// With more keys, a pass compacts the log in several rounds. The map needs 26 MB for this number.
 const MAX_KEYS: usize = 900_000;

@@ -11,12 +11,12 @@ use std::io;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
+use chronik_protocol::records::{self, BatchHeader, Batches, KeyedRecord};
 
 use super::newest_offsets::NewestOffsets;
-use crate::node::partition::AbortedTransaction;
-use crate::node::partition::applier::SharedProducers;
-use crate::node::storage::{CompactedWriter, GroupLog};
-use crate::protocol::records::{self, BatchHeader, Batches, KeyedRecord};
+use crate::partition::AbortedTransaction;
+use crate::partition::applier::SharedProducers;
+use crate::storage::{CompactedWriter, GroupLog};
 
 /// How many bytes of batches are read at once.
 const READ_BYTES: usize = 1 << 20;

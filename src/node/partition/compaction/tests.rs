@@ -4,17 +4,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
+use chronik_model::{GroupId, SyncMode, TopicId};
+use chronik_protocol::records::{self, BatchBuilder, BatchHeader, Marker, TransactionResult};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::model::{GroupId, SyncMode, TopicId};
-use crate::node::partition::PartitionApplier;
-use crate::node::raft::Applier;
-use crate::node::storage::{
-    GroupLog, LogEntry, LogKind, LogPosition, Payload, Storage, StorageOptions,
-};
-use crate::protocol::records::{self, BatchBuilder, BatchHeader, Marker, TransactionResult};
+use crate::partition::PartitionApplier;
+use crate::raft::Applier;
+use crate::storage::{GroupLog, LogEntry, LogKind, LogPosition, Payload, Storage, StorageOptions};
 
 const NOW: i64 = 1_000_000;
 

@@ -5,9 +5,10 @@ use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 
+use chronik_platform::lower_priority;
+
 use super::{SharedProducers, pass};
-use crate::node::storage::GroupLog;
-use crate::platform::lower_priority;
+use crate::storage::GroupLog;
 
 /// If more partitions wait for a pass, the others try again a second later.
 const QUEUE: usize = 64;

@@ -12,14 +12,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use chronik_model::defaults::PRODUCER_ID_EXPIRATION;
+use chronik_protocol::records::BatchHeader;
 use kafka_protocol::ResponseError;
-
-use crate::model::defaults::PRODUCER_ID_EXPIRATION;
-use crate::node::planted_bugs;
-use crate::protocol::records::BatchHeader;
 
 pub use self::transactions::{AbortedTransaction, TransactionGuard};
 use self::transactions::{ProducerTransaction, Transactions};
+use crate::planted_bugs;
 
 /// The least time between two clock entries (see [`ProducerTable`]).
 const EXPIRE_EVERY_MS: i64 = 3_600_000;
@@ -284,54 +283,53 @@ impl ProducerTable {
 
     /// Appends the encoded table to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
+        out.put_i64(self.time);
+        out.put_i64(self.expired_upto);
         out.put_u32(self.by_id.len() as u32);
         for (id, producer) in &self.by_id {
             out.put_i64(*id);
-            out.put_i16(producer.epoch);
-            out.put_u8(producer.batches.len() as u8);
-            for (first, last, offset) in &producer.batches {
-                out.put_i32(*first);
-                out.put_i32(*last);
-                out.put_i64(*offset);
-            }
-        }
-        // Older versions wrote only the values above.
-        out.put_i64(self.time);
-        out.put_i64(self.expired_upto);
-        for producer in self.by_id.values() {
-            out.put_i64(producer.last_timestamp);
-        }
-        for producer in self.by_id.values() {
-            producer.transaction.encode(out);
+            producer.encode(out);
         }
         self.transactions.encode(out);
     }
 
-    /// Appends to `out` the time at which each producer became idle, as one `i64` of Unix milliseconds per producer.
-    /// These times decide when producers expire.
-    pub fn encode_idle_times(&self, out: &mut BytesMut) {
-        for producer in self.by_id.values() {
-            out.put_i64(producer.idle_since);
-        }
-    }
-
-    /// Restores the time since which each producer in the table has been idle. `bytes` holds the output of
-    /// [`Self::encode_idle_times`]. Fails if `bytes` is truncated.
-    pub fn decode_idle_times(&mut self, bytes: &mut Bytes) -> io::Result<()> {
-        for producer in self.by_id.values_mut() {
-            producer.idle_since = bytes.try_get_i64()?;
-        }
-        Ok(())
-    }
-
-    /// Decodes a table, which may have been written by an older version. Fails if the bytes are truncated.
+    /// Decodes what [`Self::encode`] wrote. Fails if the bytes are truncated.
     pub fn decode(bytes: &mut Bytes) -> io::Result<Self> {
-        let count = bytes.try_get_u32()?;
-        let mut by_id = BTreeMap::new();
-        for _ in 0..count {
-            let (id, epoch) = (bytes.try_get_i64()?, bytes.try_get_i16()?);
-            let size = bytes.try_get_u8()?;
-            let batches = (0..size)
+        let mut table = Self {
+            time: bytes.try_get_i64()?,
+            expired_upto: bytes.try_get_i64()?,
+            ..Self::default()
+        };
+        for _ in 0..bytes.try_get_u32()? {
+            let id = bytes.try_get_i64()?;
+            table.by_id.insert(id, ProducerEntry::decode(bytes)?);
+        }
+        table.decode_transactions(bytes)?;
+        Ok(table)
+    }
+}
+
+impl ProducerEntry {
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_i16(self.epoch);
+        out.put_i64(self.idle_since);
+        out.put_i64(self.last_timestamp);
+        self.transaction.encode(out);
+        out.put_u8(self.batches.len() as u8);
+        for (first, last, offset) in &self.batches {
+            out.put_i32(*first);
+            out.put_i32(*last);
+            out.put_i64(*offset);
+        }
+    }
+
+    fn decode(bytes: &mut Bytes) -> io::Result<Self> {
+        Ok(Self {
+            epoch: bytes.try_get_i16()?,
+            idle_since: bytes.try_get_i64()?,
+            last_timestamp: bytes.try_get_i64()?,
+            transaction: ProducerTransaction::decode(bytes)?,
+            batches: (0..bytes.try_get_u8()?)
                 .map(|_| {
                     Ok((
                         bytes.try_get_i32()?,
@@ -339,40 +337,10 @@ impl ProducerTable {
                         bytes.try_get_i64()?,
                     ))
                 })
-                .collect::<io::Result<_>>()?;
-            let producer = ProducerEntry {
-                epoch,
-                batches,
-                idle_since: NO_TIME,
-                last_timestamp: NO_TIME,
-                transaction: ProducerTransaction::default(),
-            };
-            by_id.insert(id, producer);
-        }
-        if bytes.is_empty() {
-            return Ok(Self {
-                by_id,
-                ..Self::default()
-            });
-        }
-        let (time, expired_upto) = (bytes.try_get_i64()?, bytes.try_get_i64()?);
-        for producer in by_id.values_mut() {
-            producer.last_timestamp = bytes.try_get_i64()?;
-        }
-        let mut table = Self {
-            by_id,
-            time,
-            expired_upto,
-            transactions: Transactions::default(),
-        };
-        if !bytes.is_empty() {
-            table.decode_transactions(bytes)?;
-        }
-        Ok(table)
+                .collect::<io::Result<_>>()?,
+        })
     }
-}
 
-impl ProducerEntry {
     fn is_expired(&self, now_ms: i64) -> bool {
         let oldest = now_ms.saturating_sub(PRODUCER_ID_EXPIRATION.as_millis() as i64);
         (0..oldest).contains(&self.idle_since) && self.transaction.first_offset.is_none()

@@ -177,24 +177,6 @@ fn the_producer_expiry_check_needs_a_new_timestamp_only_at_intervals() {
 }
 
 #[test]
-fn idle_producer_state_expires_even_if_it_was_saved_without_timestamps() {
-    let mut out = BytesMut::new();
-    // Three times and offsets, and 32 bytes for transactions.
-    let added = size_of::<i64>() * 3 + 32;
-    noted(&[(0, 4)]).encode(&mut out);
-    out.truncate(out.len() - added);
-    let mut producers = ProducerTable::decode(&mut out.freeze()).unwrap();
-    producers.set_time(9 * DAY);
-    producers.set_time(10 * DAY);
-    assert_eq!(
-        check(&producers, &key(0, 4)),
-        Ok(SequenceCheck::Duplicate(100))
-    );
-    producers.set_time(11 * DAY);
-    assert!(producers.by_id.is_empty());
-}
-
-#[test]
 fn producer_state_is_unchanged_after_encoding_and_decoding() {
     let mut producers = noted(&[(0, 4), (5, 9)]);
     producers.set_time(DAY);
@@ -202,10 +184,8 @@ fn producer_state_is_unchanged_after_encoding_and_decoding() {
     let mut out = BytesMut::new();
     producers.set_time(DAY + 1);
     producers.encode(&mut out);
-    producers.encode_idle_times(&mut out);
     let mut bytes = out.freeze();
-    let mut decoded = ProducerTable::decode(&mut bytes).unwrap();
-    decoded.decode_idle_times(&mut bytes).unwrap();
+    let decoded = ProducerTable::decode(&mut bytes).unwrap();
     assert_eq!(decoded, producers);
     assert!(ProducerTable::decode(&mut Bytes::from_static(&[0, 0, 1])).is_err());
 }

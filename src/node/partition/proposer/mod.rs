@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
+use chronik_model::Bug;
+use chronik_protocol::records::{self, BatchHeader, Marker, TransactionResult};
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use kafka_protocol::ResponseError;
@@ -26,12 +28,10 @@ use super::last_rejection::LastRejection;
 use super::producers::{BatchKey, SequenceCheck};
 use super::transactions::BatchSource;
 use super::{Acks, Appended};
-use crate::model::Bug;
-use crate::node::metadata::{RecordLoss, TopicImage};
-use crate::node::planted_bugs::{self, OffsetPredictor};
-use crate::node::raft::{AppliedEntry, ApplyResult, RaftGroup, WriteError};
-use crate::node::storage::SpaceLevel;
-use crate::protocol::records::{self, BatchHeader, Marker, TransactionResult};
+use crate::metadata::{RecordLoss, TopicImage};
+use crate::planted_bugs::{self, OffsetPredictor};
+use crate::raft::{AppliedEntry, ApplyResult, RaftGroup, WriteError};
+use crate::storage::SpaceLevel;
 
 /// Target size of an entry in bytes. A single batch may be larger.
 const ENTRY_BYTES: usize = 1 << 20;

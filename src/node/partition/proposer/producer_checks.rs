@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use chronik_model::Bug;
 use kafka_protocol::ResponseError;
 
 use super::{AppendRequest, PendingBatch, Proposer, reject};
-use crate::model::Bug;
-use crate::node::metadata::RecordLoss;
-use crate::node::partition::producers::{BatchKey, SequenceCheck};
-use crate::node::partition::transactions::BatchSource;
-use crate::node::planted_bugs;
+use crate::metadata::RecordLoss;
+use crate::partition::producers::{BatchKey, SequenceCheck};
+use crate::partition::transactions::BatchSource;
+use crate::planted_bugs;
 
 impl Proposer {
     pub(super) fn check_sequence(

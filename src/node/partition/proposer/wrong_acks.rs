@@ -1,8 +1,9 @@
 //! Used only by planted bugs, which make a node misbehave to test the checks of the scenarios.
 
+use chronik_model::Bug;
+
 use super::{AppendRequest, PendingBatch, Proposer};
-use crate::model::Bug;
-use crate::node::planted_bugs;
+use crate::planted_bugs;
 
 impl Proposer {
     /// Acknowledges batches before they are committed, so that acknowledged records can get lost.

@@ -9,20 +9,50 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use chronik_model::MemberId;
 use openraft::EntryPayload;
-use openraft::raft::AppendEntriesRequest;
-use serde::Serialize;
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-use super::types::{EntryData, SnapshotMeta, TypeConfig, Vote};
-use crate::model::MemberId;
-
-pub use crate::node::link::encode;
+use super::types::{EntryData, LogId, SnapshotMeta, TypeConfig, Vote};
+pub use crate::link::encode;
 
 /// Initial buffer size: enough for a message without entries.
 const MESSAGE_BYTES: usize = 128;
 /// Buffer size per entry, without the entry's data.
 const ENTRY_BYTES: usize = 64;
+
+/// openraft's [`AppendResult`] in a form that can be serialized. It has no conflict hint, so a leader finds the last
+/// common entry by a binary search.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum AppendResponse {
+    /// The follower's log equals the leader's up to this entry.
+    Matched(Option<LogId>),
+    /// The follower lacks this entry, which precedes those of the request.
+    Conflict(LogId),
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(last) => Self::Matched(last),
+            Err(AppendError::Conflict { log_id, .. }) => Self::Conflict(log_id),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl From<AppendResponse> for AppendResult<TypeConfig> {
+    fn from(response: AppendResponse) -> Self {
+        match response {
+            AppendResponse::Matched(last) => Ok(last),
+            AppendResponse::Conflict(log_id) => Err(AppendError::Conflict { log_id, hint: None }),
+            AppendResponse::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        }
+    }
+}
 
 /// Encodes a Raft request, prefixed with the id of its `recipient`.
 pub fn encode_for(recipient: MemberId, request: &impl Serialize) -> Bytes {

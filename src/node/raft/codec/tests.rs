@@ -2,18 +2,17 @@
 
 use std::fmt::Debug;
 
+use openraft::raft::{
+    AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+};
 use proptest::collection::{btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
-
 use super::super::types::{self, Entry, LogId, StoredMembership, Voters};
 use super::*;
-use crate::node::storage::{LogEntry, LogPosition, Payload, SavedVote};
+use crate::storage::{LogEntry, LogPosition, Payload, SavedVote};
 
 fn position() -> impl Strategy<Value = LogPosition> {
     any::<(u64, u64)>().prop_map(|(term, index)| LogPosition { term, index })
@@ -62,12 +61,14 @@ fn append() -> impl Strategy<Value = AppendEntriesRequest<TypeConfig>> {
     )
 }
 
-fn append_answer() -> impl Strategy<Value = AppendEntriesResponse<TypeConfig>> {
+fn append_answer() -> impl Strategy<Value = AppendResult<TypeConfig>> {
     prop_oneof![
-        Just(AppendEntriesResponse::Success),
-        log_id().prop_map(AppendEntriesResponse::PartialSuccess),
-        Just(AppendEntriesResponse::Conflict),
-        vote().prop_map(AppendEntriesResponse::HigherVote),
+        log_id().prop_map(Ok),
+        log_id().prop_filter_map("no log id", |id| Some(Err(AppendError::Conflict {
+            log_id: id?,
+            hint: None
+        }))),
+        vote().prop_map(|vote| Err(AppendError::HigherVote(vote))),
     ]
 }
 
@@ -116,13 +117,14 @@ proptest! {
     fn raft_append_requests_and_responses_are_unchanged_after_encoding_and_decoding(request in append(), response in append_answer()) {
         let read = decode_append(append_body(&request)).unwrap();
         prop_assert_eq!(format!("{read:?}"), format!("{request:?}"));
-        survives(&response);
+        let bytes = encode(&AppendResponse::from(response.clone()));
+        prop_assert_eq!(AppendResult::from(decode::<AppendResponse>(bytes).unwrap()), response);
     }
 
     #[test]
     fn vote_and_leader_transfer_messages_are_unchanged_by_encoding_and_decoding(vote in vote(), last in log_id(), flag: bool, to: u64) {
         let mut request = VoteRequest::<TypeConfig>::new(vote, last);
-        request.leadership_transfer = flag;
+        request.leadership_transfer_from = flag.then_some(vote);
         survives(&request);
         survives(&VoteResponse::<TypeConfig>::new(vote, last, flag));
         survives(&TransferLeaderRequest::<TypeConfig>::new(vote, to, last));
@@ -139,7 +141,7 @@ proptest! {
     fn random_or_damaged_raft_messages_either_fail_to_decode_or_round_trip(bytes in prop_oneof![random_bytes(), damaged_bytes()]) {
         read(&bytes, decode_append, append_body);
         read(&bytes, decode_snapshot, |(vote, meta, data)| snapshot_body(vote, meta, data));
-        read::<AppendEntriesResponse<TypeConfig>>(&bytes, decode, encode);
+        read::<AppendResponse>(&bytes, decode, encode);
         read::<VoteRequest<TypeConfig>>(&bytes, decode, encode);
         read::<VoteResponse<TypeConfig>>(&bytes, decode, encode);
         read::<TransferLeaderRequest<TypeConfig>>(&bytes, decode, encode);

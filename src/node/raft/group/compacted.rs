@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use chronik_model::{MemberId, NodeId};
 use openraft::raft::SnapshotResponse;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::RaftGroup;
-use crate::model::{MemberId, NodeId};
-use crate::node::link::{Channel, PeerMethod};
-use crate::node::raft::codec;
-use crate::node::raft::types::{RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
-use crate::node::storage::{CompactedSegments, CopiedFile};
+use crate::link::{Channel, PeerMethod};
+use crate::raft::codec;
+use crate::raft::types::{RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
+use crate::storage::{CompactedSegments, CopiedFile};
 
 #[derive(Debug, Serialize, Deserialize)]
 enum CompactedRequest {

@@ -1,10 +1,10 @@
 //! What a leader does for one follower: it sends entries again, or transfers its leadership.
 
+use chronik_model::NodeId;
 use openraft::raft::VoteRequest;
 
 use super::{RaftGroup, recovery};
-use crate::model::NodeId;
-use crate::node::raft::types::{self, Vote};
+use crate::raft::types::{self, Vote};
 
 impl RaftGroup {
     /// Sends missing entries and the commit index to a reconnected `peer` without backoff. The peer may have restarted
@@ -66,9 +66,8 @@ impl RaftGroup {
         let target = self
             .voter_on(target)
             .map_or(recovery::NO_CANDIDATE, |voter| voter.0);
-        let mut request = VoteRequest::new(Vote::new(status.term + 1, target), last);
-        request.leadership_transfer = true;
-        if let Err(error) = self.raft.vote(request).await {
+        let request = VoteRequest::new(Vote::new(status.term + 1, target), last);
+        if let Err(error) = self.vote_despite_lease(request).await {
             tracing::warn!(group = %self.id, %error, "cannot end the leadership");
         }
     }

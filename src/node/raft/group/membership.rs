@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use chronik_model::{MemberId, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{AppendEntriesRequest, Precondition};
@@ -10,11 +11,10 @@ use openraft::{ChangeMembers, EmptyNode, EntryPayload};
 
 use super::recovery::NO_CANDIDATE;
 use super::{LogLoss, RaftGroup};
-use crate::model::{MemberId, NodeId};
-use crate::node::raft::types::{
+use crate::raft::types::{
     self, CommittedLeaderId, Entry, LogId, RPC_TIMEOUT, StoredMembership, TypeConfig, Vote,
 };
-use crate::node::storage::LogPosition;
+use crate::storage::LogPosition;
 
 #[derive(Debug, Clone)]
 pub struct GroupMembership {
@@ -73,7 +73,7 @@ impl Members {
         let membership = stored.membership();
         Self {
             voters: membership.voter_ids().map(MemberId).collect(),
-            learners: membership.learner_ids().map(MemberId).collect(),
+            learners: membership.non_write_voter_ids().map(MemberId).collect(),
             is_joint: membership.get_joint_config().len() > 1,
             entry: stored.log_id().as_ref().map(types::position),
         }
@@ -118,7 +118,7 @@ impl RaftGroup {
     }
 
     /// Returns the Raft group's sets of voters, as this replica knows them. There is normally one set. During a
-    /// membership change there are two, the old and the new (joint consensus). There is none until openraft has first
+    /// membership change there may be several (joint consensus). There is none until openraft has first
     /// reported the membership.
     pub fn voter_sets(&self) -> Vec<Vec<MemberId>> {
         let metrics = self.raft.server_metrics();
@@ -192,8 +192,6 @@ impl RaftGroup {
     /// Adds or removes learners, or replaces the voters, as `change` says. Waits until the new membership is committed.
     /// Fails if the current membership differs from `expected_members`, this node no longer leads in `term`, or the
     /// Raft group has stopped.
-    ///
-    /// Do not cancel this future: during shutdown, that can make openraft panic (see [`RaftGroup::begin_call`]).
     pub async fn change_members(
         &self,
         expected_members: &Members,
@@ -262,9 +260,9 @@ impl RaftGroup {
             .append_entries(request)
             .await
             .map_err(io::Error::other)?;
-        if !response.is_success() {
+        if let Err(refusal) = response {
             return Err(io::Error::other(format!(
-                "the entry was refused: {response}"
+                "the entry was refused: {refusal}"
             )));
         }
         // At once, because this replica now refuses a real leader of that term, such as a late initializer.

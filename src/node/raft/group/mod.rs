@@ -14,12 +14,16 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::Instant;
 
 use bytes::Bytes;
+use chronik_model::{BootId, GroupId, MemberId, NodeId, Voters};
+pub use membership::{GroupMembership, Members, MembershipChange, ReplicaNodes};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftDataMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Raft, ReadPolicy, ServerState};
+pub use pre_vote::FIRST_COMMIT_TIMEOUT;
+pub use recovery::RecoveryState;
 use tokio::sync::{RwLock as AsyncRwLock, RwLockReadGuard, watch};
 use tokio_util::task::TaskTracker;
 
@@ -28,13 +32,8 @@ use super::network::{FailedAppends, PeerNetworkFactory};
 use super::state_machine::{Applier, ApplyResult, GroupStateMachine, NextSnapshotPosition};
 use super::store::RaftLogStore;
 use super::types::{self, CommittedLeaderId, EntryData, RPC_TIMEOUT, TypeConfig};
-use crate::model::{BootId, GroupId, MemberId, NodeId, Voters};
-use crate::node::link::Links;
-use crate::node::storage::{GroupLog, LogPosition};
-
-pub use membership::{GroupMembership, Members, MembershipChange, ReplicaNodes};
-pub use pre_vote::FIRST_COMMIT_TIMEOUT;
-pub use recovery::RecoveryState;
+use crate::link::Links;
+use crate::storage::{GroupLog, LogPosition};
 
 /// The state of a group according to Raft. A new leader does not serve clients yet: it first has to
 /// commit an entry of its term.
@@ -288,10 +287,8 @@ impl RaftGroup {
         });
     }
 
-    /// Returns a guard that makes [`RaftGroup::shutdown`] wait. Hold it during any openraft call that may be canceled.
+    /// Returns a guard that makes [`RaftGroup::shutdown`] wait. Hold it during a call that must end before the shutdown.
     /// Returns `None` once the group is shutting down.
-    ///
-    /// The guard prevents a panic: if a call is canceled after openraft's main task has ended, the next call panics.
     ///
     /// Never hold the guard while waiting for a commit. If the followers have already stopped, as after a topic
     /// deletion, the shutdown would wait forever. This node could then not start or stop any other replica.
@@ -412,8 +409,7 @@ impl RaftGroup {
         self.me.node()
     }
 
-    /// Returns the underlying openraft handle. Canceling a call on it during shutdown can make openraft panic;
-    /// [`Self::begin_call`] guards against that.
+    /// Returns the underlying openraft handle.
     pub fn raft(&self) -> &Raft<TypeConfig, GroupStateMachine> {
         &self.raft
     }

@@ -12,17 +12,17 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_model::{BootId, MemberId, NodeId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
 
 use super::RaftGroup;
-use crate::model::{BootId, MemberId, NodeId};
-use crate::node::link::{Channel, PeerMethod};
-use crate::node::raft::codec;
-use crate::node::raft::types::TypeConfig;
-use crate::node::storage::LogPosition;
+use crate::link::{Channel, PeerMethod};
+use crate::raft::codec;
+use crate::raft::types::TypeConfig;
+use crate::storage::LogPosition;
 
 /// How long a new leader has to commit an entry of its term. This takes milliseconds unless a disk
 /// or a connection is at fault. After that, other replicas may campaign.
@@ -109,11 +109,27 @@ impl RaftGroup {
     ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
         let candidate = MemberId(request.vote.leader_id.voted_for).node();
         let _pending = self.pending_votes.token();
-        let response = self.raft.vote(request).await?;
+        let response = self.vote_despite_lease(request).await?;
         if response.vote_granted {
             self.record_vote(candidate);
         }
         Ok(response)
+    }
+
+    /// Passes a vote request to openraft as a leadership transfer. Otherwise the leader lease, which never expires here,
+    /// would reject it. The transfer must name this replica's current vote, so the call repeats if that has just changed.
+    pub(super) async fn vote_despite_lease(
+        &self,
+        mut request: VoteRequest<TypeConfig>,
+    ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
+        loop {
+            let current = self.raft.with_raft_state(|state| *state.vote_ref()).await?;
+            request.leadership_transfer_from = Some(current);
+            let response = self.raft.vote(request.clone()).await?;
+            if response.vote_granted || response.vote == current {
+                return Ok(response);
+            }
+        }
     }
 
     fn record_vote(&self, candidate: NodeId) {
@@ -161,14 +177,14 @@ mod tests {
     use std::pin::pin;
 
     use super::*;
-    use crate::node::partition::tests::{SingleReplica, directory};
-    use crate::node::raft::types::{self, Vote};
+    use crate::partition::tests::{SingleReplica, directory};
+    use crate::raft::types::{self, Vote};
 
     fn vote_request(group: &RaftGroup, term: u64) -> VoteRequest<TypeConfig> {
         VoteRequest {
             vote: Vote::new(term, 2),
             last_log_id: group.log().state().last.map(types::log_id),
-            leadership_transfer: true,
+            leadership_transfer_from: None,
         }
     }
 

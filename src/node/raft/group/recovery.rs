@@ -5,15 +5,15 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
+use chronik_model::Bug;
 use openraft::raft::VoteRequest;
 use serde::{Deserialize, Serialize};
 
 use super::RaftGroup;
-use crate::model::Bug;
-use crate::node::planted_bugs;
-use crate::node::raft::store::write_and_sync;
-use crate::node::raft::types;
-use crate::node::storage::{LogPosition, Lost};
+use crate::planted_bugs;
+use crate::raft::store::write_and_sync;
+use crate::raft::types;
+use crate::storage::{LogPosition, Lost};
 
 /// An id that no node has: a vote for it supports no candidate.
 pub const NO_CANDIDATE: u64 = 0;
@@ -124,10 +124,11 @@ impl RaftGroup {
     /// Does nothing if the replica already knows a later term.
     async fn adopt_term(&self, term: u64) -> io::Result<()> {
         let last = self.log.state().last.map(types::log_id);
-        let mut request = VoteRequest::new(types::Vote::new(term, NO_CANDIDATE), last);
-        // Bypasses openraft's leader lease, which never expires and would reject the request.
-        request.leadership_transfer = true;
-        let response = self.raft.vote(request).await.map_err(io::Error::other)?;
+        let request = VoteRequest::new(types::Vote::new(term, NO_CANDIDATE), last);
+        let response = self
+            .vote_despite_lease(request)
+            .await
+            .map_err(io::Error::other)?;
         if response.vote.leader_id.term < term {
             return Err(io::Error::other(
                 "the term of the other voters was not stored",

@@ -4,17 +4,17 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
+use chronik_model::Bug;
 use futures::{Stream, StreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::{oneshot, watch};
 
 use super::types::{self, Entry, LogId, TypeConfig, Vote};
-use crate::model::Bug;
-use crate::node::planted_bugs;
-use crate::node::storage::{GroupLog, LogEntry, LogPosition, OnSynced, Payload};
+use crate::planted_bugs;
+use crate::storage::{GroupLog, LogEntry, LogPosition, OnSynced, Payload};
 
-/// Maximum size in bytes of the entries in one append request, or in one step of applying entries.
+/// Maximum size in bytes of the entries in one append request, or in one read of committed entries.
 const READ_BYTES: usize = 1 << 20;
 
 /// Clones use the same log.

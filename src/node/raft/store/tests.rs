@@ -12,6 +12,7 @@
 //! - *A stream past the end.* openraft reads committed entries with it, and only its debug builds
 //!   notice a stream that ends early. Here a missing entry is an error, so that none is skipped.
 
+use chronik_model::{GroupId, SyncMode};
 use futures::TryStreamExt;
 use openraft::storage::RaftStateMachine;
 use openraft::testing::log::{StoreBuilder, Suite};
@@ -20,9 +21,8 @@ use tempfile::TempDir;
 
 use super::super::state_machine::{GroupStateMachine, NextSnapshotPosition};
 use super::*;
-use crate::model::{GroupId, SyncMode};
-use crate::node::metadata::MetadataApplier;
-use crate::node::storage::{LogEntry, LogKind, Payload, Storage, StorageOptions};
+use crate::metadata::MetadataApplier;
+use crate::storage::{LogEntry, LogKind, Payload, Storage, StorageOptions};
 
 type Checks = Suite<TypeConfig, RaftLogStore, GroupStateMachine, Replicas, TempDir>;
 

@@ -26,15 +26,14 @@ use std::ops::Range;
 use std::sync::MutexGuard;
 
 use bytes::{Buf, Bytes};
+pub use transfer::{CompactedSegments, CopiedFile};
+pub use writer::CompactedWriter;
 
 use super::GroupLog;
 use super::group::VisibleLog;
 use super::queue::Urgency;
 use super::record::LogChange;
 use super::view::{LogView, Segment};
-
-pub use transfer::{CompactedSegments, CopiedFile};
-pub use writer::CompactedWriter;
 
 /// Begins the data of an entry that seals a segment. The data is shorter than any record batch.
 const TAG: [u8; 4] = *b"seal";

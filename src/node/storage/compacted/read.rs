@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use crate::node::storage::batches;
-use crate::node::storage::entries::{BatchCollector, ConsecutiveEntries, EntryBytes};
-use crate::node::storage::index_row::IndexRow;
-use crate::node::storage::read::Reader;
-use crate::node::storage::view::Segment;
-use crate::protocol::records::BatchHeader;
+use chronik_protocol::records::BatchHeader;
+
+use crate::storage::batches;
+use crate::storage::entries::{BatchCollector, ConsecutiveEntries, EntryBytes};
+use crate::storage::index_row::IndexRow;
+use crate::storage::read::Reader;
+use crate::storage::view::Segment;
 
 impl Reader<'_> {
     /// Reads record batches from the compacted segments into `collector`, starting at offset `start_offset`. Returns

@@ -11,12 +11,12 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 
 use super::GroupLog;
-use crate::node::storage::damaged;
-use crate::node::storage::disk::DiskFile;
-use crate::node::storage::index_row::ROW;
-use crate::node::storage::record::LogChange;
-use crate::node::storage::recovery::check_segment;
-use crate::node::storage::view::Segment;
+use crate::storage::damaged;
+use crate::storage::disk::DiskFile;
+use crate::storage::index_row::ROW;
+use crate::storage::record::LogChange;
+use crate::storage::recovery::check_segment;
+use crate::storage::view::Segment;
 
 const PIECE: u64 = 1 << 20;
 /// No pass starts while a replica copies the segments: for this long after it has asked for a piece.

@@ -8,11 +8,11 @@ use std::io;
 use bytes::BytesMut;
 
 use super::GroupLog;
-use crate::node::storage::disk::DiskFile;
-use crate::node::storage::index_row::{IndexRow, ROW};
-use crate::node::storage::record::{EntryKind, LogChange};
-use crate::node::storage::view::Segment;
-use crate::node::storage::{LogPosition, rejected};
+use crate::storage::disk::DiskFile;
+use crate::storage::index_row::{IndexRow, ROW};
+use crate::storage::record::{EntryKind, LogChange};
+use crate::storage::view::Segment;
+use crate::storage::{LogPosition, rejected};
 
 /// Batches are read and checked in blocks of this size. A larger batch is a block of its own.
 const BLOCK: u64 = 64 << 10;

@@ -5,14 +5,13 @@
 //! left, the node rejects records and keeps the rest for votes: a node that cannot write a vote to
 //! its write-ahead log must stop.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::{fs, io};
 
-use crate::model::defaults::LOW_DISK_SPACE;
-use crate::platform::disk_space;
+use chronik_model::defaults::LOW_DISK_SPACE;
+use chronik_platform::disk_space;
 
 const QUOTA: &str = "quota";
 const LOW: i64 = LOW_DISK_SPACE as i64;

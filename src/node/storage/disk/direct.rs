@@ -10,8 +10,9 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use chronik_platform::open_direct;
+
 use super::{Disk, DiskFile, DiskOperation, SECTOR, describe};
-use crate::platform::open_direct;
 
 /// Alignment of memory, file positions and lengths for direct I/O. No disk needs a larger one.
 const BLOCK: usize = 4096;

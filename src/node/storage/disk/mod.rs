@@ -22,12 +22,6 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use nix::errno::Errno;
-use nix::libc::off_t;
-use nix::sys::uio::pwritev;
-use rustix::buffer::spare_capacity;
-use rustix::io::{pread, retry_on_intr};
-
 use capacity::Capacity;
 pub use capacity::SpaceLevel;
 pub use direct::DirectFile;
@@ -35,9 +29,14 @@ pub use faults::{DiskOperation, Faults};
 #[cfg(test)]
 pub use faults::{FaultPlan, SyncKind};
 use ledger::Ledger;
+use nix::errno::Errno;
+use nix::libc::off_t;
+use nix::sys::uio::pwritev;
 #[cfg(test)]
 pub use power_loss::simulate_power_loss;
 pub use power_loss::simulate_requested_power_loss;
+use rustix::buffer::spare_capacity;
+use rustix::io::{pread, retry_on_intr};
 
 /// A storage directory.
 ///

@@ -9,15 +9,15 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronik_protocol::records::{BatchBuilder, patch, without_records};
 
 use super::{Recovery, verify};
-use crate::node::storage::epochs::EpochTable;
-use crate::node::storage::group::directory;
-use crate::node::storage::index_row::{IndexRow, ROW};
-use crate::node::storage::snapshots::SnapshotFiles;
-use crate::node::storage::view::{LogView, Segment};
-use crate::node::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, VoterCheck};
-use crate::protocol::records::{BatchBuilder, patch, without_records};
+use crate::storage::epochs::EpochTable;
+use crate::storage::group::directory;
+use crate::storage::index_row::{IndexRow, ROW};
+use crate::storage::snapshots::SnapshotFiles;
+use crate::storage::view::{LogView, Segment};
+use crate::storage::{DamagedLog, GroupId, KeptRecords, StoredMembers, VoterCheck};
 
 impl Recovery {
     /// Repairs each log that has a damaged compacted segment. Fails on an I/O error.

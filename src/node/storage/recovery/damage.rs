@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::{FailedLog, Recovery, verify};
-use crate::node::storage::group::directory;
-use crate::node::storage::record::{LogChange, WalRecord};
-use crate::node::storage::segment_writer::FlushedLog;
-use crate::node::storage::view::LogView;
-use crate::node::storage::{DamagedLog, GroupId, KeptRecords, Lost};
+use crate::storage::group::directory;
+use crate::storage::record::{LogChange, WalRecord};
+use crate::storage::segment_writer::FlushedLog;
+use crate::storage::view::LogView;
+use crate::storage::{DamagedLog, GroupId, KeptRecords, Lost};
 
 impl Recovery {
     /// Restores a log's damaged segments from their backup copies on the local disk. Returns whether all segments are

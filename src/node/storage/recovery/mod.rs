@@ -24,24 +24,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use chronik_model::{Bug, SyncMode, TopicId};
+use scan::WalReader;
+use verify::SyncEvidence;
+pub use verify::check_segment;
+
 use super::checkpoint::{self, Checkpoint};
 use super::disk::Disk;
 use super::group::directory;
 use super::record::{LogChange, WalRecord};
-use super::sealed;
 use super::segment_file_cache::SegmentFileCache;
 use super::segment_writer::{BatchId, FlushedLog, LiveLogs, SegmentWriter};
 use super::snapshots::SnapshotFiles;
-use super::synced;
 use super::view::{LogView, Segment};
 use super::wal::{self, WalFileAllocator, WalPosition};
-use super::{DamagedLog, GroupId, KeptRecords, StorageOptions, VoterCheck};
-use crate::model::{Bug, SyncMode, TopicId};
-use crate::node::planted_bugs;
-use scan::WalReader;
-use verify::SyncEvidence;
-
-pub use verify::check_segment;
+use super::{DamagedLog, GroupId, KeptRecords, StorageOptions, VoterCheck, sealed, synced};
+use crate::planted_bugs;
 
 pub struct Recovered {
     pub segment_writer: SegmentWriter,
@@ -261,7 +259,7 @@ impl Recovery {
     }
 
     /// Makes the second copies of the metadata log's segments equal to the originals, which were
-    /// checked before. Data directories of older versions have no second copies.
+    /// checked before. A copy may be damaged or missing.
     fn complete_copies(&mut self) -> io::Result<()> {
         for (id, written) in &self.segment_writer.groups {
             for segment in &written.view.segments {

@@ -12,13 +12,14 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use chronik_model::SyncMode;
+
 use super::scan::TrailingRecord;
 use super::{GroupId, Recovery};
-use crate::model::SyncMode;
-use crate::node::storage::disk::SECTOR;
-use crate::node::storage::record::{BATCH, HEADER, UNSYNCED, WalRecord};
-use crate::node::storage::segment_writer::BatchId;
-use crate::node::storage::wal::{START, WalPosition};
+use crate::storage::disk::SECTOR;
+use crate::storage::record::{BATCH, HEADER, UNSYNCED, WalRecord};
+use crate::storage::segment_writer::BatchId;
+use crate::storage::wal::{START, WalPosition};
 
 /// The scan ignores batch numbers that are this far above the number of the last complete batch.
 /// The write-ahead log never has so many batches after a checkpoint.

@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::node::storage::disk::{Disk, DiskFile};
-use crate::node::storage::record::{ALIGN, BATCH, HEADER, UNSYNCED, WalRecord, WalRecordHeader};
-use crate::node::storage::segment_writer::BatchId;
-use crate::node::storage::wal::{self, START, WalPosition};
+use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::record::{ALIGN, BATCH, HEADER, UNSYNCED, WalRecord, WalRecordHeader};
+use crate::storage::segment_writer::BatchId;
+use crate::storage::wal::{self, START, WalPosition};
 
 /// Zeros are skipped in blocks of this size.
 const BLOCK: usize = 4096;

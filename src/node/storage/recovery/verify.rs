@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use crate::node::storage::disk::Disk;
-use crate::node::storage::group::directory;
-use crate::node::storage::index_row::{IndexRow, ROW};
-use crate::node::storage::record::EntryKind;
-use crate::node::storage::segment_file_cache::SegmentFileCache;
-use crate::node::storage::segment_writer::FlushedLog;
-use crate::node::storage::view::{LogView, Segment};
-use crate::node::storage::{GroupId, damaged};
+use crate::storage::disk::Disk;
+use crate::storage::group::directory;
+use crate::storage::index_row::{IndexRow, ROW};
+use crate::storage::record::EntryKind;
+use crate::storage::segment_file_cache::SegmentFileCache;
+use crate::storage::segment_writer::FlushedLog;
+use crate::storage::view::{LogView, Segment};
+use crate::storage::{GroupId, damaged};
 
 /// Number of index rows that are read and checked at once. These rows and [`BYTES_AT_ONCE`] of
 /// their entries' payloads fit into a processor's cache.

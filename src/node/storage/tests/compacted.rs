@@ -1,12 +1,12 @@
 //! Compacted segments: what clients read from them, and what a power loss leaves of them.
 
+use chronik_protocol::records::{BatchHeader, Batches};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::*;
-use crate::node::storage::disk::{FaultPlan, simulate_power_loss};
-use crate::node::storage::view::Segment;
-use crate::protocol::records::{BatchHeader, Batches};
+use crate::storage::disk::{FaultPlan, simulate_power_loss};
+use crate::storage::view::Segment;
 
 /// Compaction keeps the batches at every third offset.
 fn is_kept(offset: i64) -> bool {

@@ -1,13 +1,12 @@
 //! Damaged files: they are detected, reported, set aside and repaired. No read returns a wrong
 //! entry.
 
+use std::fs;
 use std::path::PathBuf;
 
 use proptest::prelude::*;
 
 use super::model::Model;
-use std::fs;
-
 use super::*;
 
 const GROUPS: u32 = 3;

@@ -1,12 +1,11 @@
 //! Appends, reads and reopening, without faults.
 
-use std::fs;
-use std::thread;
+use std::{fs, thread};
 
 use super::*;
 
-fn header(batch: &[u8]) -> crate::protocol::records::BatchHeader {
-    crate::protocol::records::BatchHeader::parse(batch).unwrap()
+fn header(batch: &[u8]) -> chronik_protocol::records::BatchHeader {
+    chronik_protocol::records::BatchHeader::parse(batch).unwrap()
 }
 
 #[test]
@@ -362,7 +361,7 @@ fn entries_written_across_several_wal_files_are_intact_after_a_restart() {
 
 #[test]
 fn a_disk_error_fails_pending_and_later_writes() {
-    use crate::node::storage::disk::{DiskOperation, FaultPlan};
+    use crate::storage::disk::{DiskOperation, FaultPlan};
     let dir = tempfile::tempdir().unwrap();
     open(dir.path()).close().unwrap();
     let plan = FaultPlan {

@@ -13,12 +13,11 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use bytes::Bytes;
+use chronik_model::TopicId;
 
 use super::batches::tests::batch;
 use super::disk::Faults;
-
 use super::*;
-use crate::model::TopicId;
 
 impl GroupLog {
     /// [`GroupLog::entries`] for tests without a runtime.

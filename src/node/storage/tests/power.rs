@@ -1,16 +1,16 @@
 //! Simulates power losses at random disk operations. All acknowledged entries must survive. If a
 //! sync is skipped, these tests must notice it.
 
+use std::fs;
+
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::model::{Pair, Step, steps};
-use std::fs;
-
 use super::*;
-use crate::node::storage::disk::{FaultPlan, SyncKind, simulate_power_loss};
+use crate::storage::disk::{FaultPlan, SyncKind, simulate_power_loss};
 
 /// Number of runs per storage. Each ends with a power loss.
 const LIVES: u64 = 3;

@@ -254,7 +254,7 @@ fn retention_uses_the_broker_clock_for_a_segment_without_record_timestamps() {
     let storage = open(dir.path());
     let log = records(&storage, 0);
     for index in 0..30 {
-        let mut untimed = crate::protocol::records::BatchBuilder::new();
+        let mut untimed = chronik_protocol::records::BatchBuilder::new();
         untimed.push(-1, None, Some(&[0; 91]), &[]);
         let payload = Payload::Data(untimed.build());
         append(
@@ -267,7 +267,7 @@ fn retention_uses_the_broker_clock_for_a_segment_without_record_timestamps() {
     }
     log.save_snapshot(at(1, 25), b"state").unwrap();
     let point = |now| log.retention_point(limits(now, 10_000, -1), 29);
-    let now = crate::node::now_ms();
+    let now = crate::now_ms();
     log.assign_missing_timestamps(now);
     assert_eq!((point(now), point(now + 60_000)), (None, Some(at(1, 25))));
 }

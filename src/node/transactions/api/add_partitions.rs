@@ -12,11 +12,11 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::{check_id, without_fenced, write};
-use crate::node::coordinator::StateLog;
-use crate::node::metadata::MetadataImage;
-use crate::node::transactions::coordinators::{CoordinatorLookup, TransactionCoordinators};
-use crate::node::transactions::table::TransactionTable;
-use crate::node::transactions::transaction::Producer;
+use crate::coordinator::StateLog;
+use crate::metadata::MetadataImage;
+use crate::transactions::coordinators::{CoordinatorLookup, TransactionCoordinators};
+use crate::transactions::table::TransactionTable;
+use crate::transactions::transaction::Producer;
 
 /// The first version with several transactions. Only brokers send it.
 const BATCHED: i16 = 4;

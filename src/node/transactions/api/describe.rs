@@ -13,11 +13,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::check_id;
-use crate::node::coordinator::{CoordinatorShard, StateLog};
-use crate::node::now_ms;
-use crate::node::transactions::coordinators::CoordinatorLookup;
-use crate::node::transactions::records::{self, TransactionValue};
-use crate::node::transactions::table::TransactionTable;
+use crate::coordinator::{CoordinatorShard, StateLog};
+use crate::now_ms;
+use crate::transactions::coordinators::CoordinatorLookup;
+use crate::transactions::records::{self, TransactionValue};
+use crate::transactions::table::TransactionTable;
 
 /// Handles DescribeTransactions (KIP-664): returns the state of each requested transaction, or an error code for it.
 /// `find_coordinator` finds the coordinator of a transactional id.

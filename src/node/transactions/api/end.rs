@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
+use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::{check_id, without_fenced, write};
-use crate::node::cluster::Cluster;
-use crate::node::coordinator::StateLog;
-use crate::node::metadata::MetadataImage;
-use crate::node::transactions::coordinators::CoordinatorLookup;
-use crate::node::transactions::records::{NO_PRODUCER_ID, ProtocolVersion};
-use crate::node::transactions::transaction::{Ending, Producer, Transaction, TransactionResponse};
-use crate::protocol::records::TransactionResult;
+use crate::cluster::Cluster;
+use crate::coordinator::StateLog;
+use crate::metadata::MetadataImage;
+use crate::transactions::coordinators::CoordinatorLookup;
+use crate::transactions::records::{NO_PRODUCER_ID, ProtocolVersion};
+use crate::transactions::transaction::{Ending, Producer, Transaction, TransactionResponse};
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED: i16 = 2;

@@ -6,9 +6,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::InitProducerIdRequest;
 
 use super::{check_id, without_fenced, write};
-use crate::node::coordinator::StateLog;
-use crate::node::transactions::coordinators::{CoordinatorLookup, TransactionCoordinators};
-use crate::node::transactions::transaction::{Initialization, Producer, TransactionResponse};
+use crate::coordinator::StateLog;
+use crate::transactions::coordinators::{CoordinatorLookup, TransactionCoordinators};
+use crate::transactions::transaction::{Initialization, Producer, TransactionResponse};
 
 /// The first version whose clients know PRODUCER_FENCED.
 const FENCED: i16 = 4;

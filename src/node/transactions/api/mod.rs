@@ -6,15 +6,14 @@ pub mod end;
 pub mod init;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::{RequestKind, ResponseKind};
+use kafka_protocol::messages::{RequestKind, ResponseKind, TopicName};
 
 use super::coordinators::{CoordinatorLookup, TransactionCoordinators};
 use super::table::{Effects, TransactionTable};
 use super::transaction::TransactionResponse;
 use super::{limits, orphans};
-use crate::node::coordinator::{self, RequestId, StateLog};
+use crate::coordinator::{self, RequestId, StateLog};
 
 impl TransactionCoordinators {
     /// Executes an AddPartitionsToTxn, EndTxn, DescribeTransactions or ListTransactions request, and returns its

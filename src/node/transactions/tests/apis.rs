@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use chronik_model::{NodeId, TopicId};
+use chronik_protocol::api::supported_api;
+use chronik_protocol::frame::{RequestHead, decode_response, encode_response};
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -18,14 +21,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::model::{NodeId, TopicId};
-use crate::node::coordinator::CoordinatorShard;
-use crate::node::coordinator::memory_log::MemoryLog;
-use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
-use crate::node::transactions::api::{add_partitions, describe, end, init};
-use crate::node::transactions::coordinators::CoordinatorLookup;
-use crate::protocol::api::supported_api;
-use crate::protocol::frame::{RequestHead, decode_response, encode_response};
+use crate::coordinator::CoordinatorShard;
+use crate::coordinator::memory_log::MemoryLog;
+use crate::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
+use crate::transactions::api::{add_partitions, describe, end, init};
+use crate::transactions::coordinators::CoordinatorLookup;
 
 type Shard = Arc<CoordinatorShard<TransactionTable, MemoryLog>>;
 
@@ -97,7 +97,7 @@ fn image() -> MetadataImage {
 
 const INIT: init::InitContext = init::InitContext {
     new_id: 9,
-    max_timeout: crate::model::defaults::MAX_TRANSACTION_TIMEOUT,
+    max_timeout: chronik_model::defaults::MAX_TRANSACTION_TIMEOUT,
 };
 
 async fn session(shard: &Shard) -> Producer {

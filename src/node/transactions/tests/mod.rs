@@ -7,17 +7,15 @@ mod rules;
 
 use std::time::{Duration, Instant};
 
+use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 
 use super::limits;
 use super::records::{NO_PRODUCER_ID, ProtocolVersion, TransactionState};
 use super::table::{Effects, PendingMarkers, TransactionTable};
 use super::transaction::{Ending, Initialization, Producer, TransactionResponse};
-use crate::node::coordinator::records::LogRecord;
-use crate::node::coordinator::{
-    EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine,
-};
-use crate::protocol::records::TransactionResult;
+use crate::coordinator::records::LogRecord;
+use crate::coordinator::{EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine};
 
 const TIMEOUT_MS: i32 = 60_000;
 

@@ -1,6 +1,5 @@
-use TransactionResult::{Abort, Commit};
-
 use ResponseError as E;
+use TransactionResult::{Abort, Commit};
 
 use super::*;
 
@@ -410,7 +409,7 @@ fn the_coordinator_commits_a_prepared_transaction_after_losing_log_records() {
     assert_eq!(marker.result, Commit);
     assert_eq!(
         marker.coordinator_epoch,
-        crate::protocol::records::Marker::RESTORED
+        chronik_protocol::records::Marker::RESTORED
     );
     assert_eq!(bench.state(), None);
     assert_ne!(bench.session().id, producer.id);

@@ -1,4 +1,4 @@
-//! The fields of all supported messages, parsed once from the rows in [`crate::protocol::api`].
+//! The fields of all supported messages, parsed once from the rows in [`crate::api`].
 //!
 //! The guard needs only sizes, so numbers have only a width. An error in a row is a bug in this
 //! program, so it causes a panic; a test parses every row.
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use kafka_protocol::messages::ApiKey;
 
-use crate::protocol::api::{SUPPORTED_APIS, SupportedApi};
+use crate::api::{SUPPORTED_APIS, SupportedApi};
 
 /// The fields of an API's request and response.
 pub struct ApiSchema {

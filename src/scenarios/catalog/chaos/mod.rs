@@ -16,24 +16,20 @@ mod schemas;
 
 use std::time::Duration;
 
+use chronik_client::producer::Acks;
+use chronik_model::{Capability, NodeId};
+use chronik_supervisor::{DiskFault, Fault, LinkFault, has_all_kinds};
 use futures::future::{join, join_all, try_join_all};
+use moves::TimedMove;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use round::{ChaosRound, TimedFault};
 
 use super::{PARTITIONS, SMALL_SEGMENTS};
-use crate::client::producer::Acks;
-use crate::model::{Capability, NodeId};
-use crate::scenarios::error::ScenarioError;
-use crate::scenarios::history::{
-    ClientKind, FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition,
-};
-use crate::scenarios::runner::{Need, Placement, Scenario, ScenarioRun};
-use crate::scenarios::workload::{
-    GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal,
-};
-use crate::supervisor::{DiskFault, Fault, LinkFault, has_all_kinds};
-use moves::TimedMove;
-use round::{ChaosRound, TimedFault};
+use crate::error::ScenarioError;
+use crate::history::{ClientKind, FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition};
+use crate::runner::{Need, Placement, Scenario, ScenarioRun};
+use crate::workload::{GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal};
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_model::NodeId;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
 use super::round::MOVES_BACK_AT;
-use crate::model::NodeId;
-use crate::scenarios::runner::{Mover, Placement};
+use crate::runner::{Mover, Placement};
 
 /// Number of partitions that move in a round.
 const PARTITIONS: usize = 4;

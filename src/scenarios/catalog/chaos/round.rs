@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use chronik_model::NodeId;
+use chronik_supervisor::{DiskFault, Fault, FileClass, LinkFault, ProcessFault};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-
-use crate::model::NodeId;
-use crate::supervisor::{DiskFault, Fault, FileClass, LinkFault, ProcessFault};
 
 /// Number of faults in a round.
 const FAULTS: std::ops::RangeInclusive<usize> = 2..=5;

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::admin::BrokerAddresses;
+use chronik_protocol::topic::SCHEMAS_TOPIC;
+use chronik_registry::client::RegistryClient;
+use chronik_registry::schema::{Format, SchemaSource};
 use serde_json::{Value, json};
 
-use crate::client::admin::BrokerAddresses;
-use crate::client::registry::{RegistryClient, SCHEMAS_TOPIC};
-use crate::protocol::schema::{Format, SchemaSource};
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::scenarios::runner::ScenarioRun;
+use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::runner::ScenarioRun;
 
 const REGISTER_EVERY: Duration = Duration::from_millis(200);
 

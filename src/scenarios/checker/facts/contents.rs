@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use super::all_records;
-use crate::scenarios::history::{History, Records, UnexpectedKind, ValueId, ValueRange, ValueSet};
+use crate::history::{History, Records, UnexpectedKind, ValueId, ValueRange, ValueSet};
 
 /// The number of a record's content. For a sent value, this is its index in the [`ValueIndexMap`].
 /// Other contents have larger numbers.

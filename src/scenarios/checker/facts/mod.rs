@@ -13,16 +13,16 @@ mod watermarks;
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::model::NodeId;
-use crate::scenarios::history::{
-    History, ProduceAttempt, Records, ReplicaRead, TopicPartition, ValueId, ValueRange,
-};
-
+use chronik_model::NodeId;
 pub use contents::{ContentId, ContentKind, ContentTable, UnsentContent};
 pub use offsets::ContentsByOffset;
 pub use sent::{AckedValue, PresenceOnReplicas, SentValue};
 pub use transactions::{TransactionIndex, Visibility, final_stable_reads};
 pub use watermarks::{ReplicaProcess, Watermarks};
+
+use crate::history::{
+    History, ProduceAttempt, Records, ReplicaRead, TopicPartition, ValueId, ValueRange,
+};
 
 /// An offset with two different contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use super::HistoryIndex;
 use super::contents::{ContentId, ValueIndexMap};
-use crate::scenarios::history::{
+use crate::history::{
     BatchIdentity, History, Micros, ProduceAttempt, ProduceOutcome, Records, ReplicaRead,
     TopicPartition, ValueId,
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::contents::ContentId;
 use super::{HistoryIndex, sent};
-use crate::scenarios::history::{History, StableRead, Transaction, TransactionOutcome, ValueId};
+use crate::history::{History, StableRead, Transaction, TransactionOutcome, ValueId};
 
 /// Marks a value that was not written in a transaction.
 const NONE: u32 = u32::MAX;

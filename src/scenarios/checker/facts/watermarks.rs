@@ -1,7 +1,8 @@
 //! The high watermark and the last stable offset of each response to Fetch or ListOffsets, whichever client got it.
 
-use crate::model::NodeId;
-use crate::scenarios::history::{History, Micros, NodeChange, ReadAnswer, TopicPartition};
+use chronik_model::NodeId;
+
+use crate::history::{History, Micros, NodeChange, ReadAnswer, TopicPartition};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Watermarks {
@@ -10,7 +11,7 @@ pub struct Watermarks {
     pub sent: Micros,
     pub answered: Micros,
     pub high_watermark: i64,
-    /// `None` in older histories.
+    /// `None` for ListOffsets.
     last_stable_lag: Option<i64>,
     /// The offset after the last record in the response, if the event has its records.
     pub records_end: Option<i64>,
@@ -70,7 +71,7 @@ pub fn collect(history: &History) -> Vec<Watermarks> {
             sent: read.sent,
             answered: read.answered,
             high_watermark: *high_watermark,
-            last_stable_lag: *last_stable_lag,
+            last_stable_lag: Some(*last_stable_lag),
             records_end: records.end(),
             is_read_committed: false,
         }),

@@ -5,14 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::NodeId;
+
 use super::{offsets, ranges};
-use crate::model::NodeId;
-use crate::scenarios::checker::facts::{AckedValue, ContentKind, HistoryIndex, PresenceOnReplicas};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
-    History, Micros, ReadAnswer, RecordedFault, ReplicaRead, TopicPartition,
-};
-use crate::scenarios::metrics::stops_node;
+use crate::checker::facts::{AckedValue, ContentKind, HistoryIndex, PresenceOnReplicas};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{History, Micros, ReadAnswer, RecordedFault, ReplicaRead, TopicPartition};
+use crate::metrics::stops_node;
 
 /// Reports each acked value that a replica lacks, and each replica that could not be read
 /// completely.
@@ -182,13 +181,14 @@ fn missing(facts: &HistoryIndex<'_>, partition: TopicPartition, findings: &mut V
 
 #[cfg(test)]
 mod tests {
-    use crate::model::NodeId;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{
+    use chronik_model::NodeId;
+
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{
         HERE, HistoryBuilder, THERE, copy, lost, plain, read,
     };
-    use crate::scenarios::checker::{Invariant, check_history};
-    use crate::scenarios::history::{
+    use crate::checker::{Invariant, check_history};
+    use crate::history::{
         Event, FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, LogEnd, Micros,
         ProduceOutcome, ReadAnswer, ReplicaRead, TopicPartition, ValueId, ValuesFromOffset,
     };
@@ -362,27 +362,18 @@ mod tests {
 
     #[test]
     fn the_check_fails_if_a_record_is_lost_after_a_duplicate_sequence_number_response() {
-        let why = String::from("DuplicateSequenceNumber (46)");
-        let as_in_older_histories = ProduceOutcome::Unknown {
-            code: Some(46),
-            why,
+        let outcome = ProduceOutcome::OkWithoutOffset { code: 46 };
+        let history = || {
+            HistoryBuilder::new()
+                .acked(1, 0)
+                .send(plain(2, 20, outcome.clone()))
         };
-        for outcome in [
-            ProduceOutcome::OkWithoutOffset { code: 46 },
-            as_in_older_histories,
-        ] {
-            let history = || {
-                HistoryBuilder::new()
-                    .acked(1, 0)
-                    .send(plain(2, 20, outcome.clone()))
-            };
-            assert_eq!(result(history().copies(&[1, 2])), InvariantResult::Passed);
-            let report = check_history(&history().copies(&[1]).finish());
-            assert_eq!(
-                (report.counts.acked, report.counts.lost),
-                (Some(2), Some(1))
-            );
-        }
+        assert_eq!(result(history().copies(&[1, 2])), InvariantResult::Passed);
+        let report = check_history(&history().copies(&[1]).finish());
+        assert_eq!(
+            (report.counts.acked, report.counts.lost),
+            (Some(2), Some(1))
+        );
     }
 
     #[test]

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{KnownSince, largest_before};
-use crate::scenarios::checker::facts::HistoryIndex;
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
+use crate::checker::facts::HistoryIndex;
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{
     AssignmentId, ClientKind, Commit, CommitOutcome, CommittedOffset, History, Micros, ReadAnswer,
     TopicPartition,
 };
@@ -203,12 +203,10 @@ fn final_offsets(history: &History, findings: &mut ViolationLog<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{
-        HistoryBuilder, commit, committed, group_read,
-    };
-    use crate::scenarios::checker::{Invariant, check_history};
-    use crate::scenarios::history::CommitOutcome;
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HistoryBuilder, commit, committed, group_read};
+    use crate::checker::{Invariant, check_history};
+    use crate::history::CommitOutcome;
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::CommittedOffsets)

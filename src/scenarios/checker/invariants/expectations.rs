@@ -1,10 +1,11 @@
 //! Checks the scenario's own expectations, such as an exit code or a deadline, and that no node exits
 //! unexpectedly.
 
-use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
-use crate::scenarios::checker::facts::HistoryIndex;
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
+use chronik_model::defaults::LONGEST_EXTENDED_LIMIT;
+
+use crate::checker::facts::HistoryIndex;
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{
     Expectation, ExpectationResult, History, NodeChange, NodeEvent, time_limit_extension,
 };
 
@@ -73,10 +74,10 @@ pub fn check_exits(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use crate::scenarios::checker::Invariant;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, exit, promise};
-    use crate::scenarios::history::{
+    use crate::checker::Invariant;
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HistoryBuilder, exit, promise};
+    use crate::history::{
         DelaySource, Event, Expectation, ExpectationResult, MachineDelay, Micros,
     };
 

@@ -6,10 +6,10 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::decreases;
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::facts::{HistoryIndex, Watermarks};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{Micros, TransactionOutcome};
+use crate::Invariant;
+use crate::checker::facts::{HistoryIndex, Watermarks};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{Micros, TransactionOutcome};
 
 /// Adds a violation to `findings` for each wrong last stable offset that a broker returned (KIP-98). The correct value
 /// is the first offset of the oldest open transaction, or the high watermark if none is open.
@@ -138,12 +138,13 @@ fn transactions(facts: &HistoryIndex<'_>) -> Vec<PartitionTransactions> {
 mod tests {
     use std::sync::Arc;
 
+    use chronik_model::NodeId;
+
     use super::*;
-    use crate::model::NodeId;
-    use crate::scenarios::checker::check_history;
-    use crate::scenarios::checker::findings::InvariantResult::{self, Failed, Passed, Unknown};
-    use crate::scenarios::checker::tests::history_builder::{HERE, HistoryBuilder, THERE};
-    use crate::scenarios::history::{
+    use crate::checker::check_history;
+    use crate::checker::findings::InvariantResult::{self, Failed, Passed, Unknown};
+    use crate::checker::tests::history_builder::{HERE, HistoryBuilder, THERE};
+    use crate::history::{
         ClientId, EnginePromises, Event, History, InapplicableInvariant, Records, StableRead,
         Transaction, ValueId, ValueRange,
     };

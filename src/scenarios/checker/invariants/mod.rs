@@ -22,8 +22,8 @@ use std::ops::Range;
 
 use super::facts::{HistoryIndex, ReplicaProcess, Watermarks};
 use super::findings::ViolationLog;
-use crate::scenarios::Invariant;
-use crate::scenarios::history::{Micros, Records};
+use crate::Invariant;
+use crate::history::{Micros, Records};
 
 /// Checks the recorded history of a run against one invariant. Adds each violation to `findings`, and also notes there
 /// if the history has too little data to decide.
@@ -107,8 +107,7 @@ fn decreases(
 ) {
     let mut replicas = BTreeMap::<ReplicaProcess, StartsAndKnownOffsets>::new();
     for (place, response) in facts.watermarks.iter().enumerate() {
-        // Older histories do not say when a log end was requested.
-        if let Some(offset) = offset(response).filter(|_| response.sent > Micros(0)) {
+        if let Some(offset) = offset(response) {
             let (starts, known) = replicas.entry(response.replica(facts.history)).or_default();
             starts.push((response.sent, place));
             known.push(KnownSince::new(response.answered, offset, place));

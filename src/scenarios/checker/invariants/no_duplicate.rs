@@ -9,9 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::scenarios::checker::facts::{DuplicateValue, HistoryIndex};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{BatchIdentity, ClientId, Micros, ProduceAttempt, TopicPartition};
+use crate::checker::facts::{DuplicateValue, HistoryIndex};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{BatchIdentity, ClientId, Micros, ProduceAttempt, TopicPartition};
 
 /// OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH and UNKNOWN_PRODUCER_ID.
 const SEQUENCE_ERRORS: [i16; 3] = [45, FENCED, 59];
@@ -172,12 +172,10 @@ impl ProducerBatches<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{
-        HistoryBuilder, idempotent, lost, plain,
-    };
-    use crate::scenarios::checker::{Invariant, check_history};
-    use crate::scenarios::history::{ProduceAttempt, ProduceOutcome};
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HistoryBuilder, idempotent, lost, plain};
+    use crate::checker::{Invariant, check_history};
+    use crate::history::{ProduceAttempt, ProduceOutcome};
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::NoDuplicate)

@@ -6,9 +6,9 @@
 
 use std::collections::HashSet;
 
-use crate::scenarios::checker::facts::{ContentId, ContentKind, HistoryIndex, UnsentContent};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{Micros, ReadAnswer, Records, TopicPartition};
+use crate::checker::facts::{ContentId, ContentKind, HistoryIndex, UnsentContent};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{Micros, ReadAnswer, Records, TopicPartition};
 
 /// Reports phantom records. A record is a phantom if it was read from a partition, but no recorded Produce request
 /// could have written it there.
@@ -111,12 +111,12 @@ impl ReadRecords<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{
         HistoryBuilder, THERE, lost, plain, read, unexpected,
     };
-    use crate::scenarios::checker::{Invariant, check_history};
-    use crate::scenarios::history::{Event, ProduceOutcome, Read, UnexpectedKind};
+    use crate::checker::{Invariant, check_history};
+    use crate::history::{Event, ProduceOutcome, Read, UnexpectedKind};
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::NoPhantomRecords)

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::model::NodeId;
-use crate::scenarios::checker::facts::{HistoryIndex, all_records};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{ProduceAttempt, Records, ReplicaRead, TopicPartition};
+use chronik_model::NodeId;
+
+use crate::checker::facts::{HistoryIndex, all_records};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{ProduceAttempt, Records, ReplicaRead, TopicPartition};
 
 /// The first leader that was seen in each epoch, and how it was seen.
 type Leaders = HashMap<(TopicPartition, i32), (NodeId, LeaderEvidence)>;
@@ -152,15 +153,14 @@ fn backwards(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::NodeId;
-    use crate::scenarios::checker::Invariant;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{
+    use chronik_model::NodeId;
+
+    use crate::checker::Invariant;
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{
         HistoryBuilder, copy, idempotent, lost, metadata, plain, read,
     };
-    use crate::scenarios::history::{
-        Event, LeaderEpochStart, ProduceAttempt, ProduceOutcome, ReadAnswer,
-    };
+    use crate::history::{Event, LeaderEpochStart, ProduceAttempt, ProduceOutcome, ReadAnswer};
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::OneLeaderPerEpoch)

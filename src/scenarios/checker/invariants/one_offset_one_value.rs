@@ -2,8 +2,8 @@
 //!
 //! All acks, reads and replicas must agree at any time.
 
-use crate::scenarios::checker::facts::{ContentKind, ContentsByOffset, HistoryIndex};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
+use crate::checker::facts::{ContentKind, ContentsByOffset, HistoryIndex};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
 
 /// Reports a violation for each partition offset at which two different record values were observed.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
@@ -27,10 +27,10 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use crate::scenarios::checker::Invariant;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, unexpected};
-    use crate::scenarios::history::{Event, UnexpectedKind};
+    use crate::checker::Invariant;
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HistoryBuilder, unexpected};
+    use crate::history::{Event, UnexpectedKind};
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::OneOffsetOneValue)

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::scenarios::checker::facts::HistoryIndex;
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
+use crate::checker::facts::HistoryIndex;
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{
     AssignmentId, ClientId, Commit, CommitOutcome, History, Micros, TopicPartition,
 };
 
@@ -150,12 +150,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::scenarios::Invariant;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{
-        HistoryBuilder, commit, group_read, read,
-    };
-    use crate::scenarios::history::{Event, Read};
+    use crate::Invariant;
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HistoryBuilder, commit, group_read, read};
+    use crate::history::{Event, Read};
 
     /// Client 9 reads in generation 1 and commits at 50. Client 8 reads in `generation` at `at`.
     fn result(generation: i32, at: u64) -> InvariantResult {

@@ -13,9 +13,9 @@
 use std::collections::HashMap;
 
 use super::{KnownSince, StartsAndKnownOffsets, largest_before, offsets, ranges};
-use crate::scenarios::checker::facts::{HistoryIndex, final_stable_reads};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
+use crate::checker::facts::{HistoryIndex, final_stable_reads};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{
     AssignmentId, BatchIdentity, ClientId, History, ProduceAttempt, Read, Records, StableRead,
     TopicPartition,
 };
@@ -269,12 +269,12 @@ fn real_time(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use crate::scenarios::checker::Invariant;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{
+    use crate::checker::Invariant;
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{
         HistoryBuilder, copy, idempotent, lost, plain, read,
     };
-    use crate::scenarios::history::{
+    use crate::history::{
         AssignmentId, ClientId, Event, Micros, ProduceAttempt, ProduceOutcome, Read, ValueId,
     };
 

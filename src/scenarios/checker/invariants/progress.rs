@@ -8,15 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_model::defaults::LONGEST_EXTENDED_LIMIT;
+
 use super::ranges;
-use crate::model::defaults::LONGEST_EXTENDED_LIMIT;
-use crate::scenarios::checker::facts::HistoryIndex;
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
+use crate::checker::facts::HistoryIndex;
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{
     ClientKind, ClientSpan, EndReason, GapLimits, History, LoadClient, Micros, TopicPartition,
     millis, time_limit_extension,
 };
-use crate::scenarios::metrics::{
+use crate::metrics::{
     ClientProgress, Gap, Interval, allowed_stall_times, measure_waits, reached_offsets,
     received_records,
 };
@@ -25,11 +26,6 @@ use crate::scenarios::metrics::{
 /// reports consumers and consumer groups that missed an acked record.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
-    let Some(limits) = history.header.limits else {
-        return findings.record_missing_evidence(|| {
-            String::from("the history has no time limits and no times of its clients")
-        });
-    };
     // Exceptions and delays are recorded when they end, so a run that was cut short may lack some.
     if history
         .end
@@ -42,7 +38,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let clients = measure_waits(history);
     for client in &clients {
         findings.examined += 1;
-        check_client(history, limits, client, findings);
+        check_client(history, history.header.limits, client, findings);
         unseen(history, client.span, findings);
     }
     for exception in allowed_stall_times(history) {

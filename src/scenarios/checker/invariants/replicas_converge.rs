@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use crate::scenarios::checker::facts::{ContentId, HistoryIndex};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::ReplicaRead;
+use crate::checker::facts::{ContentId, HistoryIndex};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::ReplicaRead;
 
 /// Checks that all replicas of each partition have the same log at the end of the run. Reports replicas that differ or
 /// could not be read to their end.
@@ -120,10 +120,10 @@ fn difference(facts: &HistoryIndex<'_>, first: &ReplicaRead, other: &ReplicaRead
 
 #[cfg(test)]
 mod tests {
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, copy};
-    use crate::scenarios::checker::{Invariant, check_history};
-    use crate::scenarios::history::{Event, Healed, Micros, ReplicaRead};
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HistoryBuilder, copy};
+    use crate::checker::{Invariant, check_history};
+    use crate::history::{Event, Healed, Micros, ReplicaRead};
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::ReplicasConverge)
@@ -176,7 +176,7 @@ mod tests {
         later.log_start = 1;
         later.hash = 4;
         later.records.values.clear();
-        later.records.push(1, crate::scenarios::history::ValueId(2));
+        later.records.push(1, crate::history::ValueId(2));
         assert_eq!(result(with(later)), InvariantResult::Passed);
     }
 
@@ -218,7 +218,7 @@ mod tests {
                 let mut later = copy(node, &[1, 2]);
                 (later.log_start, later.hash) = (1, hash);
                 later.records.values.clear();
-                later.records.push(1, crate::scenarios::history::ValueId(2));
+                later.records.push(1, crate::history::ValueId(2));
                 history = history.event(Event::Replica(later));
             }
             result(history)

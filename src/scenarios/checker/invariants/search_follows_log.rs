@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::scenarios::checker::facts::HistoryIndex;
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{History, SearchRead, TopicPartition, ValueId};
+use crate::checker::facts::HistoryIndex;
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{History, SearchRead, TopicPartition, ValueId};
 
 /// Checks search results against the partition logs. Reports duplicate hits, hits that are not in the log, and records
 /// that a node's search misses at the end of the run.
@@ -132,11 +132,12 @@ fn everything(log: &Log, found: &HashSet<i64>, read: &SearchRead, findings: &mut
 
 #[cfg(test)]
 mod tests {
-    use crate::model::NodeId;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{HERE, HistoryBuilder};
-    use crate::scenarios::checker::{Invariant, check_history};
-    use crate::scenarios::history::{
+    use chronik_model::NodeId;
+
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HERE, HistoryBuilder};
+    use crate::checker::{Invariant, check_history};
+    use crate::history::{
         Event, Micros, Records, SearchRead, UnexpectedKind, UnexpectedRecord, ValueId,
     };
 

@@ -9,9 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use crate::scenarios::checker::facts::{HistoryIndex, Visibility, final_stable_reads};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
+use crate::checker::facts::{HistoryIndex, Visibility, final_stable_reads};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{
     ClientId, ClientKind, History, Micros, StableRead, TopicPartition, Transaction,
     TransactionOutcome,
 };
@@ -277,11 +277,12 @@ fn unprocessed(
 mod tests {
     use std::sync::Arc;
 
-    use crate::model::NodeId;
-    use crate::scenarios::checker::findings::InvariantResult;
-    use crate::scenarios::checker::tests::history_builder::{HERE, HistoryBuilder, idempotent};
-    use crate::scenarios::checker::{Invariant, check_history};
-    use crate::scenarios::history::{
+    use chronik_model::NodeId;
+
+    use crate::checker::findings::InvariantResult;
+    use crate::checker::tests::history_builder::{HERE, HistoryBuilder, idempotent};
+    use crate::checker::{Invariant, check_history};
+    use crate::history::{
         ClientId, Event, History, Micros, ProduceAttempt, ProduceOutcome, Records, StableRead,
         Transaction, TransactionOutcome, ValueId, ValueRange,
     };

@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
+use chronik_model::NodeId;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::history_builder::{NODES, header, searched, skip};
 use super::transactions;
-use crate::model::NodeId;
-use crate::scenarios::Invariant;
-use crate::scenarios::history::{
+use crate::Invariant;
+use crate::history::{
     AssignmentId, BatchIdentity, ClientId, Commit, CommitOutcome, CommittedOffset, EndReason,
     Event, Expectation, ExpectationResult, FaultBegan, FaultEnded, FaultKind, FaultNumber,
     FaultProven, Healed, History, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent,
@@ -331,7 +331,7 @@ impl World {
         };
         let answer = ReadAnswer::Records {
             high_watermark: log.values.len() as i64,
-            last_stable_lag: Some(0),
+            last_stable_lag: 0,
             log_start: 0,
             records,
         };

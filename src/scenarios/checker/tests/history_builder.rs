@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::model::NodeId;
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::check_history;
-use crate::scenarios::checker::findings::{InvariantResult, Violation};
-use crate::scenarios::history::{
+use chronik_model::NodeId;
+
+use crate::Invariant;
+use crate::checker::check_history;
+use crate::checker::findings::{InvariantResult, Violation};
+use crate::history::{
     AssignmentId, BatchIdentity, ClientId, Commit, CommitOutcome, CommittedOffset, EndReason,
     Event, Expectation, ExpectationResult, Header, Healed, History, InapplicableInvariant,
     MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent, PartitionSeen, ProduceAttempt,
@@ -23,7 +24,7 @@ pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub fn header(minimum: MinimumEvidence) -> Header {
     Header {
         engine: None,
-        limits: None,
+        limits: crate::history::GapLimits::default(),
         version: VERSION,
         scenario: String::from("story"),
         seed: 1,
@@ -200,7 +201,7 @@ pub fn read(offset: i64, at: u64, high_watermark: i64, records: &[(i64, u64)]) -
         broker: NodeId(1),
         answer: ReadAnswer::Records {
             high_watermark,
-            last_stable_lag: Some(0),
+            last_stable_lag: 0,
             log_start: 0,
             records: fetched,
         },

@@ -5,10 +5,10 @@ use rand::rngs::StdRng;
 
 use super::generator::{Shape, clean};
 use super::{spoil, spoil_search};
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::check_history;
-use crate::scenarios::checker::findings::{InvariantResult, Verdict};
-use crate::scenarios::history::{History, NodeChange};
+use crate::Invariant;
+use crate::checker::check_history;
+use crate::checker::findings::{InvariantResult, Verdict};
+use crate::history::{History, NodeChange};
 
 /// The seeds that each mutation is tried with.
 const SEEDS: std::ops::Range<u64> = 0..40;

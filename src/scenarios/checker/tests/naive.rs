@@ -3,16 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::NodeId;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, Strategy, any, prop_assert_eq, proptest};
 
 use super::generator::{Shape, clean};
 use super::random_change::change;
-use crate::model::NodeId;
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::check_history;
-use crate::scenarios::checker::findings::InvariantResult;
-use crate::scenarios::history::{
+use crate::Invariant;
+use crate::checker::check_history;
+use crate::checker::findings::InvariantResult;
+use crate::history::{
     AssignmentId, BatchIdentity, CommitOutcome, CommittedOffset, History, Micros, NodeChange,
     ProduceAttempt, ProduceOutcome, Read, ReadAnswer, TopicPartition, ValueId,
 };

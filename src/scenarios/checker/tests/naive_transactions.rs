@@ -7,8 +7,8 @@ use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, prop_assert_eq, proptest};
 
 use super::transactions::{INPUT, INVARIANTS, clean, failed};
-use crate::scenarios::Invariant;
-use crate::scenarios::history::{
+use crate::Invariant;
+use crate::history::{
     ClientId, History, Micros, ProduceAttempt, ProduceOutcome, StableRead, Transaction,
     TransactionOutcome, ValueId,
 };

@@ -1,13 +1,14 @@
 //! Tests of the check of progress. Times are in milliseconds. Producers may wait 600, and others 2,000.
 
+use chronik_model::NodeId;
+
 use super::history_builder::{
     HERE, HistoryBuilder, NODES, THERE, commit, committed, group_read, lost, plain, read,
 };
-use crate::model::NodeId;
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::findings::InvariantResult::{self, Failed, Passed, Unknown};
-use crate::scenarios::checker::{InvariantReport, check_history};
-use crate::scenarios::history::{
+use crate::Invariant;
+use crate::checker::findings::InvariantResult::{self, Failed, Passed, Unknown};
+use crate::checker::{InvariantReport, check_history};
+use crate::history::{
     ClientId, ClientKind, ClientSpan, CommitOutcome, DelaySource, EndReason, Event, FaultBegan,
     FaultEnded, FaultKind, FaultNumber, GapException, GapLimits, History, LoadClient, MachineDelay,
     MemberLost, Micros, NodeChange, NodeEvent, ProduceAttempt, ProduceOutcome, StableRead, Topic,
@@ -53,10 +54,10 @@ fn report(history: HistoryBuilder) -> InvariantReport {
 }
 
 fn report_of(mut history: History) -> InvariantReport {
-    history.header.limits = Some(GapLimits {
+    history.header.limits = GapLimits {
         producers: ms(600),
         consumers: ms(2_000),
-    });
+    };
     check_history(&history)
         .invariant(Invariant::Progress)
         .clone()

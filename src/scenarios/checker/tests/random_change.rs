@@ -1,6 +1,6 @@
 //! Random changes of a history, on which the naive checker and the real one must agree.
 
-use crate::scenarios::history::{History, ProduceOutcome, Read, ReadAnswer};
+use crate::history::{History, ProduceOutcome, Read, ReadAnswer};
 
 /// A random change: its kind, position and amount.
 type Change = (u8, usize, i64);

@@ -1,11 +1,11 @@
 //! The mutations of a correct history. Each returns `None` if the history has nothing to change.
 
+use chronik_model::NodeId;
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::history_builder::NODES;
-use crate::model::NodeId;
-use crate::scenarios::history::{
+use crate::history::{
     AssignmentId, ClientId, CommitOutcome, History, Micros, ProduceAttempt, ProduceOutcome, Read,
     ReadAnswer, Records, ReplicaRead, TopicPartition, UnexpectedKind, UnexpectedRecord, ValueId,
     ValueRange,
@@ -387,7 +387,7 @@ pub fn lose_what_was_read(history: &mut History, rng: &mut StdRng) -> Option<()>
     records.push(offset, last);
     read.answer = ReadAnswer::Records {
         high_watermark: offset + 1,
-        last_stable_lag: Some(0),
+        last_stable_lag: 0,
         log_start: 0,
         records,
     };

@@ -3,7 +3,7 @@
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::scenarios::history::{History, Records, SearchRead, ValueId};
+use crate::history::{History, Records, SearchRead, ValueId};
 
 type Hits = Vec<(i64, ValueId)>;
 

@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_model::NodeId;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::history_builder::{NODES, header};
-use crate::model::NodeId;
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::check_history;
-use crate::scenarios::checker::findings::InvariantResult;
-use crate::scenarios::history::{
+use crate::Invariant;
+use crate::checker::check_history;
+use crate::checker::findings::InvariantResult;
+use crate::history::{
     BatchIdentity, ClientId, EndReason, Event, History, Micros, MinimumEvidence, ProduceAttempt,
     ProduceOutcome, Records, ScenarioEnd, StableRead, Topic, TopicPartition, Transaction,
     TransactionOutcome, ValueId, ValueRange,

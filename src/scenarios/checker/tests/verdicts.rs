@@ -2,10 +2,10 @@
 
 use super::generator::{Shape, clean};
 use super::history_builder::{lost, skip};
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::check_history;
-use crate::scenarios::checker::findings::{Counts, InvariantResult, Verdict};
-use crate::scenarios::history::{
+use crate::Invariant;
+use crate::checker::check_history;
+use crate::checker::findings::{Counts, InvariantResult, Verdict};
+use crate::history::{
     EndReason, Event, History, InapplicableInvariant, Phase, Recording, read_history,
 };
 

@@ -4,9 +4,10 @@ mod nodes_and_counts;
 
 use std::time::Duration;
 
+use chronik_model::NodeId;
+
 use super::*;
-use crate::model::NodeId;
-use crate::scenarios::history::{
+use crate::history::{
     ClientId, ClientSpan, Event, FaultBegan, FaultEnded, FaultKind, FaultNumber, Header, Healed,
     LoadClient, LogEnd, MetadataSeen, Milestone, MinimumEvidence, NodeChange, NodeEvent,
     PartitionSeen, ProduceAttempt, ProduceOutcome, Records, ReplicaRead, Topic, TopicPartition,
@@ -24,7 +25,7 @@ impl TestHistory {
         let nodes: Vec<NodeId> = (1..=3).map(NodeId).collect();
         let header = Header {
             engine: None,
-            limits: None,
+            limits: crate::history::GapLimits::default(),
             version: VERSION,
             scenario: String::from("test"),
             seed: 1,

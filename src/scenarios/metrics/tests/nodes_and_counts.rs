@@ -1,7 +1,7 @@
 //! Tests of the rejoin time and of the counts of records and topics.
 
 use super::*;
-use crate::scenarios::checker::tests::history_builder::read;
+use crate::checker::tests::history_builder::read;
 
 fn restarted() -> TestHistory {
     let before = TestHistory::new()

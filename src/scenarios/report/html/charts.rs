@@ -8,8 +8,8 @@ use std::time::Duration;
 use maud::{Markup, html};
 
 use super::timeline::{ACKS, Axis, LATENCY, LEFT, Layout, MISSED, RIGHT, round_step, svg_number};
-use crate::scenarios::history::{Micros, millis};
-use crate::scenarios::report::timeline_data::{BIN, LatencyWindow, TimelineData};
+use crate::history::{Micros, millis};
+use crate::report::timeline_data::{BIN, LatencyWindow, TimelineData};
 
 fn bins(data: &TimelineData, shown: Axis) -> Range<usize> {
     let all = data.load.missed.len();

@@ -3,19 +3,17 @@
 //! `maud` escapes all text, and a content security policy in the page forbids every request. The
 //! page works without JavaScript, which only shows the exact values at the pointer.
 
-mod application;
 mod charts;
 mod timeline;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use timeline::timelines;
+pub use timeline::{Axis, LEFT, RIGHT, shorten_to_fit, svg_number};
 
 use super::model::{Report, RunReport, ScenarioReport};
 use super::text::{format_value, seconds, title};
-use crate::scenarios::checker::{Conclusion, Counts, InvariantReport, InvariantResult, Violation};
-use crate::scenarios::metrics::{Distribution, Metric, Unit};
-use timeline::{svg_number, timelines};
-
-pub use application::application_html;
+use crate::checker::{Conclusion, Counts, InvariantReport, InvariantResult, Violation};
+use crate::metrics::{Distribution, Metric, Unit};
 
 /// Renders the report as a complete HTML page.
 pub fn html(report: &Report) -> String {
@@ -31,7 +29,8 @@ pub fn html(report: &Report) -> String {
     document(report.conclusion(), "scenarios", &body)
 }
 
-fn document(conclusion: Conclusion, subject: &str, body: &Markup) -> String {
+/// A whole page with the style sheet. Its title has `conclusion` and `subject`.
+pub fn document(conclusion: Conclusion, subject: &str, body: &Markup) -> String {
     let page = page(conclusion, subject, body).into_string();
     // HTML does not allow control characters.
     page.replace(|c: char| c.is_control() && c != '\n', "")
@@ -61,7 +60,7 @@ fn page(conclusion: Conclusion, subject: &str, body: &Markup) -> Markup {
 }
 
 /// A result as a symbol, a word and a color.
-fn badge(conclusion: Conclusion) -> Markup {
+pub fn badge(conclusion: Conclusion) -> Markup {
     let shape = match conclusion {
         Conclusion::Pass => "✓",
         Conclusion::Fail => "✗",

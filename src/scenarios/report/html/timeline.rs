@@ -4,10 +4,10 @@
 use maud::{Markup, html};
 
 use super::charts;
-use crate::scenarios::history::Micros;
-use crate::scenarios::metrics::Interval;
-use crate::scenarios::report::text::count_with_noun;
-use crate::scenarios::report::timeline_data::{BIN, TimelineData, TimelineRow, TimelineState};
+use crate::history::Micros;
+use crate::metrics::Interval;
+use crate::report::text::count_with_noun;
+use crate::report::timeline_data::{BIN, TimelineData, TimelineRow, TimelineState};
 
 /// Height of the area at the top for the labels of faults and the marks of leader changes.
 const FLAGS: f64 = 40.0;

@@ -2,7 +2,7 @@
 
 use super::wellformed::{assert_balanced, tags};
 use super::*;
-use crate::scenarios::checker::{Conclusion, Verdict};
+use crate::checker::{Conclusion, Verdict};
 
 #[test]
 fn a_run_with_lost_records_is_reported_as_failed() {
@@ -14,9 +14,11 @@ fn a_run_with_lost_records_is_reported_as_failed() {
 
 #[test]
 fn json_data_matches_its_snapshot() {
-    insta::assert_json_snapshot!(json_summary(&samples::one_of_each()), {
-        ".scenarios[].anomalies" => "[anomalies]",
-    });
+    let mut data = json_summary(&samples::one_of_each());
+    for scenario in data["scenarios"].as_array_mut().unwrap() {
+        *scenario.get_mut("anomalies").unwrap() = "[anomalies]".into();
+    }
+    insta::assert_json_snapshot!(data);
 }
 
 #[test]

@@ -3,9 +3,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use chronik_model::NodeId;
+
 use super::*;
-use crate::model::NodeId;
-use crate::scenarios::checker::Verdict;
+use crate::checker::Verdict;
 
 /// The files of a cluster after a run: a log and a data directory.
 fn leftovers(dir: &std::path::Path) -> NodeFiles {

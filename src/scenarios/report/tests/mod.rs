@@ -7,5 +7,6 @@ pub mod samples;
 mod summary;
 mod wellformed;
 
-use super::*;
 use samples::{HOSTILE, SampleRun};
+
+use super::*;

@@ -1,6 +1,7 @@
 //! Tests that the printed summary has the lines of the report that this project comes from.
 
 use super::*;
+use crate::checker::Conclusion;
 
 fn lines(scenarios: &[&'static str]) -> Vec<String> {
     let run = |scenario| {
@@ -73,4 +74,43 @@ fn the_summary_does_not_sum_record_counts_across_scenarios() {
         let line = format!("[METRIC] Messages {metric}: 14640");
         assert!(lines.contains(&line), "{lines:#?}");
     }
+}
+
+fn rendered(show: impl Fn(&Span) -> String) -> String {
+    let lines = crate::report::summary(&samples::one_of_each());
+    let lines: Vec<String> = lines
+        .iter()
+        .map(|line| line.0.iter().map(&show).collect())
+        .collect();
+    lines.join("\n")
+}
+
+#[test]
+fn the_plain_summary_matches_its_snapshot() {
+    insta::assert_snapshot!(rendered(|span| span.text.clone()));
+}
+
+#[test]
+fn the_styles_of_the_summary_match_their_snapshot() {
+    insta::assert_snapshot!(rendered(|span| match span.style {
+        SpanStyle::Plain => span.text.clone(),
+        style => format!("«{style:?}: {}»", span.text),
+    }));
+}
+
+#[test]
+fn the_most_severe_scenario_result_decides_the_report() {
+    let mut report = samples::one_of_each();
+    for conclusion in [
+        Conclusion::Interrupted,
+        Conclusion::Fail,
+        Conclusion::Unknown,
+    ] {
+        assert_eq!(report.conclusion(), conclusion);
+        report
+            .scenarios
+            .retain(|scenario| scenario.conclusion() != conclusion);
+        report.interrupted = false;
+    }
+    assert_eq!(report.conclusion(), Conclusion::Pass);
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use chronik_protocol::records::Record;
 
 use super::{RETENTION_MS, Removal};
-use crate::protocol::records::Record;
-use crate::scenarios::error::{Unmet, unmet};
+use crate::error::{Unmet, unmet};
 
 /// What a replica has returned.
 #[derive(Debug, Default)]

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::group::{Membership, offsets};
+use chronik_client::{CallError, Connection, ErrorCode};
+use chronik_model::NodeId;
+
 use super::{Operator, RequestResult, check};
-use crate::client::admin::{Admin, CoordinatorOf};
-use crate::client::group::{Membership, offsets};
-use crate::client::{CallError, Connection, ErrorCode};
-use crate::model::NodeId;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until};
+use crate::error::{ScenarioError, Unmet, poll_until};
 
 /// Groups with consecutive names are in different partitions of `__consumer_offsets`, which has three by default.
 pub const GROUPS: usize = 3;

@@ -11,7 +11,15 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use acked::AckedRecords;
 use bytes::Bytes;
+use chronik_client::admin::{Admin, CoordinatorOf, NewTopic, ProducerIdentity};
+use chronik_client::producer::{Acks, now_ms, produce_request};
+use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
+use chronik_client::{Connection, ErrorCode};
+use chronik_model::TopicId;
+use chronik_protocol::records::{BatchBuilder, Record};
+use commits::{GROUPS, GroupCommits};
 use kafka_protocol::messages::{InitProducerIdResponse, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 use rand::rngs::StdRng;
@@ -20,14 +28,6 @@ use rand::{Rng, SeedableRng};
 
 use super::outcome::partition_result;
 use super::{ANSWER_TIMEOUT, RunContext};
-use crate::client::admin::{Admin, CoordinatorOf, NewTopic, ProducerIdentity};
-use crate::client::producer::{Acks, now_ms, produce_request};
-use crate::client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
-use crate::client::{Connection, ErrorCode};
-use crate::model::TopicId;
-use crate::protocol::records::{BatchBuilder, Record};
-use acked::AckedRecords;
-use commits::{GROUPS, GroupCommits};
 
 const RETENTION_MS: i64 = 3000;
 /// Shorter than most faults, so that requests also end without a result.

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::Connection;
+use chronik_client::admin::{Admin, OffsetSpec};
+use chronik_client::consumer::{Position, fetch};
+use chronik_client::producer::now_ms;
+use chronik_model::NodeId;
+use chronik_protocol::records::TransactionResult;
 
 use super::acked::ReplicaLog;
 use super::{ANSWER_TIMEOUT, KEYS, Operator, Removal, RequestResult, check};
-use crate::client::Connection;
-use crate::client::admin::{Admin, OffsetSpec};
-use crate::client::consumer::{Position, fetch};
-use crate::client::producer::now_ms;
-use crate::model::NodeId;
-use crate::protocol::records::TransactionResult;
-use crate::scenarios::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::{ScenarioError, Unmet, poll_until, unmet};
 
 const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";

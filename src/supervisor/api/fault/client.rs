@@ -3,11 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use chronik_client::ErrorCode;
+use chronik_model::{NodeId, show_duration};
 use kafka_protocol::messages::{ApiKey, RequestKind};
 use serde::{Deserialize, Serialize};
-
-use crate::client::ErrorCode;
-use crate::model::{NodeId, show_duration};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientFault {
@@ -79,10 +78,15 @@ impl ClientFault {
             topic,
             count: Some(count),
         };
+        Self::for_all(ClientEffect::LoseResponse(filter))
+    }
+
+    /// A fault for all clients, at all nodes.
+    pub fn for_all(effect: ClientEffect) -> Self {
         Self {
             client: None,
             nodes: None,
-            effect: ClientEffect::LoseResponse(filter),
+            effect,
         }
     }
 }

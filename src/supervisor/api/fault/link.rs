@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use chronik_model::{NodeId, show_duration};
 use serde::{Deserialize, Serialize};
 
 use super::FaultError;
-use crate::model::{NodeId, show_duration};
 
 /// The longest delay of a slow link. For anything longer, use a cut.
 pub const MAX_DELAY: Duration = Duration::from_mins(10);

@@ -8,14 +8,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use super::NodeAction;
-use crate::model::{NodeId, show_duration};
-
+use chronik_model::{NodeId, show_duration};
 pub use client::{ClientEffect, ClientFault, FaultApi, RequestFilter};
 pub use file_class::FileClass;
 pub use link::{LinkEffect, LinkFault};
+use serde::{Deserialize, Serialize};
+
+use super::NodeAction;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -16,18 +16,18 @@ mod rewrite;
 use std::collections::BTreeMap;
 use std::io;
 
+use chronik_client::tls::Transport;
+use chronik_model::{ClientListener, ClusterSpec, NodeId};
+use chronik_ports::{BindError, accept, bind_address};
+use connection::ClientRoute;
+use recorder::SharedRecorder;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::connection::ActiveClientFault;
 use super::runtime::RelayRuntime;
-use crate::client::tls::Transport;
-use crate::model::{ClientListener, ClusterSpec, NodeId};
-use crate::ports::{BindError, accept, bind_address};
-use crate::supervisor::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
-use connection::ClientRoute;
-use recorder::SharedRecorder;
+use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
 
 #[derive(Debug)]
 pub struct ClientRelays {

@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_protocol::records::{BatchHeader, Batches, Records};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     FetchRequest, FetchResponse, ProduceRequest, RequestKind, ResponseKind, TopicName,
 };
 
 use super::recorder::SharedRecorder;
-use crate::protocol::records::{BatchHeader, Batches, Records};
-use crate::supervisor::FaultApi;
-use crate::supervisor::api::traffic::{
+use crate::FaultApi;
+use crate::api::traffic::{
     BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, SentBatch, digest,
 };
 

@@ -4,14 +4,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::client::producer::now_ms;
-use crate::model::NodeId;
-use crate::supervisor::FaultApi;
-use crate::supervisor::api::traffic::{
+use chronik_client::producer::now_ms;
+use chronik_model::NodeId;
+
+use crate::FaultApi;
+use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
     Partition, Traffic,
 };
-use crate::supervisor::api::{Fault, FaultId};
+use crate::api::{Fault, FaultId};
 
 /// Room for about a million batches, fetches and commits.
 const MAX_BYTES: usize = 192 << 20;

@@ -1,6 +1,8 @@
 //! The changes that a relay makes to messages: error responses, addresses, API versions and the size of fetches.
 
 use bytes::Bytes;
+use chronik_model::{ClientListener, NodeId};
+use chronik_protocol::api::supported_api;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::offset_commit_response::{
@@ -17,9 +19,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::model::{ClientListener, NodeId};
-use crate::protocol::api::supported_api;
-use crate::supervisor::api::RequestFilter;
+use crate::api::RequestFilter;
 
 /// All other requests and their responses pass without being decoded.
 const DECODED: [ApiKey; 14] = [

@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::edge::{Direction, EdgeState};
 use super::stream_copier::{CopyEndpoints, StreamCopier};
-use crate::supervisor::api::LinkEffect;
+use crate::api::LinkEffect;
 
 /// Timeout for dialing. On loopback it matters only if the backlog of the dialed node is full.
 const DIAL_DEADLINE: Duration = Duration::from_secs(5);

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use chronik_ports::ACCEPT_PAUSE;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{broadcast, watch};
@@ -11,8 +12,7 @@ use tokio::time::sleep;
 use tracing::debug;
 
 use super::connection::{HeldConnection, Route, relay_connection, set_socket_options};
-use crate::ports::ACCEPT_PAUSE;
-use crate::supervisor::api::LinkEffect;
+use crate::api::LinkEffect;
 
 /// Maximum number of connections of one relay. Normally there are two. During a cut there are more,
 /// because the node dials again.

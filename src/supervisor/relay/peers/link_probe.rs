@@ -7,17 +7,17 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_model::engine::PeerProtocol;
+use chronik_model::{Engine, NodeId, NodeSpec, unseal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, timeout};
 
 use super::connection::HeldConnection;
-use crate::model::engine::PeerProtocol;
-use crate::model::{Engine, NodeId, NodeSpec, unseal};
-use crate::supervisor::api::LinkEffect;
-use crate::supervisor::probe::loopback;
-use crate::supervisor::state_dir::ClusterDir;
+use crate::api::LinkEffect;
+use crate::probe::loopback;
+use crate::state_dir::ClusterDir;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
@@ -143,8 +143,9 @@ async fn greet(mut stream: TcpStream, greeting: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tokio::net::TcpListener;
+
+    use super::*;
 
     const SOON: Duration = Duration::from_millis(50);
 

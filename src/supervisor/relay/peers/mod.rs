@@ -29,11 +29,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use chronik_model::{Engine, NodeId, PortPlan};
+use edge::{Relay, RelayControl};
+
 use self::link_probe::RelayProbe;
 use super::runtime::RelayRuntime;
-use crate::model::{Engine, NodeId, PortPlan};
-use crate::supervisor::api::{LinkEffect, LinkFault};
-use edge::{Relay, RelayControl};
+use crate::api::{LinkEffect, LinkFault};
 
 /// The node that dials, and the node that is dialed.
 type Edge = (NodeId, NodeId);

@@ -15,13 +15,13 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use chronik_platform::Pipe;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until};
 
-use crate::platform::Pipe;
-use crate::supervisor::api::LinkEffect;
+use crate::api::LinkEffect;
 
 /// Size of the copy buffer. When a read fills it, the next bytes go through a pipe, until a
 /// transfer is smaller.

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use chronik_dev::model::{NodeId, NodePorts};
-use chronik_dev::supervisor::ClusterStatus;
+use chronik_model::{NodeId, NodePorts};
+use chronik_supervisor::ClusterStatus;
 
 use super::{Data, NODES};
 use crate::support::command::CommandResult;

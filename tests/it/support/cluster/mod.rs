@@ -9,15 +9,15 @@ mod launched;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronik_dev::client::admin::{self, Admin, ClusterView, NewTopic};
-use chronik_dev::client::{bootstrap, http};
-use chronik_dev::model::{NodeId, NodeStatus};
-use chronik_dev::supervisor::{ClusterStatus, NodeView};
+use chronik_client::admin::{self, Admin, ClusterView, NewTopic};
+use chronik_client::{bootstrap, http};
+use chronik_model::{NodeId, NodeStatus};
+use chronik_supervisor::{ClusterStatus, NodeView};
+use launched::LaunchedCluster;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::support::command::CommandResult;
 use crate::support::wait::until;
-use launched::LaunchedCluster;
 
 pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// Timeout for one request to one broker.

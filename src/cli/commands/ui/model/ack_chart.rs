@@ -14,7 +14,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use crate::model::{NodeStatus, TopicId};
+use chronik_model::{NodeStatus, TopicId};
 
 /// Number of samples in each column of the chart.
 const SAMPLES: u32 = 2;

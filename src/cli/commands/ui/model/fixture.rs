@@ -1,15 +1,15 @@
 //! Statuses of nodes and clusters for the dashboard's tests.
 
-use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-
-use super::{Effect, Model};
-use crate::model::{
+use chronik_model::{
     BootId, ClusterId, LinkStatus, MetadataStatus, NodeId, NodePorts, NodeStatus, PartitionStatus,
     ReplicaRole, TopicId,
 };
-use crate::supervisor::{
+use chronik_supervisor::{
     ClusterState, ClusterStatus, LastErrors, NodePartitionStats, NodeState, NodeView,
 };
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+
+use super::{Effect, Model};
 
 /// A sample status from the leader of a partition with three in-sync replicas and the high watermark `high`.
 pub fn partition(topic: &str, index: u32, leader: u64, high: i64) -> PartitionStatus {

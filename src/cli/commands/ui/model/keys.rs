@@ -1,12 +1,12 @@
 //! Handles keys: changes the model, and returns what the module `shell` must do.
 
+use chronik_model::NodeId;
+use chronik_scenarios::catalog;
+use chronik_supervisor::{NodeAction, NodeState};
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::{CommandStatus, LastCommand, Message, Mode, Model, Ownership, TestLoad};
 use crate::cli::commands::ui::command::DashboardCommand;
-use crate::model::NodeId;
-use crate::scenarios::catalog;
-use crate::supervisor::{NodeAction, NodeState};
 
 /// Number of partitions by which Page Up and Page Down scroll.
 const PAGE: usize = 5;

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
+use chronik_model::NodeId;
 use regex::{Regex, RegexBuilder};
 
 use crate::cli::commands::logs::Line;
-use crate::model::NodeId;
 
 /// Maximum number of lines that are kept, for all nodes together.
 const KEPT: usize = 5_000;

@@ -15,17 +15,17 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::cli::commands::logs::Line;
-use crate::cli::output::render::progress::describe;
-use crate::cli::output::render::{Style, Tone};
-use crate::client::admin::GroupDescription;
-use crate::model::{NodeId, NodeStatus};
-use crate::supervisor::{ClusterEvent, ClusterStatus, ControlError, NodeState, NodeView};
-
 pub use ack_chart::{AckChart, Column, StatusSample};
+use chronik_client::admin::GroupDescription;
+use chronik_model::{NodeId, NodeStatus};
+use chronik_supervisor::{ClusterEvent, ClusterStatus, ControlError, NodeState, NodeView};
 pub use keys::{Effect, QuitChoice};
 pub use log::LogPane;
 pub use partition_table::{ReplicaCell, Row};
+
+use crate::cli::commands::logs::Line;
+use crate::cli::output::render::progress::describe;
+use crate::cli::output::render::{Style, Tone};
 
 const EVENTS: usize = 500;
 /// After this many samples without an answer (half a second), a node counts as silent.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole};
+use chronik_model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {

@@ -1,8 +1,9 @@
 //! Tests how the model handles messages, and when it asks for a redraw.
 
+use chronik_supervisor::{ControlErrorCode, NodeState};
+
 use super::fixture::{cluster, node, partition};
 use super::*;
-use crate::supervisor::{ControlErrorCode, NodeState};
 
 fn met(ownership: Ownership) -> Model {
     let mut model = Model::new(String::from("dev"), ownership);

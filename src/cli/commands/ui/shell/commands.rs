@@ -5,6 +5,16 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
+use chronik_model::NodeId;
+use chronik_scenarios::ScenarioError;
+use chronik_scenarios::checker::Conclusion;
+use chronik_scenarios::runner::{
+    CurrentRecorder, RunPlan, RunResult, Scenario, Target, run as run_to_end,
+};
+use chronik_scenarios::workload::{ProgressSnapshot, Recorder};
+use chronik_supervisor::{
+    ClusterHandle, ClusterName, ControlError, Fault, HealScope, LinkFault, Selector, load_spec,
+};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -15,16 +25,6 @@ use crate::cli::commands::ui::model::{CommandStatus, LastCommand, Message};
 use crate::cli::context::cluster::user_dirs;
 use crate::cli::output::outcome::Failure;
 use crate::cli::output::render::clock::time_of_day;
-use crate::model::NodeId;
-use crate::scenarios::ScenarioError;
-use crate::scenarios::checker::Conclusion;
-use crate::scenarios::runner::{
-    CurrentRecorder, RunPlan, RunResult, Scenario, Target, run as run_to_end,
-};
-use crate::scenarios::workload::{ProgressSnapshot, Recorder};
-use crate::supervisor::{
-    ClusterHandle, ClusterName, ControlError, Fault, HealScope, LinkFault, Selector, load_spec,
-};
 
 /// Interval at which a scenario's progress is read.
 const POLL_EVERY: Duration = Duration::from_millis(100);

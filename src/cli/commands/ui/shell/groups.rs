@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use chronik_client::admin::BrokerAddresses;
+use chronik_supervisor::ClusterStatus;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::cli::commands::ui::model::Message;
-use crate::client::admin::BrokerAddresses;
-use crate::supervisor::ClusterStatus;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 

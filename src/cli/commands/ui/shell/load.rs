@@ -5,6 +5,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use chronik_client::ErrorCode;
+use chronik_client::admin::{Admin, NewTopic};
+use chronik_client::producer::{NewRecord, Producer, ProducerSettings};
+use chronik_supervisor::{ClusterHandle, ClusterName, ControlError, load_spec, register_profiles};
 use tokio::sync::mpsc::Sender;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -12,10 +16,6 @@ use super::commands::report;
 use crate::cli::commands::ui::model::{CommandStatus, Message, TestLoad};
 use crate::cli::context::cluster::user_dirs;
 use crate::cli::output::advice::command;
-use crate::client::ErrorCode;
-use crate::client::admin::{Admin, NewTopic};
-use crate::client::producer::{NewRecord, Producer, ProducerSettings};
-use crate::supervisor::{ClusterHandle, ClusterName, ControlError, load_spec, register_profiles};
 
 const TOPIC: &str = "ui-load";
 /// Interval between two records.

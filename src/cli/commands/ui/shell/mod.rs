@@ -19,6 +19,10 @@ mod status_feed;
 mod tail;
 mod usage;
 
+use chronik_scenarios::runner::Scenario;
+use chronik_supervisor::{
+    ClusterEvent, ClusterName, ClusterStatus, ControlError, SupervisorProcess, TerminationSignals,
+};
 use crossterm::event::{Event, EventStream};
 use futures::StreamExt;
 use ratatui::DefaultTerminal;
@@ -32,10 +36,6 @@ use super::model::{
 use super::view::{self, Theme};
 use crate::cli::output::outcome::{Failure, termination_signals};
 use crate::cli::output::render::clock::time_of_day;
-use crate::scenarios::runner::Scenario;
-use crate::supervisor::{
-    ClusterEvent, ClusterName, ClusterStatus, ControlError, SupervisorProcess, TerminationSignals,
-};
 
 /// Capacity of the channel. Tasks wait while it is full.
 const MESSAGES: usize = 256;

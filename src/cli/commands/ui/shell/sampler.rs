@@ -7,6 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::status::{StatusConnection, StatusPort};
+use chronik_model::{NodeId, NodeStatus};
+use chronik_supervisor::ClusterStatus;
 use futures::future::join_all;
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
@@ -14,9 +17,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::usage::UsageMeter;
 use crate::cli::commands::ui::model::{Message, StatusSample, can_respond};
-use crate::client::status::{StatusConnection, StatusPort};
-use crate::model::{NodeId, NodeStatus};
-use crate::supervisor::ClusterStatus;
 
 /// Interval between two samples: half a column of the chart of acks.
 const SAMPLE: Duration = Duration::from_millis(50);
@@ -72,7 +72,7 @@ pub struct PolledNode {
 
 impl PolledNode {
     fn all(status: &ClusterStatus) -> Vec<Self> {
-        let node = |node: &crate::supervisor::NodeView| Self {
+        let node = |node: &chronik_supervisor::NodeView| Self {
             node: node.id,
             pid: node.pid,
             port: status.status_port(node),
@@ -168,7 +168,7 @@ mod tests {
     async fn the_dashboard_treats_stopped_and_paused_nodes_as_unresponsive() {
         let mut status = crate::cli::commands::ui::model::fixture::cluster();
         status.nodes[0].pid = None;
-        status.nodes[1].state = crate::supervisor::NodeState::Paused;
+        status.nodes[1].state = chronik_supervisor::NodeState::Paused;
         status.nodes.truncate(2);
         let mut sampler = Sampler::default();
         let sample = sampler

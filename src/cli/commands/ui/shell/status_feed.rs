@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use chronik_supervisor::{ClusterHandle, ClusterName, ControlError};
 use futures::FutureExt;
 use tokio::sync::mpsc::Sender;
 use tokio::time::sleep;
@@ -10,7 +11,6 @@ use tokio::time::sleep;
 use crate::cli::commands::ui::model::{Message, Ownership};
 use crate::cli::context::cluster::user_dirs;
 use crate::cli::output::render::clock::time_of_day;
-use crate::supervisor::{ClusterHandle, ClusterName, ControlError};
 
 /// The status is requested at least this often.
 const REFRESH: Duration = Duration::from_secs(1);

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_model::NodeId;
+use chronik_supervisor::ClusterStatus;
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::cli::commands::logs::{LogFile, read_new_lines};
 use crate::cli::commands::ui::model::Message;
-use crate::model::NodeId;
-use crate::supervisor::ClusterStatus;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// Number of bytes that are read from the end of an existing log.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_model::NodeId;
+use chronik_platform::ProcessInfo;
 use tokio::time::Instant;
 
 use super::sampler::PolledNode;
 use crate::cli::commands::ui::model::ProcessUsage;
-use crate::model::NodeId;
-use crate::platform::ProcessInfo;
 
 /// Measures the memory of processes, and their CPU usage since the last measurement.
 #[derive(Debug, Default)]

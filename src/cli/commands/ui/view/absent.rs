@@ -1,5 +1,6 @@
 //! Draws a message instead of the panes while there is no cluster to show.
 
+use chronik_supervisor::ControlError;
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::text::Line;
@@ -8,7 +9,6 @@ use ratatui::widgets::{Paragraph, Wrap};
 use super::{Theme, bold, safe};
 use crate::cli::commands::ui::model::{ClusterConnection, Model, Ownership};
 use crate::cli::output::render::Tone;
-use crate::supervisor::ControlError;
 
 /// Draws why there is no cluster to show, above the recent events.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {

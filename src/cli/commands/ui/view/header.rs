@@ -1,5 +1,6 @@
 //! Draws the first line: the cluster's name and state.
 
+use chronik_supervisor::ClusterStatus;
 use ratatui::Frame;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
@@ -7,7 +8,6 @@ use ratatui::text::{Line, Span};
 use super::{Theme, bold};
 use crate::cli::commands::ui::model::{ClusterConnection, Model, Ownership, TestLoad};
 use crate::cli::output::render::{Tone, tables};
-use crate::supervisor::ClusterStatus;
 
 /// Draws the top line: the cluster's name, state and bootstrap addresses.
 pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {

@@ -1,5 +1,6 @@
 //! Draws the log pane: node, filter, equivalent command and lines.
 
+use chronik_supervisor::is_error;
 use ratatui::layout::Rect;
 use ratatui::widgets::Paragraph;
 use ratatui::{Frame, text};
@@ -9,7 +10,6 @@ use crate::cli::commands::logs::Line;
 use crate::cli::commands::ui::model::Model;
 use crate::cli::output::advice::command;
 use crate::cli::output::render::Tone;
-use crate::supervisor::is_error;
 
 /// `12:00:00.123` in `2026-01-31T12:00:00.123456Z`.
 const CLOCK: std::ops::Range<usize> = 11..23;

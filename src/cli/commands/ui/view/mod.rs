@@ -23,6 +23,7 @@ mod partitions;
 #[cfg(test)]
 mod tests;
 
+use chronik_supervisor::escape;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Style, Stylize};
@@ -31,7 +32,6 @@ use ratatui::widgets::{Block, Borders, Paragraph};
 
 use super::model::Model;
 use crate::cli::output::render::{Tone, format_count};
-use crate::supervisor::escape;
 
 /// Determines how a [`Tone`] is drawn. Without color, tones differ only by bold and dim text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

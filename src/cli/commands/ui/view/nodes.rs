@@ -1,5 +1,7 @@
 //! Draws a table of the nodes, with as many columns as fit, and the cluster's problems below it.
 
+use chronik_model::ReplicaRole;
+use chronik_supervisor::{ClusterState, ClusterStatus, NodeView};
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Modifier, Style};
@@ -10,8 +12,6 @@ use super::{Theme, bold, pane, safe};
 use crate::cli::commands::ui::model::Model;
 use crate::cli::output::render::tables::{self, or_dash};
 use crate::cli::output::render::{Tone, format_count};
-use crate::model::ReplicaRole;
-use crate::supervisor::{ClusterState, ClusterStatus, NodeView};
 
 struct Column {
     title: &'static str,

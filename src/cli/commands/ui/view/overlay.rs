@@ -1,5 +1,6 @@
 //! Draws the boxes over the panes: the help, the list of scenarios and the question on exit.
 
+use chronik_scenarios::catalog;
 use ratatui::Frame;
 use ratatui::layout::Constraint;
 use ratatui::style::{Modifier, Style};
@@ -10,7 +11,6 @@ use super::{Theme, bold};
 use crate::cli::commands::ui::command::DashboardCommand;
 use crate::cli::commands::ui::model::{Mode, Model};
 use crate::cli::output::render::Tone;
-use crate::scenarios::catalog;
 
 const HELP: [(&str, &str); 17] = [
     ("↑ ↓ 1-9", "select a node"),

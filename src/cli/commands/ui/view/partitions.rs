@@ -1,5 +1,6 @@
 //! Draws the partitions with a symbol for each replica, or only the leader if there are many nodes.
 
+use chronik_model::NodeId;
 use indicatif::HumanCount;
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Rect};
@@ -10,7 +11,6 @@ use super::{Theme, bold, pane, safe};
 use crate::cli::commands::ui::model::{Model, ReplicaCell, Row};
 use crate::cli::output::render::Tone;
 use crate::cli::output::render::tables::or_dash;
-use crate::model::NodeId;
 
 /// Explains the symbols of the replicas. The longest text that fits is shown.
 const LEGENDS: [&str; 2] = [

@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole};
+use chronik_supervisor::{
+    ActiveFault, ClusterEvent, ClusterState, ClusterStatus, CompletedPhase, ControlError,
+    ControlErrorCode, Fault, FaultId, LinkFault, NodeState, ProcessExit, ProcessFault, StartPhase,
+};
 use crossterm::event::KeyCode;
 use insta::assert_snapshot;
 use ratatui::Terminal;
@@ -14,11 +19,6 @@ use crate::cli::commands::ui::model::fixture::{
 };
 use crate::cli::commands::ui::model::{
     CommandStatus, LastCommand, Message, Model, Ownership, ProcessUsage, StatusSample, TestLoad,
-};
-use crate::model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole};
-use crate::supervisor::{
-    ActiveFault, ClusterEvent, ClusterState, ClusterStatus, CompletedPhase, ControlError,
-    ControlErrorCode, Fault, FaultId, LinkFault, NodeState, ProcessExit, ProcessFault, StartPhase,
 };
 
 const SMALL: (u16, u16) = (80, 24);

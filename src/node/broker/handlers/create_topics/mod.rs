@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_model::configs::{self, ConfigLayers, DefaultValueInputs};
+use chronik_model::{NodeId, NodeSpec};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{
@@ -16,10 +18,8 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use super::checks::{check_new_name, check_replicas, duplicates};
 use super::view::ClusterView;
 use super::{HandlerContext, bounded_timeout, text};
-use crate::model::configs::{self, ConfigLayers, DefaultValueInputs};
-use crate::model::{NodeId, NodeSpec};
-use crate::node::cluster::{ApiError, CreateMode, NewTopic};
-use crate::node::metadata::{MetadataImage, TopicImage};
+use crate::cluster::{ApiError, CreateMode, NewTopic};
+use crate::metadata::{MetadataImage, TopicImage};
 
 /// Requests the default number of partitions or replication factor (KIP-464).
 const DEFAULT: i32 = -1;

@@ -18,6 +18,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::{TopicId, defaults};
 use futures::future::OptionFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::ResponseError;
@@ -30,15 +31,13 @@ use self::plan::{
     FetchBudget, FetchPartitionData, advance_past, diverging_epoch, is_complete, is_from_consumer,
     record_bytes, response_limit,
 };
+pub use self::sessions::FetchSessions;
 use self::sessions::{NO_SESSION, SessionEpoch};
 use super::checks::check_epoch;
 use super::{HandlerContext, bugs};
-use crate::model::{TopicId, defaults};
-use crate::node::broker::limits::MemoryPermit;
-use crate::node::partition::{Isolation, Offsets, Partition, ServingRole};
-use crate::node::planted_bugs;
-
-pub use self::sessions::FetchSessions;
+use crate::broker::limits::MemoryPermit;
+use crate::partition::{Isolation, Offsets, Partition, ServingRole};
+use crate::planted_bugs;
 
 /// The first version whose clients may read from followers (KIP-392).
 const FOLLOWERS: i16 = 11;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use chronik_model::configs::FETCH_MAX_BYTES;
+use chronik_protocol::records::BatchHeader;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 
 use super::super::checks::is_consumer;
 use super::PartitionResult;
-use crate::model::configs::FETCH_MAX_BYTES;
-use crate::node::partition::{AbortedTransaction, Offsets};
-use crate::protocol::records::BatchHeader;
+use crate::partition::{AbortedTransaction, Offsets};
 
 /// The first version that has the replica id in `replica_state` (KIP-903).
 const REPLICA_STATE: i16 = 15;

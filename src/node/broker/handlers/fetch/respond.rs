@@ -12,8 +12,8 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse, ProducerId, fetch_re
 
 use super::super::view::LeaderHint;
 use super::PartitionResult;
-use crate::node::partition::AbortedTransaction;
-use crate::node::planted_bugs;
+use crate::partition::AbortedTransaction;
+use crate::planted_bugs;
 
 /// The first version with an error for the whole request.
 const TOP_ERROR: i16 = 7;

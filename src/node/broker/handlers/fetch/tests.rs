@@ -1,4 +1,6 @@
 use bytes::BytesMut;
+use chronik_model::NodeId;
+use chronik_protocol::records::{BatchBuilder, patch};
 use kafka_protocol::messages::fetch_request::ReplicaState;
 use kafka_protocol::messages::{ApiKey, BrokerId, ResponseKind, TopicName};
 
@@ -6,10 +8,8 @@ use super::super::fixture::{Fixture, encodes_at_all_versions};
 use super::super::text;
 use super::super::view::LeaderHint;
 use super::*;
-use crate::model::NodeId;
-use crate::node::cluster::Leadership;
-use crate::node::partition::AbortedTransaction;
-use crate::protocol::records::{BatchBuilder, patch};
+use crate::cluster::Leadership;
+use crate::partition::AbortedTransaction;
 
 /// A batch of `count` records at an offset.
 fn batch(base_offset: i64, count: usize) -> Bytes {
@@ -286,8 +286,9 @@ fn the_max_wait_ms_of_a_fetch_is_capped_at_the_connection_idle_timeout() {
 
 #[test]
 fn a_read_committed_fetch_stops_at_the_first_batch_after_a_missing_abort_marker() {
-    use crate::node::partition::AbortedTransaction;
-    use crate::protocol::records::{BatchBuilder, patch};
+    use chronik_protocol::records::{BatchBuilder, patch};
+
+    use crate::partition::AbortedTransaction;
 
     let batch_at = |offset, mut builder: BatchBuilder| {
         builder.push(0, None, None, &[]);

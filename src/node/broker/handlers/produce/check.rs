@@ -1,14 +1,14 @@
 //! Checks a batch before it is appended to a topic, with pure functions.
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::ResponseError;
-
-use super::detached;
-use crate::model::configs::TopicConfigs;
-use crate::protocol::records::{
+use chronik_model::configs::TopicConfigs;
+use chronik_protocol::records::{
     BatchHeader, Compression, RecordError, RecordsSummary, TimestampType, filter, recompress,
     records, set_append_time, set_max_timestamp, validate_for_append, validate_records,
 };
+use kafka_protocol::ResponseError;
+
+use super::detached;
 
 /// The first version whose clients support zstd (KIP-110).
 const ZSTD: i16 = 7;

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_protocol::topic::{ADMIN_CLIENT, SCHEMAS_TOPIC, check_name};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, Ready, join_all, ready};
 use kafka_protocol::ResponseError;
@@ -34,15 +35,11 @@ use tokio::time::Instant;
 use self::check::RejectedBatch;
 use self::transaction::{Guards, client_error, partition_check, reject_unverified, take_guards};
 use self::validate::{CheckedBatch, ValidatedRequest};
+pub use self::validate::{needs_codec, validate, validate_in_thread};
 use super::view::LeaderHint;
 use super::{HandlerContext, bounded_timeout, bugs, text};
-use crate::client::registry::SCHEMAS_TOPIC;
-use crate::node::metadata::{MetadataImage, TopicImage};
-use crate::node::partition::{Acks, Appended, Partition, TransactionGuard};
-use crate::protocol::topic::ADMIN_CLIENT;
-use crate::protocol::topic::check_name;
-
-pub use self::validate::{needs_codec, validate, validate_in_thread};
+use crate::metadata::{MetadataImage, TopicImage};
+use crate::partition::{Acks, Appended, Partition, TransactionGuard};
 
 /// The first version with record errors and messages (KIP-467).
 const MESSAGES: i16 = 8;

@@ -1,17 +1,17 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
+use chronik_model::Settings;
+use chronik_model::configs::{DynamicConfigs, TopicConfigs};
+use chronik_protocol::records::{
+    BatchBuilder, BatchHeader, Compression, HEADER_LEN, TimestampType, records, write_checksum,
+};
 use kafka_protocol::messages::{ApiKey, ResponseKind};
 
 use super::super::fixture::{Fixture, encodes_at_all_versions};
 use super::super::view::LeaderHint;
 use super::check::BatchValidator;
 use super::*;
-use crate::model::Settings;
-use crate::model::configs::{DynamicConfigs, TopicConfigs};
-use crate::protocol::records::{
-    BatchBuilder, BatchHeader, Compression, HEADER_LEN, TimestampType, records, write_checksum,
-};
 
 const NOW: i64 = 1_700_000_000_000;
 const VALIDATOR: BatchValidator = BatchValidator {
@@ -58,8 +58,8 @@ fn appended() -> Appended {
 }
 
 fn hint(fixture: &Fixture) -> Option<LeaderHint> {
-    let leadership = crate::node::cluster::Leadership {
-        leader: Some(crate::model::NodeId(2)),
+    let leadership = crate::cluster::Leadership {
+        leader: Some(chronik_model::NodeId(2)),
         epoch: 9,
         isr: Vec::new(),
     };
@@ -257,7 +257,7 @@ fn the_broker_timestamps_batches_for_a_log_append_time_topic() {
     let header = BatchHeader::parse(&checked).unwrap();
     assert_eq!(header.timestamp_type(), TimestampType::LogAppendTime);
     assert_eq!(header.max_timestamp, NOW);
-    assert!(crate::protocol::records::verify(&checked).is_ok());
+    assert!(chronik_protocol::records::verify(&checked).is_ok());
     assert_eq!(code(checked, &topic), 32, "only the broker sets that type");
 }
 

@@ -4,12 +4,12 @@
 
 use std::collections::HashMap;
 
+use chronik_protocol::records::BatchHeader;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ProduceRequest, TopicName, TransactionalId};
 
-use crate::node::partition::TransactionGuard;
-use crate::node::transactions::{PartitionCheck, Producer};
-use crate::protocol::records::BatchHeader;
+use crate::partition::TransactionGuard;
+use crate::transactions::{PartitionCheck, Producer};
 
 /// The first version whose clients know TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 11;
@@ -118,12 +118,12 @@ pub fn client_error(version: i16, error: ResponseError) -> ResponseError {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use chronik_protocol::records::BatchBuilder;
     use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
     use super::super::text;
     use super::*;
-    use crate::node::partition::{BatchKey, ProducerTable};
-    use crate::protocol::records::BatchBuilder;
+    use crate::partition::{BatchKey, ProducerTable};
 
     fn batch(producer: i64) -> Bytes {
         let mut batch = BatchBuilder::new().producer(producer, 2, 0).transactional();

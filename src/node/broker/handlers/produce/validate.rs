@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_model::defaults;
+use chronik_protocol::records::{BatchHeader, Compression};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ProduceRequest;
 use tokio::sync::Semaphore;
 
 use super::HandlerContext;
 use super::check::{BatchValidator, RejectedBatch};
-use crate::model::defaults;
-use crate::node::now_ms;
-use crate::protocol::records::{BatchHeader, Compression};
+use crate::now_ms;
 
 /// Limits the memory for decompressed records, which is 64 MiB for each thread.
 static DECOMPRESSION_PERMITS: Semaphore = Semaphore::const_new(2);

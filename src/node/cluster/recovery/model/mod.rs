@@ -7,10 +7,9 @@ mod group;
 mod log;
 mod recovery;
 
-use stateright::{Checker, HasDiscoveries, Model, Property};
-
 use group::{Bounds, Group, Role, Step, TERMS};
 use recovery::{Flaw, Recovery};
+use stateright::{Checker, HasDiscoveries, Model, Property};
 
 const ONE_LEADER: &str = "a term has one leader";
 const NOTHING_LOST: &str = "a leader has every entry that was acknowledged before its term";

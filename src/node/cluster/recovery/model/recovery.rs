@@ -1,11 +1,12 @@
 //! Recovery of a replica that lost its log. The product decides when it ends, and what the replica may do.
 
+use chronik_model::{MemberId, NodeId};
+
 use super::group::Node;
 use super::log::{End, Log, Term};
-use crate::model::{MemberId, NodeId};
-use crate::node::cluster::recovery::reports::{RecoveringReplica, ReplicaReport};
-use crate::node::raft::RecoveryState;
-use crate::node::storage::LogPosition;
+use crate::cluster::recovery::reports::{RecoveringReplica, ReplicaReport};
+use crate::raft::RecoveryState;
+use crate::storage::LogPosition;
 
 /// A mistake in the recovery rule. The model must find each of them.
 #[derive(Clone, Copy, Debug, PartialEq)]

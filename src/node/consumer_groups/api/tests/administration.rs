@@ -12,7 +12,7 @@ use kafka_protocol::protocol::Encodable;
 
 use super::offsets::image;
 use super::*;
-use crate::node::consumer_groups::api::{groups, offsets};
+use crate::consumer_groups::api::{groups, offsets};
 
 /// A shard with the group "g": no members, one offset of "t".
 async fn stage() -> Stage {

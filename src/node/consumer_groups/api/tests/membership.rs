@@ -11,13 +11,13 @@ use kafka_protocol::messages::{
 };
 
 use super::*;
-use crate::node::consumer_groups::api::membership::{self, JoinContext};
-use crate::node::consumer_groups::limits;
+use crate::consumer_groups::api::membership::{self, JoinContext};
+use crate::consumer_groups::limits;
 
 fn client() -> JoinContext<'static> {
     JoinContext {
         image: Box::leak(Box::default()),
-        settings: const { &crate::model::Settings::DEFAULTS },
+        settings: const { &chronik_model::Settings::DEFAULTS },
         client_id: "tester",
         client_host: "/127.0.0.1",
     }

@@ -11,15 +11,15 @@ mod transactions;
 
 use std::sync::Arc;
 
+use chronik_protocol::frame::{RequestHead, decode_response, encode_response};
 use kafka_protocol::messages::{ApiKey, GroupId, ResponseKind, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::node::consumer_groups::coordinators::CoordinatorLookup;
-use crate::node::consumer_groups::shard::tests::{MemoryLog, Stage};
-use crate::protocol::frame::{RequestHead, decode_response, encode_response};
+use crate::consumer_groups::coordinators::CoordinatorLookup;
+use crate::consumer_groups::shard::tests::{MemoryLog, Stage};
 
 fn versions(key: ApiKey) -> impl Iterator<Item = i16> {
-    let row = crate::protocol::api::supported_api(key as i16).expect("the API is served");
+    let row = chronik_protocol::api::supported_api(key as i16).expect("the API is served");
     row.min..=row.max
 }
 

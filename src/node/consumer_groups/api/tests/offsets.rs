@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::{NodeId, TopicId};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -12,13 +13,11 @@ use kafka_protocol::messages::offset_fetch_request::{
 use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
-
 use uuid::Uuid;
 
 use super::*;
-use crate::model::{NodeId, TopicId};
-use crate::node::consumer_groups::api::offsets;
-use crate::node::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
+use crate::consumer_groups::api::offsets;
+use crate::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
 
 /// The topic of [`image`].
 const TOPIC: TopicId = TopicId(Uuid::from_u128(1));

@@ -1,10 +1,10 @@
 //! Tests of FindCoordinator.
 
+use chronik_model::NodeId;
 use kafka_protocol::ResponseError;
 
 use super::*;
-use crate::model::NodeId;
-use crate::node::coordinator::find::{coordinator, error_entry, response};
+use crate::coordinator::find::{coordinator, error_entry, response};
 
 #[test]
 fn the_find_coordinator_response_has_the_node_id_host_and_port_in_every_api_version() {

@@ -2,6 +2,7 @@
 
 use std::future::ready;
 
+use chronik_protocol::records::{Marker, TransactionResult};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
@@ -13,9 +14,8 @@ use kafka_protocol::messages::{OffsetFetchRequest, ProducerId, TxnOffsetCommitRe
 
 use super::offsets::image;
 use super::*;
-use crate::node::consumer_groups::api::{offsets, transactional_offsets};
-use crate::node::consumer_groups::shard::tests::until;
-use crate::protocol::records::{Marker, TransactionResult};
+use crate::consumer_groups::api::{offsets, transactional_offsets};
+use crate::consumer_groups::shard::tests::until;
 
 const PRODUCER: i64 = 9;
 const OTHER: i64 = 10;

@@ -71,7 +71,7 @@ fn offsets_of_a_stable_group_expire_only_for_topics_it_does_not_subscribe_to() {
     bench.commit_to("g", "t", 0, 1);
     bench.commit_to("g", "u", 0, 1);
     bench.store_all();
-    bench.stable_with("g", crate::protocol::assign::encode_subscription("t"));
+    bench.stable_with("g", chronik_protocol::assign::encode_subscription("t"));
     assert_eq!(offsets_after_expiry(&mut bench, RETENTION), [Some(1); 2]);
     assert_eq!(
         offsets_after_expiry(&mut bench, Duration::ZERO),

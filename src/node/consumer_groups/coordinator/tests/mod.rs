@@ -6,18 +6,18 @@ mod topics;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_model::TopicId;
 use kafka_protocol::ResponseError;
 
 use super::*;
-use crate::model::TopicId;
-use crate::node::consumer_groups::group::{
+use crate::consumer_groups::group::{
     AssignmentProtocol, CommitIdentity, GroupResponse, JoinRequest, OffsetChange, RequestId,
     SyncRequest,
 };
-use crate::node::consumer_groups::limits;
-use crate::node::consumer_groups::records::OffsetValue;
-use crate::node::coordinator::records::LogRecord;
-use crate::node::metadata::MetadataImage;
+use crate::consumer_groups::limits;
+use crate::consumer_groups::records::OffsetValue;
+use crate::coordinator::records::LogRecord;
+use crate::metadata::MetadataImage;
 
 const RETENTION: Duration = Duration::from_hours(24);
 
@@ -179,7 +179,7 @@ impl Bench {
             session_timeout: Duration::from_secs(10),
             rebalance_timeout: Duration::from_mins(1),
             protocol_type: "consumer".into(),
-            group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
+            group_max_size: chronik_model::defaults::MAX_GROUP_MEMBERS,
             protocols: vec![AssignmentProtocol {
                 name: "range".into(),
                 metadata,
@@ -415,7 +415,7 @@ fn join_group_fails_if_the_member_metadata_of_all_groups_would_exceed_the_size_l
         session_timeout: Duration::from_secs(10),
         rebalance_timeout: Duration::from_mins(1),
         protocol_type: "consumer".into(),
-        group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
+        group_max_size: chronik_model::defaults::MAX_GROUP_MEMBERS,
         protocols: vec![AssignmentProtocol {
             name: "range".into(),
             metadata: Bytes::from(vec![0; bytes]),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::*;
-use crate::node::metadata::{MetadataImage, TopicImage};
+use crate::metadata::{MetadataImage, TopicImage};
 
 /// Metadata with these topics.
 fn image(topics: &[(&str, TopicId)]) -> MetadataImage {

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::TopicId;
 use serde::{Deserialize, Serialize};
 
 use super::{AssignedMember, Partitions, SubscribedTopics};
-use crate::model::TopicId;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Assignor {

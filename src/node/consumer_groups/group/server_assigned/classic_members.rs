@@ -5,15 +5,15 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use chronik_protocol::assign::{self, MemberAssignment};
 use kafka_protocol::ResponseError;
 
 use super::{AssignedMember, Partitions, ServerAssignedGroup, Subscription};
-use crate::node::consumer_groups::group::{
+use crate::consumer_groups::group::{
     AssignmentProtocol, CommitIdentity, JoinAccepted, JoinRequest, LeavingMember, Member,
     PendingRequest, SyncAccepted, SyncRequest,
 };
-use crate::node::metadata::MetadataImage;
-use crate::protocol::assign::{self, MemberAssignment};
+use crate::metadata::MetadataImage;
 
 fn with_ids(assignment: &MemberAssignment, image: &MetadataImage) -> Partitions {
     let topics = assignment

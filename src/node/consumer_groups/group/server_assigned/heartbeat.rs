@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::ResponseError;
 
 use super::{AssignedMember, Assignor, Partitions, ServerAssignedGroup, Subscription};
-use crate::node::metadata::MetadataImage;
+use crate::metadata::MetadataImage;
 
 pub const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;

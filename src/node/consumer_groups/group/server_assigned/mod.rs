@@ -15,17 +15,17 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+pub use assignor::Assignor;
+use chronik_model::TopicId;
+pub use heartbeat::{GroupContext, Heartbeat, HeartbeatAccepted, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
-
-use super::{AssignmentProtocol, CommitIdentity};
-use crate::model::TopicId;
-use crate::node::metadata::MetadataImage;
-use crate::node::planted_bugs;
-pub use assignor::Assignor;
-pub use heartbeat::{GroupContext, Heartbeat, HeartbeatAccepted, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use topics::SubscribedTopics;
 pub use topics::{Subscription, compile_pattern};
+
+use super::{AssignmentProtocol, CommitIdentity};
+use crate::metadata::MetadataImage;
+use crate::planted_bugs;
 
 /// Pairs of a topic and the index of a partition.
 pub type Partitions = BTreeSet<(TopicId, u32)>;

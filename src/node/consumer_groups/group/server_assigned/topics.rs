@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+use chronik_model::TopicId;
+use chronik_protocol::assign::MemberAssignment;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::{Assignor, Partitions};
-use crate::model::TopicId;
-use crate::node::metadata::MetadataImage;
-use crate::protocol::assign::MemberAssignment;
+use crate::metadata::MetadataImage;
 
 /// The coordinator compiles patterns while other groups wait.
 const MAX_COMPILED_PATTERN_BYTES: usize = 1 << 20;

@@ -1,8 +1,9 @@
 //! Tests of JoinGroup and the join phase.
 
+use chronik_model::defaults::MAX_GROUP_MEMBERS;
+
 use super::*;
-use crate::model::defaults::MAX_GROUP_MEMBERS;
-use crate::node::consumer_groups::limits;
+use crate::consumer_groups::limits;
 
 #[test]
 fn the_first_member_to_join_becomes_group_leader_at_once() {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
 use super::*;
-use crate::node::consumer_groups::records::{GroupValue, Key};
+use crate::consumer_groups::records::{GroupValue, Key};
 
 pub const SESSION: Duration = Duration::from_secs(10);
 pub const REBALANCE: Duration = Duration::from_mins(1);
@@ -38,7 +38,7 @@ pub fn member(id: &str) -> JoinRequest {
         session_timeout: SESSION,
         rebalance_timeout: REBALANCE,
         protocol_type: "consumer".into(),
-        group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
+        group_max_size: chronik_model::defaults::MAX_GROUP_MEMBERS,
         protocols: offers(&["range"]),
     }
 }

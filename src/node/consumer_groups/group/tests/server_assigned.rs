@@ -1,24 +1,32 @@
 //! Groups with the protocol of KIP-848.
 
+use chronik_model::TopicId;
+use chronik_protocol::assign;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::*;
-use crate::model::TopicId;
-use crate::node::consumer_groups::group::server_assigned::{
+use crate::consumer_groups::group::server_assigned::{
     Assignor, GroupContext, Heartbeat, HeartbeatAccepted,
 };
-use crate::node::metadata::MetadataImage;
-use crate::protocol::assign;
+use crate::metadata::MetadataImage;
 
 const ORDERS: TopicId = TopicId(Uuid::from_u128(1));
 
 fn image(partitions: usize) -> MetadataImage {
-    let topic = json!({ "name": "orders", "id": ORDERS, "created_at": 1, "configs": {}, "partitions": vec![json!({ "replicas": [1], "initialiser": 1 }); partitions] });
-    serde_json::from_value(
-        json!({ "applied": partitions, "next_producer_id": 0, "topics": { "orders": topic } }),
-    )
-    .unwrap()
+    let topic = json!({
+        "name": "orders",
+        "id": ORDERS,
+        "created_at": 1,
+        "next_producer_id": 0,
+        "configs": {},
+        "partitions": vec![json!({ "replicas": [1], "initializer": 1, "added_at": 0 }); partitions],
+    });
+    MetadataImage {
+        applied: partitions as u64,
+        topics: [("orders".into(), serde_json::from_value(topic).unwrap())].into(),
+        ..MetadataImage::default()
+    }
 }
 
 fn beat(id: &str, epoch: i32, owned: &[u32]) -> Heartbeat {

@@ -1,7 +1,7 @@
 //! Tests of SyncGroup, heartbeats, commits, and reloading from the log.
 
 use super::*;
-use crate::node::consumer_groups::limits;
+use crate::consumer_groups::limits;
 
 #[test]
 fn sync_group_responds_only_after_the_coordinator_has_stored_the_assignment() {

@@ -9,13 +9,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::node::consumer_groups::coordinator::OffsetCommit;
-use crate::node::consumer_groups::group::{
+use crate::consumer_groups::coordinator::OffsetCommit;
+use crate::consumer_groups::group::{
     AssignmentProtocol, CommitIdentity, JoinRequest, LeavingMember, OffsetChange, SyncRequest,
 };
-use crate::node::consumer_groups::records::{OffsetValue, offset_key};
-pub use crate::node::coordinator::memory_log::{MemoryLog, Mode};
-use crate::node::metadata::MetadataImage;
+use crate::consumer_groups::records::{OffsetValue, offset_key};
+pub use crate::coordinator::memory_log::{MemoryLog, Mode};
+use crate::metadata::MetadataImage;
 
 pub struct Stage {
     pub log: Arc<MemoryLog>,
@@ -127,7 +127,7 @@ impl Stage {
             session_timeout,
             rebalance_timeout: Duration::from_mins(1),
             protocol_type: "consumer".into(),
-            group_max_size: crate::model::defaults::MAX_GROUP_MEMBERS,
+            group_max_size: chronik_model::defaults::MAX_GROUP_MEMBERS,
             protocols: vec![AssignmentProtocol {
                 name: "range".into(),
                 metadata: Bytes::from_static(b"\x00\x00\x00\x00\x00\x01\x00\x01t"),

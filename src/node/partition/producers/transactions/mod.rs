@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use chronik_protocol::records::{BatchHeader, Marker, TransactionResult};
 use kafka_protocol::ResponseError;
 
 use super::{ProducerTable, RESTARTED, SequenceCheck};
-use crate::node::planted_bugs;
-use crate::protocol::records::{BatchHeader, Marker, TransactionResult};
+use crate::planted_bugs;
 
 /// Encodes a missing offset.
 const NO_OFFSET: i64 = -1;
@@ -85,7 +85,7 @@ impl ProducerTransaction {
         out.put_i64(self.last_outcome.unwrap_or(NO_OFFSET));
     }
 
-    fn decode(bytes: &mut Bytes) -> io::Result<Self> {
+    pub fn decode(bytes: &mut Bytes) -> io::Result<Self> {
         let offset = |wire| (wire != NO_OFFSET).then_some(wire);
         Ok(Self {
             first_offset: offset(bytes.try_get_i64()?),
@@ -245,8 +245,7 @@ impl ProducerTable {
     /// Reads what [`ProducerTransaction::encode`] and [`Transactions::encode`] have written. Fails if
     /// the bytes are truncated.
     pub(super) fn decode_transactions(&mut self, bytes: &mut Bytes) -> io::Result<()> {
-        for producer in self.by_id.values_mut() {
-            producer.transaction = ProducerTransaction::decode(bytes)?;
+        for producer in self.by_id.values() {
             self.transactions
                 .open
                 .extend(producer.transaction.first_offset);

@@ -1,8 +1,8 @@
+use chronik_model::defaults::PRODUCER_ID_EXPIRATION;
 use proptest::prelude::*;
 
 use super::super::{BatchKey, SequenceCheck};
 use super::*;
-use crate::model::defaults::PRODUCER_ID_EXPIRATION;
 
 const PRODUCER: i64 = 7;
 
@@ -180,17 +180,6 @@ fn a_producer_with_an_open_transaction_never_expires() {
     table.set_time(10 * DAY);
     table.set_time(18 * DAY);
     assert_eq!(table.states().count(), 0);
-}
-
-#[test]
-fn producer_state_saved_in_the_old_format_without_transactions_can_be_decoded() {
-    let mut table = ProducerTable::default();
-    table.record_batch(&key(0, 0), 10);
-    let mut out = BytesMut::new();
-    table.encode(&mut out);
-    // One producer with three offsets and an epoch, and the number of aborted transactions.
-    out.truncate(out.len() - 28 - 4);
-    assert_eq!(ProducerTable::decode(&mut out.freeze()).unwrap(), table);
 }
 
 #[derive(Debug, Clone, Copy)]

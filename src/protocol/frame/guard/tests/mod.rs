@@ -6,12 +6,12 @@ mod maker;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, RequestKind, ResponseHeader, ResponseKind};
 use kafka_protocol::protocol::{Decodable, Encodable};
+use maker::{Count, Plan, Prefix, Side, Subject, make, varint};
 use proptest::prelude::*;
 
 use super::*;
-use crate::protocol::api::SUPPORTED_APIS;
-use crate::protocol::frame::{decode_request, decode_response};
-use maker::{Count, Plan, Prefix, Side, Subject, make, varint};
+use crate::api::SUPPORTED_APIS;
+use crate::frame::{decode_request, decode_response};
 
 /// Number of frames per message and version.
 const SEEDS: std::ops::Range<u64> = 0..12;

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use super::{KnownSince, StartsAndKnownOffsets, decreases, largest_before};
-use crate::scenarios::checker::facts::{HistoryIndex, ReplicaProcess, Watermarks};
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
+use crate::checker::facts::{HistoryIndex, ReplicaProcess, Watermarks};
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{
     ClientId, History, Micros, ProduceAttempt, ProduceOutcome, Read, ReadAnswer, TopicPartition,
     TransactionOutcome,
 };

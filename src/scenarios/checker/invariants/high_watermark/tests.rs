@@ -1,11 +1,10 @@
+use chronik_model::NodeId;
+
 use super::OFFSET_OUT_OF_RANGE;
-use crate::model::NodeId;
-use crate::scenarios::checker::Invariant;
-use crate::scenarios::checker::findings::InvariantResult;
-use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, exit, read};
-use crate::scenarios::history::{
-    ClientId, Event, LogEnd, Micros, Read, ReadAnswer, TopicPartition,
-};
+use crate::checker::Invariant;
+use crate::checker::findings::InvariantResult;
+use crate::checker::tests::history_builder::{HistoryBuilder, exit, read};
+use crate::history::{ClientId, Event, LogEnd, Micros, Read, ReadAnswer, TopicPartition};
 
 fn result(history: HistoryBuilder) -> InvariantResult {
     history.result(Invariant::HighWatermark)

@@ -3,12 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::NodeId;
-use crate::scenarios::checker::facts::HistoryIndex;
-use crate::scenarios::checker::findings::{ViolationLocation, ViolationLog};
-use crate::scenarios::history::{
-    EndReason, History, MetadataSeen, NO_EPOCH, PartitionSeen, TopicSeen,
-};
+use chronik_model::NodeId;
+
+use crate::checker::facts::HistoryIndex;
+use crate::checker::findings::{ViolationLocation, ViolationLog};
+use crate::history::{EndReason, History, MetadataSeen, NO_EPOCH, PartitionSeen, TopicSeen};
 
 /// Checks that all nodes return complete and matching Metadata responses at the end of the scenario. Also reports
 /// responses from any time in the scenario that cannot be right, such as one that lists a partition twice.

@@ -1,10 +1,9 @@
-use crate::model::NodeId;
-use crate::scenarios::checker::findings::InvariantResult;
-use crate::scenarios::checker::tests::history_builder::{HistoryBuilder, NODES, copy, metadata};
-use crate::scenarios::checker::{Invariant, check_history};
-use crate::scenarios::history::{
-    EndReason, Event, MetadataSeen, Micros, PartitionSeen, TopicDeleted,
-};
+use chronik_model::NodeId;
+
+use crate::checker::findings::InvariantResult;
+use crate::checker::tests::history_builder::{HistoryBuilder, NODES, copy, metadata};
+use crate::checker::{Invariant, check_history};
+use crate::history::{EndReason, Event, MetadataSeen, Micros, PartitionSeen, TopicDeleted};
 
 fn result(seen: impl IntoIterator<Item = MetadataSeen>) -> InvariantResult {
     let reported = seen.into_iter().map(Event::Metadata);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::{HOSTILE, KILLED, LED_AGAIN, LOAD, SampleRun, report};
-use crate::scenarios::Invariant;
-use crate::scenarios::checker::{
+use crate::Invariant;
+use crate::checker::{
     CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Verdict, Violation,
 };
-use crate::scenarios::history::Micros;
-use crate::scenarios::metrics::measure;
-use crate::scenarios::report::{Report, RunReport, ScenarioReport};
+use crate::history::Micros;
+use crate::metrics::measure;
+use crate::report::{Report, RunReport, ScenarioReport};
 
 /// A hand-written check result with one invariant of each outcome. The documents made from it stay
 /// the same when the checker changes.

@@ -5,9 +5,11 @@ mod checked;
 
 use std::time::Duration;
 
-use crate::model::{Engine, NodeId};
-use crate::scenarios::checker::check_history;
-use crate::scenarios::history::{
+pub use checked::{checked, one_of_each};
+use chronik_model::{Engine, NodeId};
+
+use crate::checker::check_history;
+use crate::history::{
     AssignmentId, ClientId, ClientSpan, EndReason, Event, Expectation, ExpectationResult,
     FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Header, Healed, History,
     InapplicableInvariant, LoadClient, LogEnd, MetadataSeen, Micros, Milestone, MinimumEvidence,
@@ -15,11 +17,9 @@ use crate::scenarios::history::{
     ReadAnswer, Records, ReplicaRead, ScenarioEnd, Topic, TopicPartition, TopicSeen, VERSION,
     ValueId, ValueRange,
 };
-use crate::scenarios::metrics::{FORMED, REJOINED, measure};
-use crate::scenarios::report::{Report, RunReport, ScenarioReport};
-use crate::scenarios::{Invariant, catalog};
-
-pub use checked::{checked, one_of_each};
+use crate::metrics::{FORMED, REJOINED, measure};
+use crate::report::{Report, RunReport, ScenarioReport};
+use crate::{Invariant, catalog};
 
 /// A string that must be escaped in every document.
 pub const HOSTILE: &str =
@@ -117,10 +117,8 @@ impl SampleRun {
         });
         Header {
             engine: None,
-            limits: Some(
-                catalog::leader_failover::SCENARIO
-                    .gap_limits(&Engine::Own, std::time::Duration::ZERO),
-            ),
+            limits: catalog::leader_failover::SCENARIO
+                .gap_limits(&Engine::Own, std::time::Duration::ZERO),
             version: VERSION,
             scenario: self.scenario.to_owned(),
             seed: 42,
@@ -388,7 +386,7 @@ impl SampleBuilder {
             broker,
             answer: ReadAnswer::Records {
                 high_watermark: end,
-                last_stable_lag: Some(0),
+                last_stable_lag: 0,
                 log_start: 0,
                 records: Records::default(),
             },

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
+use chronik_client::tls::Stream;
+use chronik_model::defaults::MAX_FRAME_BYTES;
 use futures::StreamExt;
 use tokio::io::ReadHalf;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 use super::{ClientConnection, LENGTH, QUEUE};
-use crate::client::tls::Stream;
-use crate::model::defaults::MAX_FRAME_BYTES;
 
 /// The most delayed bytes in each direction: five requests of the size that producers allow by default.
 const DELAYED_BYTES: usize = 5 << 20;

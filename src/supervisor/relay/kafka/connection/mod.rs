@@ -11,9 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::tls::{Stream, Transport};
+use chronik_model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
+use chronik_model::{ClientListener, NodeId};
+use chronik_protocol::frame::{self, RequestHead};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind, ResponseKind};
-use tokio::io::WriteHalf;
-use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::io::{AsyncWriteExt, WriteHalf, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -22,12 +25,8 @@ use self::frame_reader::FrameReader;
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
 use super::recorder::SharedRecorder;
 use super::rewrite::{self, Rejection};
-use crate::client::tls::{Stream, Transport};
-use crate::model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
-use crate::model::{ClientListener, NodeId};
-use crate::protocol::frame::{self, RequestHead};
-use crate::supervisor::FaultApi;
-use crate::supervisor::api::{ClientEffect, ClientFault, Fault, FaultId};
+use crate::FaultApi;
+use crate::api::{ClientEffect, ClientFault, Fault, FaultId};
 
 /// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
 const TLS_HANDSHAKE: u8 = 0x16;

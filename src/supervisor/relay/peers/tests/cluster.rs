@@ -2,13 +2,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_model::{NodeId, NodePorts, PortPlan};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{ONE, TWO, expect_text, is_reset, is_silent, soon, write_text};
-use crate::model::{NodeId, NodePorts, PortPlan};
-use crate::supervisor::api::{LinkEffect, LinkFault};
-use crate::supervisor::relay::peers::Relays;
-use crate::supervisor::relay::peers::link_probe::LinkProbeError;
+use crate::api::{LinkEffect, LinkFault};
+use crate::relay::peers::Relays;
+use crate::relay::peers::link_probe::LinkProbeError;
 
 const THREE: NodeId = NodeId(3);
 
@@ -34,7 +34,7 @@ impl Cluster {
             });
             nodes.push(listener);
         }
-        let relays = Relays::start(&PortPlan(plan), &crate::model::Engine::Own).unwrap();
+        let relays = Relays::start(&PortPlan(plan), &chronik_model::Engine::Own).unwrap();
         Self { relays, nodes }
     }
 
@@ -130,7 +130,7 @@ async fn unblocking_one_link_keeps_another_link_blocked() {
 #[tokio::test]
 async fn confirming_that_a_relay_drops_traffic_succeeds_only_if_the_link_is_cut() {
     let cluster = Cluster::new(2).await;
-    let probe = cluster.relays.probes(&crate::model::Engine::Own).remove(0);
+    let probe = cluster.relays.probes(&chronik_model::Engine::Own).remove(0);
     let slow = LinkFault::Slow {
         a: ONE,
         b: TWO,

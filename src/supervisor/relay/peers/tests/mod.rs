@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::edge::{Relay, RelayControl};
 use super::*;
-use crate::supervisor::api::LinkEffect::{Delay, Drop, Pass, Reset};
+use crate::api::LinkEffect::{Delay, Drop, Pass, Reset};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

@@ -1,0 +1,48 @@
+//! An input must not be committed before its first output is acked, because a crash in between loses it.
+//!
+//! A commit in a transaction is exempt. The check needs the first output, so it needs complete logs and unique ids.
+//! A service that writes such an output after a kill has shown that it stores its inputs, so it is exempt, too.
+
+use chronik_supervisor::{Fault, ServiceFault};
+
+use super::matching::Matching;
+use super::problem::RuleProblem;
+
+/// Finds input records that the application committed too early: it committed their offset outside a transaction,
+/// before their first output record was acked. A crash in between could lose the output.
+///
+/// Returns `None` if there are none, or if the early commits proved safe: the application was killed after one, and
+/// still sent the output after its restart.
+pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+    let times = &matching.times;
+    let known = matching.pairs().filter(|(inputs, _)| {
+        inputs.len() == 1 && !matching.outputs.lacks_records && !matching.inputs.lacks_records
+    });
+    let early = known.filter_map(|(inputs, outputs)| {
+        let commit = times
+            .first_commit_past(inputs[0])
+            .filter(|commit| !commit.transactional)?;
+        let acked = outputs
+            .iter()
+            .filter_map(|output| times.acked_batch(*output))
+            .min_by_key(|batch| batch.ended)?;
+        Some((
+            inputs[0],
+            acked.ended.checked_sub(commit.at)?,
+            commit.at..acked.sent,
+        ))
+    });
+    let early: Vec<_> = early.collect();
+    let mut kills = times
+        .traffic
+        .faults
+        .iter()
+        .filter(|period| period.fault == Fault::Application(ServiceFault::Kill));
+    let stores_inputs = kills.any(|kill| early.iter().any(|(.., gap)| gap.contains(&kill.began)));
+    let &(first, by, _) = early.first().filter(|_| !stores_inputs)?;
+    Some(RuleProblem::EarlyCommit {
+        inputs: early.len(),
+        first,
+        by,
+    })
+}

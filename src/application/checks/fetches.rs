@@ -1,0 +1,91 @@
+//! A group should fetch each offset once, and commit past none that it has not fetched.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_supervisor::traffic::{FetchedRange, Partition, Traffic};
+
+use super::non_empty;
+use super::offset_set::OffsetSet;
+use super::problem::{ClientProblem, Gap};
+
+pub struct Fetches<'a> {
+    traffic: &'a Traffic,
+    by_group: BTreeMap<(&'a str, &'a Partition), OffsetSet>,
+    pub by_client: Vec<ClientFetches<'a>>,
+}
+
+#[derive(Clone, Default)]
+pub struct ClientFetches<'a> {
+    pub new_records: u64,
+    pub repeated_records: u64,
+    repeats: Vec<&'a FetchedRange>,
+}
+
+impl<'a> Fetches<'a> {
+    /// Indexes the fetches in `traffic` by consumer group and partition, and counts each client's new and repeated
+    /// records.
+    pub fn new(traffic: &'a Traffic) -> Self {
+        let mut all = Self {
+            traffic,
+            by_group: BTreeMap::new(),
+            by_client: vec![ClientFetches::default(); traffic.clients.len()],
+        };
+        for fetch in &traffic.fetches {
+            let groups = &traffic.clients[fetch.client].groups;
+            let known = groups.iter().map(|group| {
+                all.by_group
+                    .entry((group, &fetch.partition))
+                    .or_default()
+                    .insert(&fetch.offsets)
+            });
+            // If one client id is in several groups, each of them may fetch the same record once.
+            let again = known
+                .max()
+                .filter(|_| groups.len() == 1)
+                .unwrap_or(0)
+                .min(fetch.records);
+            let client = &mut all.by_client[fetch.client];
+            client.new_records += fetch.records - again;
+            client.repeated_records += again;
+            client.repeats.extend((again > 0).then_some(fetch));
+        }
+        all
+    }
+
+    /// Reports the already consumed records that a client fetched again. `client` is its index in the recorded traffic.
+    ///
+    /// Returns `None` if there are none. Also returns `None` if the client's consumer group uses transactions, because
+    /// rereading after an abort is expected.
+    pub fn consumed_again(&self, client: usize) -> Option<ClientProblem<'a>> {
+        let own = &self.by_client[client];
+        let groups = &self.traffic.clients[client].groups;
+        let fetches = non_empty(own.repeats.clone())?;
+        // A consumer goes back after an aborted transaction, which has had no effect.
+        let has_transactions = self
+            .traffic
+            .commits
+            .iter()
+            .any(|commit| commit.transactional && groups.contains(&*commit.group));
+        (!has_transactions).then_some(ClientProblem::ConsumedAgain {
+            records: own.repeated_records,
+            fetches,
+        })
+    }
+
+    /// Reports the offsets that a client in the recorded traffic skipped: it committed past them, but its consumer
+    /// group never fetched them. Returns `None` if it skipped none.
+    pub fn skipped_offsets(&self, client_index: usize) -> Option<ClientProblem<'a>> {
+        let mut reported = BTreeSet::new();
+        let commits = self
+            .traffic
+            .commits
+            .iter()
+            .filter(|commit| commit.client == client_index);
+        let gaps = commits.filter_map(|commit| {
+            let key = (&*commit.group, &commit.partition);
+            let offsets = self.by_group.get(&key)?.first_gap(commit.offset)?;
+            reported.insert(key).then_some(Gap { commit, offsets })
+        });
+        non_empty(gaps).map(ClientProblem::SkippedOffsets)
+    }
+}

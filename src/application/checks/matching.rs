@@ -1,0 +1,164 @@
+//! Finds the input and the output records of a rule by their ids.
+
+use std::fmt;
+
+use chronik_supervisor::traffic::Partition;
+use indexmap::IndexMap;
+
+use super::record_times::RecordTimes;
+use crate::Recording;
+use crate::outcome::{BatchState, PartitionLog, Topics};
+use crate::rule::{Rule, Side};
+
+/// A finding shows this many characters of an id.
+const ID_SHOWN: usize = 40;
+
+pub struct Matching<'a> {
+    pub rule: &'a Rule,
+    pub inputs: Occurrences<'a>,
+    pub outputs: Occurrences<'a>,
+    pub times: RecordTimes<'a>,
+    pub topics: &'a Topics,
+    recording: &'a Recording,
+}
+
+/// A record of a topic, or a line that a command has printed.
+#[derive(Debug, Clone, Copy)]
+pub struct Occurrence<'a> {
+    pub id: &'a str,
+    pub key: Option<&'a str>,
+    /// Its ids for all rules.
+    ids: &'a [Option<String>],
+    /// `None` for a line.
+    pub partition: Option<&'a Partition>,
+    /// The number of a line, counted from 1.
+    pub offset: i64,
+}
+
+type OccurrencesById<'a> = IndexMap<&'a str, Vec<Occurrence<'a>>>;
+
+/// The ids on one side of a rule, in the order of partitions and offsets.
+#[derive(Default)]
+pub struct Occurrences<'a> {
+    pub committed: OccurrencesById<'a>,
+    pub open: OccurrencesById<'a>,
+    pub aborted: OccurrencesById<'a>,
+    /// The number of committed records without an id, except tombstones.
+    pub unreadable: u64,
+    pub lacks_records: bool,
+}
+
+impl<'a> Occurrences<'a> {
+    fn new(sides: &[Side], topics: &'a Topics) -> Self {
+        let mut all = Self::default();
+        for side in sides {
+            for (partition, log) in &topics.logs {
+                all.add_log(side, partition, log);
+            }
+            let lines = topics
+                .listings
+                .get(side)
+                .into_iter()
+                .flat_map(|listing| &listing.ids);
+            for (offset, id) in (1..).zip(lines) {
+                all.committed.entry(id).or_default().push(Occurrence {
+                    id,
+                    key: None,
+                    ids: &[],
+                    partition: None,
+                    offset,
+                });
+            }
+        }
+        all
+    }
+
+    fn add_log(&mut self, side: &Side, partition: &'a Partition, log: &'a PartitionLog) {
+        let Some(index) = log.sides.iter().position(|own| own == side) else {
+            return;
+        };
+        self.lacks_records |= !log.is_complete;
+        for batch in &log.batches {
+            let by_id = match batch.state {
+                BatchState::Committed => &mut self.committed,
+                BatchState::Open => &mut self.open,
+                BatchState::Aborted => &mut self.aborted,
+            };
+            for record in &batch.records {
+                if let Some(Some(id)) = record.ids.get(index) {
+                    by_id.entry(id).or_default().push(Occurrence {
+                        id,
+                        key: record.key.as_deref(),
+                        ids: &record.ids,
+                        partition: Some(partition),
+                        offset: record.offset,
+                    });
+                } else if batch.state == BatchState::Committed && !record.is_tombstone {
+                    self.unreadable += 1;
+                }
+            }
+        }
+    }
+}
+
+impl<'a> Matching<'a> {
+    /// Prepares to check an `--expect` rule against `recording`. Indexes the application's input and output records by
+    /// the id that links them, such as the record key.
+    pub fn new(rule: &'a Rule, recording: &'a Recording) -> Self {
+        let Recording {
+            traffic, topics, ..
+        } = recording;
+        Self {
+            recording,
+            rule,
+            inputs: Occurrences::new(std::slice::from_ref(&rule.input), topics),
+            outputs: Occurrences::new(&rule.outputs, topics),
+            times: RecordTimes::new(traffic),
+            topics,
+        }
+    }
+
+    /// Whether two different input records have the same id, so that an output record with that id cannot be traced to
+    /// one input record.
+    pub fn has_ambiguous_ids(&self) -> bool {
+        self.inputs
+            .committed
+            .values()
+            .filter(|all| all.len() > 1)
+            .any(|all| {
+                let is_output = all[0]
+                    .partition
+                    .is_some_and(|partition| self.recording.is_output(partition));
+                !is_output || all.iter().any(|input| input.ids != all[0].ids)
+            })
+    }
+
+    /// The number of committed input records that are compared with the application's output. Records are matched by
+    /// id, so those without an id are not counted.
+    pub fn input_record_count(&self) -> u64 {
+        self.inputs
+            .committed
+            .values()
+            .map(|all| all.len() as u64)
+            .sum()
+    }
+
+    /// Pairs the application's committed input records with its committed output records by record id. Yields (inputs,
+    /// outputs) for each id that occurs on both sides.
+    pub fn pairs(&self) -> impl Iterator<Item = (&[Occurrence<'a>], &[Occurrence<'a>])> {
+        self.inputs
+            .committed
+            .iter()
+            .filter_map(|(id, inputs)| Some((&inputs[..], &self.outputs.committed.get(id)?[..])))
+    }
+}
+
+impl fmt::Display for Occurrence<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id: String = self.id.chars().take(ID_SHOWN).collect();
+        match self.partition {
+            Some(partition) => write!(f, "{partition} offset {} ({id:?})", self.offset),
+            None => write!(f, "line {} ({id:?})", self.offset),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! What the checks can find, as data. `report` has the words. No list in a problem is empty.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch};
+
+use super::matching::Occurrence;
+use crate::fault::ApplicationFault;
+
+pub enum RuleProblem<'a> {
+    Lost {
+        inputs: Vec<Occurrence<'a>>,
+        repair: Option<Repair>,
+    },
+    Stuck {
+        inputs: Vec<Occurrence<'a>>,
+        time: Duration,
+    },
+    Pending(Vec<Occurrence<'a>>),
+    InOpenTransaction(Vec<Occurrence<'a>>),
+    /// The first and the last output of each id.
+    Repeated {
+        outputs: Vec<[Occurrence<'a>; 2]>,
+        repair: Option<Repair>,
+    },
+    WithoutInput(Vec<Occurrence<'a>>),
+    OfAbortedInput(Vec<Occurrence<'a>>),
+    /// Each pair has the order of its inputs.
+    OutOfOrder {
+        outputs: Vec<[Occurrence<'a>; 2]>,
+        repair: Option<Repair>,
+    },
+    EarlyCommit {
+        inputs: usize,
+        first: Occurrence<'a>,
+        by: Duration,
+    },
+    Undecided(Doubt),
+}
+
+/// A change that the traffic supports.
+#[derive(Debug, Clone, Copy)]
+pub enum Repair {
+    CorrectTheRule,
+    StartOffset,
+    CommitLast,
+    FlushOnRevoke,
+    FlushOnStop,
+    SeekAfterAbort,
+    OffsetsInTransaction,
+    Transactions,
+    Idempotence,
+    SameKey,
+}
+
+/// Why a rule proves nothing.
+#[derive(Debug, Clone, Copy)]
+pub enum Doubt {
+    NoInput,
+    UnreadableInput,
+    UnreadableOutput,
+    RemovedRecords,
+    RepeatedIds,
+    NoRepeatedKey,
+}
+
+pub enum ClientProblem<'a> {
+    Unacked(Vec<BatchPart<'a>>),
+    MayBeRetried(Vec<BatchPart<'a>>),
+    UnackedOrRemoved(Vec<BatchPart<'a>>),
+    LostAfterAck(Vec<BatchPart<'a>>),
+    Duplicates(Vec<StoredTwice<'a>>),
+    WeakAcks(i16),
+    NoIdempotence,
+    ConsumedAgain {
+        records: u64,
+        fetches: Vec<&'a FetchedRange>,
+    },
+    SkippedOffsets(Vec<Gap<'a>>),
+    Stuck(Vec<Stall<'a>>),
+    NotChecked {
+        topic: &'a str,
+    },
+}
+
+/// Some records of a batch.
+#[derive(Clone, Copy)]
+pub struct BatchPart<'a> {
+    pub batch: &'a SentBatch,
+    pub records: u64,
+}
+
+pub struct StoredTwice<'a> {
+    pub part: BatchPart<'a>,
+    pub offsets: [i64; 2],
+}
+
+/// Offsets that a commit has passed, and no member has fetched.
+pub struct Gap<'a> {
+    pub commit: &'a CommittedOffset,
+    pub offsets: Range<i64>,
+}
+
+pub struct Stall<'a> {
+    pub partition: &'a Partition,
+    pub offset: i64,
+    pub time: Duration,
+}
+
+#[derive(Clone, Copy)]
+pub enum RunProblem {
+    UnreadConnections(u64),
+    RecordingFull(Duration),
+    NoTraffic,
+    NoHit(ApplicationFault),
+    CommandFailed { code: i32 },
+}
+
+impl<'a> BatchPart<'a> {
+    /// Creates a part that covers all records of `batch`.
+    pub fn whole(batch: &'a SentBatch) -> Self {
+        Self {
+            batch,
+            records: batch.records.into(),
+        }
+    }
+}

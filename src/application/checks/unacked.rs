@@ -1,0 +1,40 @@
+//! A record that was sent without an ack must be stored, or be sent again.
+//!
+//! A client that was killed had no chance to retry. A service may build an output again with other bytes, so for the
+//! output of a rule, the rule decides.
+
+use super::non_empty;
+use super::problem::ClientProblem;
+use super::producer::{Producer, StoredRecords};
+use crate::Recording;
+
+/// Reports the records that `producer` sent, but that were neither acked nor found in the log.
+///
+/// Returns `[missing, undecided]`: the records that never reached the log, and those that may have been stored and
+/// later deleted. An element is `None` if there are no such records.
+pub fn check<'a>(
+    producer: &Producer<'a>,
+    stored_records: &StoredRecords<'_>,
+    recording: &Recording,
+) -> [Option<ClientProblem<'a>>; 2] {
+    let mut absent = producer.last_attempts(|digest| !stored_records.acked.contains_key(digest));
+    absent.retain(|part| {
+        !producer.was_killed_after(part.batch) && !recording.is_output(&part.batch.partition)
+    });
+    let (missing, mut undecided): (Vec<_>, _) = absent
+        .into_iter()
+        .partition(|part| producer.has_full_log(&part.batch.partition));
+    undecided.retain(|part| !producer.was_acked_later(part.batch));
+    let traffic = producer.traffic;
+    let may_retry =
+        traffic.open_connections > 0 && traffic.faults.iter().any(|fault| fault.ended.is_none());
+    let problem = if may_retry {
+        ClientProblem::MayBeRetried
+    } else {
+        ClientProblem::Unacked
+    };
+    [
+        non_empty(missing).map(problem),
+        non_empty(undecided).map(ClientProblem::UnackedOrRemoved),
+    ]
+}

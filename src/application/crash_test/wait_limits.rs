@@ -1,0 +1,90 @@
+//! How long `crash-test` waits for a service before it decides a round.
+
+use std::time::Duration;
+
+use crate::finding::FindingKind;
+
+/// The longest wait for a step of the service: above the 30 s between the commits of Kafka Streams.
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(45);
+/// The longest wait without a new output: above the default timeout of a transaction, and the check for it.
+pub const PENDING_TIMEOUT: Duration = Duration::from_secs(100);
+/// The records that a round may leave to a slow service, which may handle them as one batch.
+const BACKLOG: u32 = 250;
+
+/// What is known about the pace of a service.
+#[derive(Debug, Default)]
+pub struct WaitLimits {
+    /// The shortest wait for an output, which the user chooses.
+    pub settle: Duration,
+    pub time_per_record: Duration,
+    /// `None` until the service has committed.
+    pub commit_interval: Option<Duration>,
+    pub has_transactions: bool,
+    /// Whether a command lists the inputs of a rule. No commit shows that the service has passed those.
+    pub has_command_input: bool,
+}
+
+impl WaitLimits {
+    /// The longest wait for a step of the service. An open transaction of an earlier instance may hold it up.
+    pub fn for_step(&self) -> Duration {
+        let least = if self.has_transactions {
+            PENDING_TIMEOUT
+        } else {
+            STEP_TIMEOUT
+        };
+        least
+            .max(2 * self.commit_interval.unwrap_or_default())
+            .max(BACKLOG * self.time_per_record)
+    }
+
+    /// How long a finding must last, without a new output, until it decides the round.
+    pub fn for_finding(&self, kind: FindingKind) -> Duration {
+        let least = match kind {
+            // No later output repairs these.
+            FindingKind::RepeatedOutput | FindingKind::OutOfOrder => return Duration::ZERO,
+            FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT.max(self.for_step()),
+            FindingKind::StuckGroup if self.commit_interval.is_none() => PENDING_TIMEOUT,
+            FindingKind::StuckGroup => BACKLOG * self.time_per_record,
+            FindingKind::MissingOutput if self.has_command_input => STEP_TIMEOUT,
+            _ => Duration::ZERO,
+        };
+        least
+            .max(self.settle)
+            .max(3 * self.commit_interval.unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_output_counts_after_three_commits_and_a_duplicate_at_once() {
+        let limits = WaitLimits {
+            settle: Duration::from_secs(10),
+            commit_interval: Some(Duration::from_secs(30)),
+            ..WaitLimits::default()
+        };
+        assert_eq!(limits.for_finding(FindingKind::MissingOutput).as_secs(), 90);
+        assert!(limits.for_finding(FindingKind::RepeatedOutput).is_zero());
+    }
+
+    #[test]
+    fn a_slow_service_gets_the_time_to_work_off_its_backlog() {
+        let limits = WaitLimits {
+            time_per_record: Duration::from_secs(1),
+            commit_interval: Some(Duration::ZERO),
+            ..WaitLimits::default()
+        };
+        assert_eq!(limits.for_step().as_secs(), 250);
+        assert_eq!(limits.for_finding(FindingKind::StuckGroup).as_secs(), 250);
+    }
+
+    #[test]
+    fn a_group_that_has_never_committed_gets_the_longest_wait() {
+        assert_eq!(
+            WaitLimits::default().for_finding(FindingKind::StuckGroup),
+            PENDING_TIMEOUT
+        );
+    }
+}

@@ -1,0 +1,159 @@
+//! Tests the user's own application: `crash-test`, `run --faults` and `verdict`.
+//!
+//! This crate may use `scenarios`, for its conclusions and its page layout, and the crates below that.
+//!
+//! The verdict has two sources: the traffic that the relays recorded, and the topics after the run.
+//! `topics` reads them; `checks` compares the two without any I/O, and `report` has the words.
+
+mod checks;
+pub mod crash_test;
+pub mod fault;
+pub mod finding;
+mod outcome;
+pub mod report;
+pub mod round;
+pub mod rule;
+pub mod run;
+mod runner;
+#[cfg(test)]
+mod tests;
+mod topics;
+
+use std::time::Duration;
+
+use chronik_model::ClusterSpec;
+use chronik_scenarios::ScenarioError;
+use chronik_supervisor::traffic::{Partition, Traffic};
+use chronik_supervisor::{ClusterHandle, register_profiles};
+use report::ApplicationReport;
+use rule::Rule;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use topics::TopicReader;
+
+use self::finding::{Finding, FindingKind, Severity};
+use self::outcome::Topics;
+use self::round::CrashTestResult;
+use self::rule::Side;
+use self::run::RequestedFault;
+pub use self::runner::{CommandSpec, RunnerError};
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct VerdictOptions {
+    pub rules: Vec<Rule>,
+    /// Whether warnings count as errors.
+    pub strict: bool,
+    /// Findings of these kinds stay warnings.
+    pub allowed: Vec<FindingKind>,
+    /// The longest wait until the application has finished its work.
+    pub settle: Duration,
+    /// Each of these must have hit the application.
+    pub faults: Vec<RequestedFault>,
+    /// The exit code of the application's command, if it failed.
+    pub failed_with: Option<i32>,
+}
+
+/// Everything that a verdict depends on.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Recording {
+    pub traffic: Traffic,
+    pub topics: Topics,
+    pub options: VerdictOptions,
+    pub crash_test: Option<CrashTestResult>,
+}
+
+impl VerdictOptions {
+    fn severity(&self, finding: &Finding) -> Severity {
+        match finding.severity {
+            Severity::Note => Severity::Note,
+            _ if self.allowed.contains(&finding.kind) => Severity::Warning,
+            Severity::Warning if self.strict => Severity::Error,
+            other => other,
+        }
+    }
+}
+
+impl Recording {
+    /// Serializes the recording as MessagePack. JSON would not work, because the recording has maps with partitions as
+    /// keys.
+    pub fn encode(&self) -> Vec<u8> {
+        rmp_serde::to_vec_named(self).expect("a recording is plain data")
+    }
+
+    /// Decodes a saved recording of an application's Kafka traffic. Returns `None` if the bytes are damaged or have
+    /// another format version.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let recording: Self = rmp_serde::from_slice(bytes).ok()?;
+        let traffic = &recording.traffic;
+        let clients = (traffic.batches.iter().map(|batch| batch.client))
+            .chain(traffic.fetches.iter().map(|fetch| fetch.client))
+            .chain(traffic.commits.iter().map(|commit| commit.client))
+            .chain(traffic.incidents.iter().map(|incident| incident.client));
+        (clients.max() < Some(traffic.clients.len())).then_some(recording)
+    }
+
+    /// Whether the user's input-to-output rules (such as `in -> out`) name this partition's topic as an input of the
+    /// application.
+    pub fn is_input(&self, partition: &Partition) -> bool {
+        self.options
+            .rules
+            .iter()
+            .any(|rule| self.sides(partition).contains(&rule.input))
+    }
+
+    fn is_output(&self, partition: &Partition) -> bool {
+        let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
+        outputs.any(|side| self.sides(partition).contains(side))
+    }
+
+    fn sides(&self, partition: &Partition) -> &[Side] {
+        self.topics
+            .logs
+            .get(partition)
+            .map_or(&[], |log| &log.sides)
+    }
+}
+
+/// Compares an application's recorded Kafka traffic with the topics' contents, and returns a report of the problems
+/// found. Fails if the traffic or the topics cannot be read.
+///
+/// Waits up to `options.settle` for an application that is still writing records, so that they are not reported as
+/// missing.
+pub async fn verdict(
+    handle: &ClusterHandle,
+    spec: &ClusterSpec,
+    options: &VerdictOptions,
+) -> Result<ApplicationReport, ScenarioError> {
+    register_profiles(spec, Some(handle));
+    let reader = TopicReader::new(spec);
+    let deadline = Instant::now() + options.settle;
+    let mut waits = !options.rules.is_empty();
+    let first_ends = reader.high_watermarks(&options.rules).await?;
+    loop {
+        let is_busy = waits && !reader.wait_until_quiet(&options.rules, deadline).await?;
+        let traffic = handle.traffic().await?;
+        let is_connected = traffic.open_connections > 0;
+        let mut topics = Topics::default();
+        reader.update(&mut topics, &traffic, &options.rules).await?;
+        if is_busy && is_connected {
+            topics.input_ends.clone_from(&first_ends);
+        }
+        let report = ApplicationReport::new(Recording {
+            traffic,
+            topics,
+            options: options.clone(),
+            crash_test: None,
+        });
+        let is_missing = |finding: &Finding| {
+            finding.severity <= Severity::Unknown
+                && matches!(
+                    finding.kind,
+                    FindingKind::Unacked | FindingKind::MissingOutput | FindingKind::Pending
+                )
+        };
+        waits = is_connected && Instant::now() < deadline && report.findings.iter().any(is_missing);
+        if !waits {
+            return Ok(report);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! What the application has left behind: records, committed offsets, and the ids that commands list.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_protocol::records::{
+    BatchHeader, Marker, Record, RecordError, TransactionResult, records,
+};
+use chronik_registry::client::Decoder;
+use chronik_supervisor::traffic::{Partition, digest};
+use serde::{Deserialize, Serialize};
+
+use super::rule::{Side, key_text};
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Topics {
+    /// The partitions of each topic that a check needs.
+    pub logs: BTreeMap<Partition, PartitionLog>,
+    /// The offsets that the coordinators have, by group.
+    pub committed: BTreeMap<String, BTreeMap<Partition, i64>>,
+    /// The output of each side that is a command.
+    pub listings: BTreeMap<Side, Listing>,
+    /// Set if the topics did not become quiet: rules ignore the inputs from these offsets on.
+    pub input_ends: BTreeMap<Partition, i64>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Listing {
+    pub ids: Vec<String>,
+    /// When the list was first seen with this length.
+    pub changed_at: Duration,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PartitionLog {
+    /// The sides of rules that mean this topic.
+    pub sides: Vec<Side>,
+    /// Sorted by offset, without markers.
+    pub batches: Vec<StoredBatch>,
+    /// The offset up to which the log was read.
+    pub end: i64,
+    /// False if retention, compaction or a deletion has removed records before they were read.
+    pub is_complete: bool,
+    /// By producer id: the indexes of the batches of its open transaction.
+    open: BTreeMap<i64, Vec<usize>>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct StoredBatch {
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub state: BatchState,
+    pub digests: Vec<u64>,
+    /// Empty if no rule means this topic.
+    pub records: Vec<StoredRecord>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BatchState {
+    /// Also the state of a batch without a transaction.
+    Committed,
+    Open,
+    Aborted,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct StoredRecord {
+    pub offset: i64,
+    pub key: Option<String>,
+    pub is_tombstone: bool,
+    /// Its id for each of the log's sides.
+    pub ids: Vec<Option<String>>,
+}
+
+impl StoredBatch {
+    /// Returns the base offset plus the number of records. This is the offset after the batch, unless compaction has
+    /// removed some of its records.
+    pub fn end(&self) -> i64 {
+        self.offset.saturating_add(self.digests.len() as i64)
+    }
+}
+
+impl PartitionLog {
+    /// Creates an empty in-memory copy of a partition's log, for checking `--expect` rules. A rule such as `orders ->
+    /// invoices` has an input side and an output side; `sides` yields every side that refers to this partition's topic.
+    pub fn new(sides: impl Iterator<Item = Side>) -> Self {
+        Self {
+            sides: sides.collect(),
+            batches: Vec::new(),
+            end: 0,
+            is_complete: true,
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// Adds the next fetched batch to this copy of the partition's log. Fails if the batch cannot be decoded.
+    ///
+    /// Fetch the batches with `read_uncommitted`: with `read_committed`, an open transaction would hide later committed
+    /// ones.
+    pub fn add_batch(
+        &mut self,
+        topic: &str,
+        batch: &Bytes,
+        decoder: &Decoder,
+    ) -> Result<(), RecordError> {
+        let header = BatchHeader::parse(batch)?;
+        if let Some(marker) = Marker::parse(batch)? {
+            for index in self.open.remove(&marker.producer_id).unwrap_or_default() {
+                self.batches[index].state = match marker.result {
+                    TransactionResult::Commit => BatchState::Committed,
+                    TransactionResult::Abort => BatchState::Aborted,
+                };
+            }
+        } else if !header.is_control() {
+            let mut stored = self.summarize_batch(topic, &records(batch)?, decoder);
+            (stored.offset, stored.timestamp_ms) = (header.base_offset, header.base_timestamp);
+            if header.is_transactional() {
+                stored.state = BatchState::Open;
+                self.open
+                    .entry(header.producer_id)
+                    .or_default()
+                    .push(self.batches.len());
+            }
+            self.batches.push(stored);
+        }
+        self.is_complete &= self.end + i64::from(header.count) == header.last_offset() + 1;
+        self.end = header.last_offset() + 1;
+        Ok(())
+    }
+
+    /// Summarizes `records` as a committed batch that starts at this log's end offset. Does not append the batch.
+    pub fn summarize_batch(
+        &self,
+        topic: &str,
+        records: &[Record],
+        decoder: &Decoder,
+    ) -> StoredBatch {
+        let wanted = records.iter().filter(|_| !self.sides.is_empty());
+        let stored = wanted
+            .map(|record| decoder.decode(record))
+            .map(|record| StoredRecord {
+                offset: record.offset,
+                key: record.key.as_deref().map(key_text),
+                is_tombstone: record.value.is_none(),
+                ids: self
+                    .sides
+                    .iter()
+                    .map(|side| side.id_of(topic, &record))
+                    .collect(),
+            });
+        StoredBatch {
+            offset: self.end,
+            timestamp_ms: 0,
+            state: BatchState::Committed,
+            digests: records.iter().map(digest).collect(),
+            records: stored.collect(),
+        }
+    }
+
+    /// The partition's batches, without those of open or aborted transactions.
+    pub fn committed(&self) -> impl Iterator<Item = &StoredBatch> {
+        self.batches
+            .iter()
+            .filter(|batch| batch.state == BatchState::Committed)
+    }
+
+    /// The last stable offset: a consumer with `read_committed` gets no record from here on.
+    pub fn last_stable_offset(&self) -> i64 {
+        let open = self
+            .batches
+            .iter()
+            .find(|batch| batch.state == BatchState::Open);
+        open.map_or(self.end, |batch| batch.offset)
+    }
+}

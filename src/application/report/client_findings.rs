@@ -1,0 +1,180 @@
+//! The words for the problems of a client, and of the run as a whole.
+
+use chronik_client::ErrorCode;
+use chronik_supervisor::traffic::{BatchResult, FetchedRange, Traffic};
+
+use super::STUCK_ADVICE;
+use super::format::{describe_time, format_count, format_seconds};
+use crate::checks::problem::{BatchPart, ClientProblem, Gap, RunProblem, Stall, StoredTwice};
+use crate::finding::{Finding, FindingKind};
+
+pub struct ClientFindings<'a> {
+    pub traffic: &'a Traffic,
+    pub client_id: &'a str,
+}
+
+impl ClientFindings<'_> {
+    /// Converts a problem of one of the application's Kafka clients, such as lost or duplicated records, into an entry
+    /// for the report.
+    pub fn describe(&self, problem: ClientProblem<'_>) -> Finding {
+        match problem {
+            ClientProblem::Unacked(parts) => self
+                .batches(
+                    FindingKind::Unacked,
+                    "sent, not stored, and not sent again",
+                    &parts,
+                )
+                .detail("check the result of each send, and flush before the exit")
+                .detail("if the application reports failures to its caller, use --allow unacked"),
+            ClientProblem::MayBeRetried(parts) => self.batches(
+                FindingKind::Undecided,
+                "may still be retried: heal the faults first",
+                &parts,
+            ),
+            ClientProblem::UnackedOrRemoved(parts) => self.batches(
+                FindingKind::Undecided,
+                "without an ack may be lost, or removed by deletion, retention or compaction",
+                &parts,
+            ),
+            ClientProblem::LostAfterAck(parts) => self.batches(
+                FindingKind::Lost,
+                "acknowledged by the leader and then lost: set acks=all",
+                &parts,
+            ),
+            ClientProblem::Duplicates(all) => self.duplicates(&all),
+            ClientProblem::WeakAcks(acks) => self.finding(
+                FindingKind::WeakAcks,
+                format!("acks={acks} can lose records in a failover of Apache Kafka: set acks=all"),
+            ),
+            ClientProblem::NoIdempotence => self.finding(
+                FindingKind::NoIdempotence,
+                "a retry can repeat or reorder records: set enable.idempotence=true",
+            ),
+            ClientProblem::ConsumedAgain { records, fetches } => {
+                self.consumed_again(records, &fetches)
+            }
+            ClientProblem::SkippedOffsets(gaps) => self.skipped(&gaps),
+            ClientProblem::Stuck(stalls) => self.stuck(&stalls),
+            ClientProblem::NotChecked { topic } => self.finding(
+                FindingKind::NotChecked,
+                format!("its processing of {topic} was not checked: no rule has that input"),
+            ),
+        }
+    }
+
+    fn finding(&self, kind: FindingKind, message: impl Into<String>) -> Finding {
+        Finding::new(kind, self.client_id, message)
+    }
+
+    fn batches(&self, kind: FindingKind, what: &str, parts: &[BatchPart<'_>]) -> Finding {
+        let records = format_count(parts.iter().map(|part| part.records).sum(), "record");
+        self.finding(kind, format!("{records} {what}"))
+            .examples(parts.iter().map(|part| self.attempt(*part)))
+    }
+
+    fn attempt(&self, BatchPart { batch, records }: BatchPart<'_>) -> String {
+        let result = match batch.result {
+            BatchResult::Acked { offset } => format!("acknowledged with offset {offset}"),
+            BatchResult::Unacked { error, .. } => {
+                error.map_or("no response".into(), |code| ErrorCode(code).name())
+            }
+        };
+        let records = format_count(records, "record");
+        let when = describe_time(self.traffic, batch.ended);
+        format!("{} ({records}): {result} {when}", batch.partition)
+    }
+
+    fn duplicates(&self, all: &[StoredTwice<'_>]) -> Finding {
+        let records = format_count(all.iter().map(|twice| twice.part.records).sum(), "record");
+        let what = if all.iter().all(|twice| twice.part.batch.idempotent) {
+            "written twice: idempotence does not cover a second send; let the client retry instead"
+        } else {
+            "written twice by retries: set enable.idempotence=true"
+        };
+        let examples = all.iter().map(|twice| {
+            let [first, again] = twice.offsets;
+            format!(
+                "offsets {first} and {again} of {}",
+                self.attempt(twice.part)
+            )
+        });
+        self.finding(FindingKind::Duplicate, format!("{records} {what}"))
+            .examples(examples)
+    }
+
+    fn consumed_again(&self, records: u64, fetches: &[&FetchedRange]) -> Finding {
+        let examples = fetches.iter().map(|fetch| {
+            let offset = fetch.offsets.start;
+            let when = describe_time(self.traffic, fetch.at);
+            format!("{} from offset {offset} {when}", fetch.partition)
+        });
+        let message = format!("{} consumed again", format_count(records, "record"));
+        self.finding(FindingKind::ConsumedAgain, message)
+            .examples(examples)
+            .detail("processing must tolerate this; prefetches count, too")
+    }
+
+    fn skipped(&self, gaps: &[Gap<'_>]) -> Finding {
+        let examples = gaps.iter().map(|Gap { commit, offsets }| {
+            let first = offsets.start;
+            let last = offsets.end - 1;
+            let when = describe_time(self.traffic, commit.at);
+            format!(
+                "{} offsets {first} to {last}, committed {when}",
+                commit.partition
+            )
+        });
+        let group = &gaps[0].commit.group;
+        let message = format!("group {group} committed past offsets that no member fetched");
+        self.finding(FindingKind::SkippedOffsets, message)
+            .examples(examples)
+            .detail("see auto.offset.reset, and calls of seek and commit")
+    }
+
+    fn stuck(&self, stalls: &[Stall<'_>]) -> Finding {
+        let examples = stalls.iter().map(|stall| {
+            let partition = stall.partition;
+            let offset = stall.offset;
+            let time = format_seconds(stall.time);
+            format!("{partition} stayed at offset {offset} for {time} without a fault")
+        });
+        let message = "the consumer is alive and has lag, but commits no progress";
+        self.finding(FindingKind::StuckGroup, message)
+            .examples(examples)
+            .detail(STUCK_ADVICE)
+    }
+}
+
+/// Converts a problem of the test run as a whole, such as the absence of any client traffic, into an entry for the
+/// report.
+pub fn describe_run_problem(problem: RunProblem) -> Finding {
+    let finding = |kind, message: &str| Finding::new(kind, "this run", message);
+    match problem {
+        RunProblem::UnreadConnections(count) => {
+            let connections = format_count(count, "connection");
+            finding(
+                FindingKind::Undecided,
+                &format!("{connections} could not be read: TLS, or an unknown request version"),
+            )
+            .detail("set security.protocol=PLAINTEXT")
+        }
+        RunProblem::RecordingFull(at) => finding(
+            FindingKind::Undecided,
+            &format!("the recording was full at {}", format_seconds(at)),
+        )
+        .detail("use a new cluster or a shorter run"),
+        RunProblem::NoTraffic => finding(
+            FindingKind::NoTraffic,
+            "no client produced or consumed a record",
+        )
+        .detail("does the application connect to $KAFKA_BOOTSTRAP_SERVERS?"),
+        RunProblem::NoHit(fault) => finding(
+            FindingKind::NoFault,
+            &format!("{fault} did not hit the application while it produced or consumed"),
+        ),
+        RunProblem::CommandFailed { code } => finding(
+            FindingKind::CommandFailed,
+            &format!("the command exited with code {code}"),
+        ),
+    }
+}

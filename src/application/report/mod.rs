@@ -1,0 +1,369 @@
+//! The verdict about an application.
+
+mod client_findings;
+pub mod format;
+mod html;
+mod junit;
+mod rule_findings;
+
+use std::time::Duration;
+
+use chronik_scenarios::checker::Conclusion;
+use chronik_supervisor::traffic::Traffic;
+use serde::Serialize;
+
+use self::client_findings::{ClientFindings, describe_run_problem};
+use self::format::{format_count, format_seconds, format_thousands};
+pub use self::html::application_html;
+pub use self::junit::application_junit;
+use super::Recording;
+use super::checks::matching::Matching;
+use super::checks::{CheckedClient, ClientSummary, check_clients, check_rule, check_run};
+use super::finding::{EXAMPLES, Finding, FindingKind, Severity};
+use super::round::CrashTestResult;
+
+/// Faults that begin within this time come from one command, such as `kill majority`.
+const AT_ONCE: Duration = Duration::from_millis(1);
+const STUCK_ADVICE: &str = "does the service retry one record for ever, \
+    or has an error ended its poll loop? If it only waits, raise --settle";
+
+/// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
+pub const NOT_VISIBLE: [&str; 6] = [
+    "records that expired in a client's buffer before they were sent; only --expect finds those",
+    "whether the content of an output is right: a rule compares only ids",
+    "whether a fetched record was processed: consumed means fetched",
+    "whether the application reported a failed send or an aborted transaction to its caller",
+    "the loss of a record if another one in its topic has the same key and value",
+    "which of several clients with the same client.id sent a request",
+];
+
+#[derive(Debug)]
+pub struct ApplicationReport {
+    /// In the order of the traffic's clients.
+    pub clients: Vec<ClientSummary>,
+    pub rules: Vec<RuleSummary>,
+    /// The most severe first.
+    pub findings: Vec<Finding>,
+    pub recording: Recording,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct RuleSummary {
+    pub rule: String,
+    /// The number of different keys in the input topic.
+    pub keys: u64,
+    pub records: u64,
+    /// The keys that have an output.
+    pub done: u64,
+    pub holds: bool,
+}
+
+/// A client, a rule or the run, as the terminal and the web page show it.
+#[derive(Debug)]
+pub struct Section<'a> {
+    pub title: String,
+    /// Labels with their texts.
+    pub facts: Vec<(&'static str, String)>,
+    pub findings: Vec<&'a Finding>,
+}
+
+impl RuleSummary {
+    fn new(matching: &Matching<'_>, findings: &[Finding]) -> Self {
+        Self {
+            rule: matching.rule.to_string(),
+            keys: matching.inputs.committed.len() as u64,
+            records: matching.input_record_count(),
+            done: matching.pairs().count() as u64,
+            holds: findings.iter().all(|finding| {
+                matches!(
+                    finding.kind,
+                    FindingKind::EarlyCommit | FindingKind::AbortedInput
+                )
+            }),
+        }
+    }
+
+    fn facts(&self) -> Vec<(&'static str, String)> {
+        let keys = format_count(self.keys, "key");
+        let records = format_count(self.records, "record");
+        Vec::from_iter(
+            self.holds
+                .then(|| ("✓ holds", format!("for {keys} in {records}"))),
+        )
+    }
+}
+
+impl ClientSummary {
+    /// Whether the client produced records, consumed records or used a consumer group.
+    pub fn is_active(&self) -> bool {
+        self.produced + self.consumed + self.consumed_again > 0 || !self.groups.is_empty()
+    }
+
+    fn title(&self) -> String {
+        let software = self
+            .software
+            .iter()
+            .map(|name| name.replace("apache-kafka-java", "Java"));
+        let about: Vec<_> = software
+            .chain(self.groups.iter().map(|group| format!("group {group}")))
+            .collect();
+        let name = Some(self.client_id.as_str())
+            .filter(|id| !id.is_empty())
+            .unwrap_or("no client.id");
+        if about.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{name} ({})", about.join(", "))
+        }
+    }
+
+    fn facts(&self, traffic: &Traffic) -> Vec<(&'static str, String)> {
+        let mut facts = Vec::new();
+        if self.produced > 0 {
+            let acked = if self.acked == self.produced {
+                "all".into()
+            } else {
+                format_thousands(self.acked)
+            };
+            facts.push((
+                "produced",
+                format!(
+                    "{}, {acked} acknowledged",
+                    format_count(self.produced, "record")
+                ),
+            ));
+        }
+        if let Some((ms, fault)) = self.outage_ms.zip(self.outage_fault) {
+            let fault = &traffic.faults[fault];
+            let cluster = fault
+                .election
+                .map(|election| format!(" (the cluster needed {})", format_seconds(election)));
+            let together = traffic
+                .faults
+                .iter()
+                .filter(|other| other.began.abs_diff(fault.began) < AT_ONCE);
+            let name = together
+                .map(|other| other.fault.to_string())
+                .collect::<Vec<_>>()
+                .join(" and ");
+            let seconds = ms / 1e3;
+            let cluster = cluster.unwrap_or_default();
+            facts.push((
+                "outage",
+                format!("{seconds:.2} s without an acknowledgement after {name}{cluster}"),
+            ));
+        }
+        if self.consumed > 0 {
+            facts.push(("consumed", format_count(self.consumed, "record")));
+        }
+        facts
+    }
+}
+
+impl ApplicationReport {
+    /// Builds the report for an application under test by running all checks on its recorded Kafka traffic.
+    pub fn new(recording: Recording) -> Self {
+        let Recording {
+            traffic, options, ..
+        } = &recording;
+        let mut findings: Vec<_> = check_run(&recording)
+            .into_iter()
+            .map(describe_run_problem)
+            .collect();
+        let mut clients = Vec::new();
+        let mut rules = Vec::new();
+        for CheckedClient { summary, problems } in check_clients(&recording) {
+            let words = ClientFindings {
+                traffic,
+                client_id: &summary.client_id,
+            };
+            findings.extend(problems.into_iter().map(|problem| words.describe(problem)));
+            clients.push(summary);
+        }
+        for rule in &options.rules {
+            let matching = Matching::new(rule, &recording);
+            let mut own: Vec<_> = check_rule(&matching)
+                .into_iter()
+                .map(|problem| rule_findings::describe(&matching, problem))
+                .collect();
+            own.dedup_by(|later, first| later.message == first.message);
+            rules.push(RuleSummary::new(&matching, &own));
+            findings.extend(own);
+        }
+        for finding in &mut findings {
+            finding.severity = options.severity(finding);
+        }
+        findings.sort_by_key(|finding| (finding.severity, finding.kind));
+        Self {
+            clients,
+            rules,
+            findings,
+            recording,
+        }
+    }
+
+    /// Returns the overall result: the worst outcome among the findings and the crash test rounds. Warnings and notes
+    /// count as a pass.
+    pub fn conclusion(&self) -> Conclusion {
+        let checked = match self.findings.first().map(|finding| finding.severity) {
+            Some(Severity::Error) => Conclusion::Fail,
+            Some(Severity::Unknown) => Conclusion::Unknown,
+            Some(Severity::Warning | Severity::Note) | None => Conclusion::Pass,
+        };
+        let rounds = self
+            .recording
+            .crash_test
+            .iter()
+            .flat_map(|test| &test.rounds);
+        rounds
+            .map(|round| round.status.conclusion())
+            .fold(checked, Conclusion::max)
+    }
+
+    /// Why the verdict is not PASS; `None` if it is.
+    pub fn headline(&self) -> Option<String> {
+        if let Some(worst) = self
+            .recording
+            .crash_test
+            .as_ref()
+            .and_then(CrashTestResult::worst)
+        {
+            return Some(format!("round {}: {}", worst.round, worst.status.reason()));
+        }
+        let worst = self
+            .findings
+            .first()
+            .filter(|finding| finding.severity <= Severity::Unknown)?;
+        Some(format!("{}: {}", worst.subject, worst.message))
+    }
+
+    /// Returns the report's non-empty sections in display order. Those with the most severe findings come first.
+    pub fn sections(&self) -> Vec<Section<'_>> {
+        let mut sections = match &self.recording.crash_test {
+            Some(test) => self.sections_by_round(test),
+            None => self.sections_by_client(),
+        };
+        sections.retain(|section| !section.facts.is_empty() || !section.findings.is_empty());
+        sections
+    }
+
+    /// Many clients take a new id at each start, so these sections name none, and have one warning of each kind. A
+    /// service must repeat work after the faults of the rounds, so that is left out.
+    fn sections_by_round(&self, test: &CrashTestResult) -> Vec<Section<'_>> {
+        let (severe, mut others): (Vec<_>, _) = self
+            .findings
+            .iter()
+            .partition(|finding| finding.severity <= Severity::Unknown);
+        others.retain(|finding| finding.kind != FindingKind::ConsumedAgain);
+        others.dedup_by_key(|finding| finding.kind);
+        let mut sections = Vec::new();
+        if let Some(worst) = test.worst() {
+            let mut facts = Vec::from_iter(
+                worst
+                    .status
+                    .ends_the_test()
+                    .then(|| ("fault", worst.round.description())),
+            );
+            if severe
+                .first()
+                .is_none_or(|finding| finding.message != worst.status.reason())
+            {
+                facts.push(("result", worst.status.reason().to_owned()));
+            }
+            sections.push(Section {
+                title: format!("round {}", worst.round),
+                facts,
+                findings: severe,
+            });
+            sections.push(Section::of_facts(
+                "repeat this round",
+                vec![("command", test.repeat.clone())],
+            ));
+        }
+        sections.extend(
+            self.rules
+                .iter()
+                .map(|rule| Section::of_facts(&rule.rule, rule.facts())),
+        );
+        sections.push(Section {
+            findings: others,
+            ..Section::of_facts("also seen", Vec::new())
+        });
+        sections.push(all_rounds(test));
+        sections
+    }
+
+    fn sections_by_client(&self) -> Vec<Section<'_>> {
+        let mut left: Vec<&Finding> = self.findings.iter().collect();
+        let mut about = |subject: &str| {
+            left.extract_if(.., |finding| finding.subject == subject)
+                .collect()
+        };
+        let mut sections = Vec::new();
+        for client in &self.clients {
+            sections.push(Section {
+                title: client.title(),
+                facts: client.facts(&self.recording.traffic),
+                findings: about(&client.client_id),
+            });
+        }
+        for rule in &self.rules {
+            sections.push(Section {
+                title: rule.rule.clone(),
+                facts: rule.facts(),
+                findings: about(&rule.rule),
+            });
+        }
+        let faults = &self.recording.traffic.faults;
+        let first = faults
+            .iter()
+            .take(EXAMPLES)
+            .map(|fault| format!("{} at {}", fault.fault, format_seconds(fault.began)));
+        let more = (faults.len() > EXAMPLES).then(|| format!("{} more", faults.len() - EXAMPLES));
+        let faults = first
+            .chain(more)
+            .reduce(|all, next| format!("{all}; {next}"));
+        sections.push(Section {
+            title: String::from("this run"),
+            facts: vec![("faults", faults.unwrap_or_else(|| "none".into()))],
+            findings: left,
+        });
+        sections.sort_by_key(|section| {
+            section
+                .findings
+                .first()
+                .map_or(Severity::Warning, |finding| {
+                    finding.severity.min(Severity::Warning)
+                })
+        });
+
+        sections
+    }
+}
+
+impl Section<'_> {
+    fn of_facts(title: &str, facts: Vec<(&'static str, String)>) -> Self {
+        Self {
+            title: title.to_owned(),
+            facts,
+            findings: Vec::new(),
+        }
+    }
+}
+
+fn all_rounds(test: &CrashTestResult) -> Section<'static> {
+    let mut by_reason = indexmap::IndexMap::<_, Vec<_>>::new();
+    for result in &test.rounds {
+        by_reason
+            .entry((result.status.name(), result.status.reason()))
+            .or_default()
+            .push(result.round.to_string());
+    }
+    let facts = by_reason
+        .into_iter()
+        .map(|((name, reason), rounds)| match reason {
+            "" => (name, format_count(rounds.len() as u64, "round")),
+            _ => (name, format!("{}: {reason}", rounds.join(", "))),
+        });
+    Section::of_facts("rounds", facts.collect())
+}

@@ -1,0 +1,219 @@
+//! The words for the problems of a rule.
+
+use chronik_scenarios::history::millis;
+
+use super::STUCK_ADVICE;
+use super::format::{describe_time, format_count, format_seconds, format_thousands};
+use crate::checks::matching::{Matching, Occurrence};
+use crate::checks::problem::{Doubt, Repair, RuleProblem};
+use crate::checks::record_times::RecordTimes;
+use crate::finding::{Finding, FindingKind};
+
+const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output; \
+    if the service stores its inputs first, use --allow early-commit";
+
+/// Builds the report entry for a problem found by comparing an application's input and output records, such as a lost
+/// input or a duplicate output.
+pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
+    let times = &matching.times;
+    let output = matching.rule.output_text();
+    let stories = |kind, inputs: &[Occurrence<'_>], what: &str| {
+        about_inputs(matching, kind, inputs.len(), what)
+            .examples(inputs.iter().map(|input| story(times, *input)))
+    };
+    match problem {
+        RuleProblem::Lost { inputs, repair } => {
+            let what = format!("lost: never written to {output}");
+            let commits = inputs
+                .iter()
+                .filter_map(|input| times.first_commit_past(*input));
+            Finding {
+                marks: commits.map(|commit| commit.at).collect(),
+                ..stories(FindingKind::MissingOutput, &inputs, &what)
+                    .with_advice(repair.map(advice))
+            }
+        }
+        RuleProblem::Stuck { inputs, time } => {
+            let what = format!(
+                "stuck: no commit and no output for {}",
+                format_seconds(time)
+            );
+            stories(FindingKind::StuckGroup, &inputs, &what).detail(STUCK_ADVICE)
+        }
+        RuleProblem::Pending(inputs) => {
+            let what = "pending: neither processed nor committed";
+            stories(FindingKind::Pending, &inputs, what)
+                .detail("was the consumer stopped too early, or has it left its group?")
+        }
+        RuleProblem::InOpenTransaction(inputs) => {
+            let what = "with their output in an open transaction";
+            stories(FindingKind::Pending, &inputs, what)
+        }
+        RuleProblem::Repeated { outputs, repair } => {
+            let what = format!("more than once in {output}");
+            about_inputs(matching, FindingKind::RepeatedOutput, outputs.len(), &what)
+                .examples(outputs.iter().map(|pair| repetition(times, pair)))
+                .with_advice(repair.map(advice))
+        }
+        RuleProblem::WithoutInput(outputs) => without_input(matching, &outputs),
+        RuleProblem::OfAbortedInput(outputs) => without_input(matching, &outputs)
+            .detail("the input is in an aborted transaction: set isolation.level=read_committed"),
+        RuleProblem::OutOfOrder { outputs, repair } => {
+            let examples = outputs
+                .iter()
+                .map(|[earlier, later]| format!("{later} does not follow {earlier}"));
+            about_inputs(
+                matching,
+                FindingKind::OutOfOrder,
+                outputs.len(),
+                "out of order",
+            )
+            .examples(examples)
+            .with_advice(repair.map(advice))
+        }
+        RuleProblem::EarlyCommit { inputs, first, by } => {
+            let what = "committed before the output was acknowledged";
+            about_inputs(matching, FindingKind::EarlyCommit, inputs, what)
+                .detail(format!("{first}: {:.1} ms early", millis(by)))
+                .detail(EARLY_COMMIT_ADVICE)
+        }
+        RuleProblem::Undecided(doubt) => Finding::new(
+            FindingKind::Undecided,
+            &matching.rule.to_string(),
+            reason(matching, doubt),
+        ),
+    }
+}
+
+fn about_inputs(matching: &Matching<'_>, kind: FindingKind, count: usize, what: &str) -> Finding {
+    let count = format_thousands(count as u64);
+    let all = format_count(matching.input_record_count(), "record");
+    Finding::new(
+        kind,
+        &matching.rule.to_string(),
+        format!("{count} of {all} of {} {what}", matching.rule.input),
+    )
+}
+
+/// Only `=>` forbids such outputs.
+fn without_input(Matching { rule, .. }: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Finding {
+    let kind = if rule.exactly_once {
+        FindingKind::UnexpectedOutput
+    } else {
+        FindingKind::AbortedInput
+    };
+    let message = format!(
+        "{} of {} without a committed input",
+        format_count(outputs.len() as u64, "record"),
+        rule.output_text()
+    );
+    Finding::new(kind, &rule.to_string(), message).examples(outputs.iter().map(ToString::to_string))
+}
+
+fn repetition(times: &RecordTimes<'_>, [first, last]: &[Occurrence<'_>; 2]) -> String {
+    let sent = times
+        .acked_batch(*last)
+        .map(|batch| format!(", sent {}", describe_time(times.traffic, batch.sent)));
+    format!("{first}, again at {last}{}", sent.unwrap_or_default())
+}
+
+/// What happened to an input, in the order of time: its fetches, its commit, and the faults around them.
+fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
+    if input.partition.is_none() {
+        return input.to_string();
+    }
+    let fetch = times.fetches(input).next();
+    let commit = times.first_commit_past(input);
+    let mut events = Vec::new();
+    events.extend(fetch.map(|fetch| {
+        (
+            fetch.at,
+            format!("fetched by {}", times.traffic.clients[fetch.client].id),
+        )
+    }));
+    let again = times.fetches(input).skip(1).last();
+    events.extend(again.map(|fetch| (fetch.at, String::from("fetched again"))));
+    events.extend(commit.map(|commit| (commit.at, String::from("committed"))));
+    let rebalance = fetch.and_then(|fetch| times.rebalance_after(fetch));
+    events.extend(rebalance.map(|at| (at, String::from("rebalance"))));
+    let mut faults = times.traffic.faults.iter();
+    let related: Vec<_> = match (fetch, commit) {
+        (Some(_), _) if rebalance.is_some() => Vec::new(),
+        (Some(fetch), _) => times.faults_after(fetch).take(2).collect(),
+        (None, Some(commit)) => faults
+            .rfind(|period| period.began <= commit.at)
+            .into_iter()
+            .collect(),
+        (None, None) => Vec::new(),
+    };
+    events.extend(
+        related
+            .iter()
+            .map(|period| (period.began, period.fault.to_string())),
+    );
+    let lost_by = again
+        .into_iter()
+        .flat_map(|fetch| times.faults_after(fetch).take(2));
+    events.extend(lost_by.map(|period| (period.began, period.fault.to_string())));
+    events.sort();
+    events.dedup();
+    let mut parts = Vec::from_iter(fetch.is_none().then(|| String::from("never fetched")));
+    parts.extend(
+        events
+            .iter()
+            .map(|(at, what)| format!("{what} at {}", format_seconds(*at))),
+    );
+    format!("{input}: {}", parts.join(", "))
+}
+
+fn advice(repair: Repair) -> &'static str {
+    match repair {
+        Repair::CorrectTheRule => {
+            "no input has an output: are the topics and fields of the rule right?"
+        }
+        Repair::StartOffset => {
+            "the consumer skipped this record: see auto.offset.reset, seek, and what it commits"
+        }
+        Repair::CommitLast => {
+            "commit only after the output is stored: wait for each write, and check its result"
+        }
+        Repair::OffsetsInTransaction => {
+            "commit the offsets within the transaction: see sendOffsetsToTransaction"
+        }
+        Repair::FlushOnRevoke => {
+            "when partitions are revoked, write their outputs before the commit"
+        }
+        Repair::FlushOnStop => "on SIGTERM, write all outputs before the last commit",
+        Repair::SeekAfterAbort => "if a transaction is aborted, seek back to the committed offsets",
+        Repair::SameKey => {
+            "different partitions have no order: give the outputs the key of their input"
+        }
+        Repair::Transactions => "exactly once needs transactions; '->' checks at least once",
+        Repair::Idempotence => "a later request can overtake a retry: set enable.idempotence=true",
+    }
+}
+
+fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
+    let input = &matching.rule.input;
+    let output = matching.rule.output_text();
+    match doubt {
+        Doubt::NoInput => format!("{input} has no records, or there is no such topic"),
+        Doubt::UnreadableInput => format!(
+            "{input} has {} without that key or field; TOPIC.FIELD names a JSON field",
+            format_count(matching.inputs.unreadable, "record")
+        ),
+        Doubt::UnreadableOutput => format!(
+            "{output} has {} without that key or JSON field; exec:COMMAND reads other formats",
+            format_count(matching.outputs.unreadable, "record")
+        ),
+        Doubt::RemovedRecords => {
+            "retention, compaction or a deletion has removed records before the check".into()
+        }
+        Doubt::RepeatedIds => format!(
+            "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"
+        ),
+        Doubt::NoRepeatedKey => {
+            "`in order` needs records with the same key, and a TOPIC.FIELD as their id".into()
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The rules of `--expect`: each id of an input must appear in an output.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::str::FromStr;
+
+use chronik_protocol::records::Record;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rule {
+    pub input: Side,
+    /// An id may be in any of these.
+    pub outputs: Vec<Side>,
+    pub exactly_once: bool,
+    /// Whether the records of each key must keep their order.
+    pub in_order: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Side {
+    /// `TOPIC` for the keys of its records, or `TOPIC.FIELD` for a field of their JSON values.
+    Topic(String),
+    /// A shell command that prints one id a line.
+    Command(String),
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RuleError {
+    #[error(
+        "expected 'A -> B' or 'A => B' in quotes; a side is TOPIC, TOPIC.FIELD or exec:COMMAND"
+    )]
+    Syntax,
+    #[error("`in order` needs a topic as its input, because it compares the records of each key")]
+    OrderOfCommand,
+}
+
+impl FromStr for Rule {
+    type Err = RuleError;
+
+    fn from_str(text: &str) -> Result<Self, RuleError> {
+        let unordered = text.trim_end().strip_suffix(" in order");
+        let text = unordered.unwrap_or(text);
+        let in_order = unordered.is_some();
+        // A command may contain an arrow, as SQL does, so one between spaces takes precedence.
+        let first = |arrows: [&str; 2]| arrows.iter().filter_map(|arrow| text.find(arrow)).min();
+        let at = first([" -> ", " => "])
+            .map(|space| space + 1)
+            .or(first(["->", "=>"]))
+            .ok_or(RuleError::Syntax)?;
+        let input = text[..at].parse()?;
+        if in_order && matches!(input, Side::Command(_)) {
+            return Err(RuleError::OrderOfCommand);
+        }
+        Ok(Self {
+            input,
+            outputs: alternatives(&text[at + 2..])?,
+            exactly_once: text[at..].starts_with('='),
+            in_order,
+        })
+    }
+}
+
+/// A command takes the rest of the text, because it may contain a pipe.
+fn alternatives(text: &str) -> Result<Vec<Side>, RuleError> {
+    let topics = text.split("exec:").next().unwrap_or_default();
+    text.splitn(topics.matches('|').count() + 1, '|')
+        .map(str::parse)
+        .collect()
+}
+
+impl FromStr for Side {
+    type Err = RuleError;
+
+    fn from_str(text: &str) -> Result<Self, RuleError> {
+        let text = text.trim();
+        match text.strip_prefix("exec:") {
+            Some(command) if !command.is_empty() => Ok(Self::Command(command.to_owned())),
+            None if !text.is_empty() && !text.contains([' ', '>', '|']) => {
+                Ok(Self::Topic(text.to_owned()))
+            }
+            _ => Err(RuleError::Syntax),
+        }
+    }
+}
+
+impl Rule {
+    /// Returns the data sources that this `--expect` rule compares: first the application's input, then its outputs.
+    pub fn sides(&self) -> impl Iterator<Item = &Side> {
+        std::iter::once(&self.input).chain(&self.outputs)
+    }
+
+    /// Formats the outputs in which this `--expect` rule looks for records, in command-line syntax: separated by `|`.
+    pub fn output_text(&self) -> String {
+        let outputs: Vec<String> = self.outputs.iter().map(Side::to_string).collect();
+        outputs.join("|")
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let arrow = if self.exactly_once { "=>" } else { "->" };
+        let order = if self.in_order { " in order" } else { "" };
+        write!(f, "{} {arrow} {}{order}", self.input, self.output_text())
+    }
+}
+
+impl fmt::Display for Side {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Topic(text) => f.write_str(text),
+            Self::Command(command) => write!(f, "exec:{command}"),
+        }
+    }
+}
+
+impl Side {
+    /// Extracts the topic name from a rule operand of the form `TOPIC` or `TOPIC.FIELD`. Topic names may contain dots,
+    /// so this picks the longest prefix for which `exists` is true. Returns `None` if no prefix is a topic, or if the
+    /// operand is a shell command.
+    pub fn topic(&self, exists: impl Fn(&str) -> bool) -> Option<&str> {
+        let Self::Topic(text) = self else { return None };
+        let mut prefixes = std::iter::successors(Some(text.as_str()), |prefix| {
+            Some(prefix.rsplit_once('.')?.0)
+        });
+        prefixes.find(|name| exists(name))
+    }
+
+    /// Returns the path of the JSON field that identifies the records of `topic`, according to this side of an
+    /// `--expect 'INPUT -> OUTPUT'` rule. For example, `orders.id` gives `id` for the topic `orders`. Returns `None` if
+    /// this side names no field of `topic`.
+    pub fn field(&self, topic: &str) -> Option<&str> {
+        let Self::Topic(text) = self else { return None };
+        text.strip_prefix(topic)?.strip_prefix('.')
+    }
+
+    /// Returns the id by which input and output records are matched. The id is the record's key, or a JSON field of its
+    /// value if one is configured for `topic`. Returns `None` if that key or field is missing or null.
+    ///
+    /// Ids are compared as text, so the number 7 equals the string "7".
+    pub fn id_of(&self, topic: &str, record: &Record) -> Option<String> {
+        let Some(path) = self.field(topic) else {
+            return record.key.as_deref().map(key_text);
+        };
+        let mut json = std::str::from_utf8(record.value.as_ref()?).ok()?;
+        for field in path.split('.') {
+            let fields: HashMap<String, &RawValue> = serde_json::from_str(json).ok()?;
+            json = fields.get(field)?.get();
+        }
+        serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
+    }
+}
+
+/// Converts a record key to text. A key that is not UTF-8 gets escapes such as `\xff`, so that different binary keys
+/// stay different.
+pub fn key_text(key: &[u8]) -> String {
+    std::str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), str::to_owned)
+}

@@ -1,0 +1,242 @@
+//! Injects the faults of `run --faults` in turn, while the application runs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chronik_model::Capability;
+use chronik_model::defaults::{BETWEEN_FAULTS, LONG_OUTAGE};
+use chronik_supervisor::{
+    ClientEffect, ClientFault, ControlError, DiskFault, Fault, FaultApi, FaultId, HealScope,
+    LinkFault, NodeAction, Selector, leader_for,
+};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{CommandRun, RequestedFault, add_injections};
+use crate::fault::{ApplicationFault, lost_response, retriable_error};
+use crate::topics::TopicReader;
+
+/// How long a killed leader stays down after the election.
+const DOWN: Duration = Duration::from_secs(1);
+/// How long the other faults last after the election.
+const BROKEN: Duration = Duration::from_secs(3);
+/// How long the application works before its first kill. The time doubles with each kill, so that a
+/// command that begins anew each time comes to its end.
+const FIRST_LIFE: Duration = Duration::from_secs(1);
+/// How long a fault waits for its request: longer than the default of `auto.commit.interval.ms`.
+const REQUEST_WINDOW: Duration = Duration::from_secs(6);
+const POLL_EVERY: Duration = Duration::from_millis(10);
+
+pub(super) struct FaultDriver<'a> {
+    pub run: &'a CommandRun<'a>,
+    /// Cancelled when the command has ended, or was asked to.
+    pub ended: &'a CancellationToken,
+    /// Asks the caller to kill the command and to start it again.
+    pub kill_application: &'a Notify,
+}
+
+impl FaultDriver<'_> {
+    /// Injects the faults repeatedly until the user's command has ended, then heals all faults. Fails if a fault cannot
+    /// be injected or healed.
+    pub async fn drive(&self) -> Result<Vec<RequestedFault>, ControlError> {
+        let injected = self.repeat().await;
+        if injected.is_ok() {
+            // The command may inject faults itself.
+            self.ended.cancelled().await;
+        }
+        let healed = self.run.handle.heal(HealScope::All).await;
+        injected.and_then(|faults| healed.map(|_| faults))
+    }
+
+    async fn repeat(&self) -> Result<Vec<RequestedFault>, ControlError> {
+        // The fault of a request takes no time, so it comes first and without a pause. Even a short run has it then.
+        let takes_time = |fault: &ApplicationFault| !fault.is_of_request();
+        let mut order = self.run.faults.to_vec();
+        order.sort_by_key(takes_time);
+        let mut requested: Vec<_> = order.iter().copied().map(RequestedFault::new).collect();
+        let mut random = StdRng::seed_from_u64(self.run.seed);
+        let mut life = FIRST_LIFE;
+        let mut records = 0;
+        for fault in order.iter().cycle() {
+            let Some(leader) = self.leader_in_use(records).await? else {
+                break;
+            };
+            let ids = match fault {
+                ApplicationFault::AppKill => {
+                    if self.hold(life).await {
+                        self.kill_application.notify_one();
+                    }
+                    life *= 2;
+                    Vec::new()
+                }
+                ApplicationFault::Chaos => {
+                    self.inject(self.random_fault(&mut random), leader).await?
+                }
+                other => self.inject(*other, leader).await?,
+            };
+            add_injections(&mut requested, *fault, &ids);
+            self.run.handle.heal(HealScope::All).await?;
+            if takes_time(fault) || order.last() == Some(fault) {
+                self.hold(BETWEEN_FAULTS).await;
+            }
+            records = self.run.handle.activity().await?.records;
+        }
+        Ok(requested)
+    }
+
+    fn random_fault(&self, random: &mut StdRng) -> ApplicationFault {
+        let mut choices = vec![
+            ApplicationFault::LeaderKill,
+            ApplicationFault::LeaderPause,
+            ApplicationFault::RollingRestart,
+            ApplicationFault::LostResponse(FaultApi::Produce),
+        ];
+        if self.run.spec.engine.has(Capability::Storage) {
+            choices.push(ApplicationFault::DiskFull);
+        }
+        if !self.run.spec.direct {
+            choices.push(ApplicationFault::NetworkPartition);
+        }
+        *choices.choose(random).expect("the list is not empty")
+    }
+
+    /// Waits until clients have used more than `records` records, and returns the leader of the latest
+    /// one. `None` if the command ends first.
+    async fn leader_in_use(&self, records: u64) -> Result<Option<Selector>, ControlError> {
+        while self.hold(POLL_EVERY).await {
+            let activity = self.run.handle.activity().await?;
+            if let Some(used) = activity.partition.filter(|_| activity.records > records) {
+                let leader = Selector::PartitionLeader {
+                    topic: used.topic.to_string(),
+                    partition: used.index as u32,
+                };
+                return Ok(Some(leader));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Injects a fault, lets it last, and returns the ids that it has in the recording.
+    async fn inject(
+        &self,
+        fault: ApplicationFault,
+        leader: Selector,
+    ) -> Result<Vec<FaultId>, ControlError> {
+        // The application may have deleted the topic.
+        let Some(node) = leader_for(&leader, &self.run.handle.status().await?).await else {
+            return Ok(Vec::new());
+        };
+        match fault {
+            ApplicationFault::LeaderKill => self.act(NodeAction::Kill, leader, DOWN).await,
+            ApplicationFault::LeaderPause => self.act(NodeAction::Pause, leader, BROKEN).await,
+            ApplicationFault::LongOutage => {
+                self.act(NodeAction::Kill, Selector::Majority, LONG_OUTAGE)
+                    .await
+            }
+            ApplicationFault::RollingRestart => self.restart_each_node().await,
+            ApplicationFault::DiskFull => {
+                self.inject_for(Fault::Disk(node, DiskFault::Full), BROKEN)
+                    .await
+            }
+            ApplicationFault::NetworkPartition => {
+                let others = self.run.spec.node_ids().filter(|other| *other != node);
+                let sides = vec![BTreeSet::from([node]), others.collect()];
+                let fault = Fault::Link(LinkFault::Partition(sides));
+                self.inject_for(fault, self.election_time() + BROKEN).await
+            }
+            ApplicationFault::LostResponse(step) => {
+                let output = self.output_topic().await;
+                self.hit_request(lost_response(step, output.as_deref()))
+                    .await
+            }
+            ApplicationFault::Retry(step) => {
+                let output = self.output_topic().await;
+                self.hit_request(retriable_error(step, output.as_deref()))
+                    .await
+            }
+            ApplicationFault::NoFault
+            | ApplicationFault::KillBefore(_)
+            | ApplicationFault::KillAfter(_)
+            | ApplicationFault::Sigterm
+            | ApplicationFault::AbortedInput
+            | ApplicationFault::SecondInstance
+            | ApplicationFault::FrozenInstance
+            | ApplicationFault::NoOffsets
+            | ApplicationFault::Chaos
+            | ApplicationFault::AppKill => unreachable!("{fault} is not a fault of the cluster"),
+        }
+    }
+
+    async fn act(
+        &self,
+        action: NodeAction,
+        nodes: Selector,
+        then_hold: Duration,
+    ) -> Result<Vec<FaultId>, ControlError> {
+        let result = self.run.handle.apply_action(action, nodes, None).await?;
+        self.hold(then_hold).await;
+        Ok(result.faults.iter().map(|fault| fault.id).collect())
+    }
+
+    async fn restart_each_node(&self) -> Result<Vec<FaultId>, ControlError> {
+        let mut ids = Vec::new();
+        let nodes = self.run.spec.node_ids();
+        for node in nodes.take_while(|_| !self.ended.is_cancelled()) {
+            let node = Selector::Nodes(vec![node]);
+            ids.extend(self.act(NodeAction::Restart, node, DOWN).await?);
+        }
+        Ok(ids)
+    }
+
+    async fn inject_for(&self, fault: Fault, time: Duration) -> Result<Vec<FaultId>, ControlError> {
+        let id = self.run.handle.inject(fault, None).await?.id;
+        self.hold(time).await;
+        Ok(vec![id])
+    }
+
+    /// Returns when the fault has hit its request, or has expired.
+    async fn hit_request(&self, effect: ClientEffect) -> Result<Vec<FaultId>, ControlError> {
+        let fault = Fault::Client(ClientFault::for_all(effect));
+        let id = self
+            .run
+            .handle
+            .inject(fault, Some(REQUEST_WINDOW))
+            .await?
+            .id;
+        while self.hold(10 * POLL_EVERY).await {
+            let faults = self.run.handle.quick_status().await?.faults;
+            if faults.iter().all(|active| active.id != id) {
+                break;
+            }
+        }
+        Ok(vec![id])
+    }
+
+    /// The topic of a rule's output, so that a client that feeds the input absorbs no fault.
+    async fn output_topic(&self) -> Option<String> {
+        let side = self.run.rules.first()?.outputs.first()?;
+        let view = TopicReader::new(self.run.spec)
+            .fetch_metadata()
+            .await
+            .ok()?;
+        side.topic(|name| view.topic(name).is_some())
+            .map(str::to_owned)
+    }
+
+    /// Half of another engine's limit is enough for its usual failover.
+    fn election_time(&self) -> Duration {
+        let file = self.run.spec.engine.file();
+        file.map_or(self.run.spec.settings.election_delay(), |file| {
+            file.limits.outage / 2
+        })
+    }
+
+    /// Lets time pass. Returns false as soon as the command has ended.
+    async fn hold(&self, time: Duration) -> bool {
+        timeout(time, self.ended.cancelled()).await.is_err()
+    }
+}

@@ -1,0 +1,140 @@
+//! `run`: runs a command that ends, such as a test suite, and injects faults meanwhile.
+
+mod faults;
+
+use std::os::unix::process::ExitStatusExt;
+
+use chronik_model::ClusterSpec;
+use chronik_supervisor::{ClusterHandle, ControlError, FaultId, ProcessGroup};
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use self::faults::FaultDriver;
+use crate::fault::ApplicationFault;
+use crate::rule::Rule;
+use crate::runner::{CommandSpec, Runner, RunnerError};
+
+pub struct CommandRun<'a> {
+    pub command: &'a CommandSpec,
+    pub handle: &'a ClusterHandle,
+    pub spec: &'a ClusterSpec,
+    /// Some of [`ApplicationFault::of_run`]. They need a cluster with client links.
+    pub faults: &'a [ApplicationFault],
+    /// Determines the choices of [`ApplicationFault::Chaos`].
+    pub seed: u64,
+    pub rules: &'a [Rule],
+    /// Called after each [`ApplicationFault::AppKill`], before the command starts again.
+    pub on_kill: &'a dyn Fn(),
+}
+
+pub struct FinishedRun {
+    pub exit: CommandExit,
+    /// An error if a fault could not be injected or healed.
+    pub faults: Result<Vec<RequestedFault>, ControlError>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct CommandExit {
+    /// The exit code, or 128 plus the signal that ended the command.
+    pub code: i32,
+    /// Whether a SIGTERM that this process has passed on ended the command.
+    pub was_stopped: bool,
+}
+
+/// A fault that the user asked for. A PASS needs one of its injections to have hit the application.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RequestedFault {
+    pub fault: ApplicationFault,
+    pub injections: Vec<FaultId>,
+}
+
+impl RequestedFault {
+    fn new(fault: ApplicationFault) -> Self {
+        Self {
+            fault,
+            injections: Vec::new(),
+        }
+    }
+}
+
+/// The user may have named a fault several times.
+fn add_injections(requested: &mut [RequestedFault], fault: ApplicationFault, ids: &[FaultId]) {
+    for entry in requested.iter_mut().filter(|entry| entry.fault == fault) {
+        entry.injections.extend(ids);
+    }
+}
+
+impl CommandRun<'_> {
+    /// Runs the command to its end. Fails if it cannot be started, signaled or waited for.
+    pub async fn execute(&self) -> Result<FinishedRun, RunnerError> {
+        let driver = FaultDriver {
+            run: self,
+            ended: &CancellationToken::new(),
+            kill_application: &Notify::new(),
+        };
+        let injecting = async {
+            match self.spec.client_links {
+                Some(_) => driver.drive().await,
+                None => Ok(Vec::new()),
+            }
+        };
+        let mut kills = Vec::new();
+        let (exit, mut faults) = tokio::join!(self.supervise(&driver, &mut kills), injecting);
+        if let Ok(requested) = &mut faults {
+            add_injections(requested, ApplicationFault::AppKill, &kills);
+        }
+        Ok(FinishedRun {
+            exit: exit?,
+            faults,
+        })
+    }
+
+    /// Passes signals on to the command until it exits. The terminal sends Ctrl-C to our whole process group, so only a
+    /// command in another group gets it from here.
+    async fn supervise(
+        &self,
+        driver: &FaultDriver<'_>,
+        kills: &mut Vec<FaultId>,
+    ) -> Result<CommandExit, RunnerError> {
+        let _ends_the_faults = driver.ended.drop_guard_ref();
+        let mut interrupts = signal(SignalKind::interrupt())?;
+        let mut terminations = signal(SignalKind::terminate())?;
+        let mut is_terminated = false;
+        let mut runner = Runner::new(self.command, self.handle);
+        runner.spawn().await?;
+        let status = loop {
+            tokio::select! {
+                biased;
+                status = runner.instances[0].command.wait() => break status?,
+                _ = interrupts.recv() => {
+                    let is_second = driver.ended.is_cancelled();
+                    driver.ended.cancel();
+                    if self.command.group == ProcessGroup::New {
+                        let signal = if is_second { Signal::SIGKILL } else { Signal::SIGINT };
+                        runner.signal(signal).await?;
+                    }
+                }
+                _ = terminations.recv() => {
+                    is_terminated = true;
+                    driver.ended.cancel();
+                    runner.signal(Signal::SIGTERM).await?;
+                }
+                () = driver.kill_application.notified(), if !driver.ended.is_cancelled() => {
+                    kills.push(runner.kill().await?);
+                    (self.on_kill)();
+                    runner.spawn().await?;
+                }
+            }
+        };
+        let code = status
+            .code()
+            .unwrap_or_else(|| 128 + status.signal().unwrap_or_default());
+        Ok(CommandExit {
+            code,
+            was_stopped: is_terminated && code == 128 + Signal::SIGTERM as i32,
+        })
+    }
+}

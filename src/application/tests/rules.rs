@@ -1,0 +1,306 @@
+//! The states of inputs, and the evidence that a PASS needs.
+
+use super::*;
+
+fn fetched_two(rule: &str) -> Run {
+    run().expect(rule).stored("in", "ab").fetched(0, 2)
+}
+
+#[test]
+fn the_check_reports_missing_output_if_a_service_loses_an_input_record() {
+    fetched_two("in => out").acked("ab").committed(2).finds(&[]);
+    fetched_two("in -> out").acked("aba").finds(&[]);
+    fetched_two("in => out")
+        .acked("aba")
+        .finds(&[RepeatedOutput]);
+    let report = fetched_two("in -> out")
+        .committed(2)
+        .acked("a")
+        .fault(APP_KILL)
+        .finds(&[MissingOutput, EarlyCommit]);
+    let story = "fetched by <app> at 0.00 s, committed at 1.00 s, app-kill at 3.00 s";
+    assert_eq!(
+        report.findings[0].details[0],
+        format!("in/0 offset 1 (\"b\"): {story}")
+    );
+    let page = application_html(&report);
+    assert!(page.contains("&lt;app&gt;") && !page.contains("<app>"));
+}
+
+#[test]
+fn an_expect_rule_can_select_a_nested_json_field_as_the_record_id() {
+    let Rule { input, .. } = "shop.orders.order.id->b".parse().unwrap();
+    assert_eq!(
+        input.topic(|name| ["shop", "shop.orders"].contains(&name)),
+        Some("shop.orders")
+    );
+    let key = |id: &str| {
+        input.id_of(
+            "shop.orders",
+            &record(0, &format!(r#"{{"order":{{"id": {id}}}}}"#)),
+        )
+    };
+    assert_eq!(
+        [key("7"), key("\"7\""), key("null"), key("}")],
+        [Some("7".into()), Some("7".into()), None, None]
+    );
+    for wrong in ["a", "a ->", "a -> b -> c"] {
+        assert!(wrong.parse::<Rule>().is_err());
+    }
+}
+
+#[test]
+fn a_consumer_is_reported_as_stuck_after_30_seconds_without_an_offset_commit() {
+    let behind = || fetched_two("in -> out").acked("a").committed(1);
+    behind().alive_for(29).finds(&[StuckGroup]);
+    behind().alive_for(28).finds(&[Pending]);
+    behind().after(60).finds(&[Pending]);
+    behind()
+        .after(20)
+        .fault(KILL)
+        .alive_for(20)
+        .finds(&[Pending]);
+}
+
+#[test]
+fn the_checker_does_not_report_a_slow_but_progressing_application_as_stuck() {
+    fetched_two("in -> out")
+        .after(25)
+        .acked("a")
+        .alive_for(25)
+        .finds(&[Pending]);
+    let rare = || {
+        fetched_two("in -> out")
+            .acked("a")
+            .committed(0)
+            .after(29)
+            .committed(1)
+    };
+    rare().alive_for(88).finds(&[Pending]);
+    rare().alive_for(89).finds(&[StuckGroup]);
+}
+
+#[test]
+fn the_checker_reports_a_group_as_stuck_if_its_committed_offset_stays_below_the_log_end() {
+    let sink = || run().stored("in", "ab").fetched(0, 2);
+    sink().committed(1).alive_for(30).finds(&[StuckGroup]);
+    sink().committed(2).alive_for(30).finds(&[]);
+    assert_eq!(sink().alive_for(60).finds(&[]).findings[0].kind, NotChecked);
+}
+
+#[test]
+fn the_checker_reports_missing_output_if_the_transaction_that_wrote_it_was_aborted() {
+    let with = |state| {
+        fetched_two("in => out")
+            .acked("a")
+            .last_stored("out", state)
+            .acked("b")
+            .committed(2)
+    };
+    with(BatchState::Open).finds(&[Pending]);
+    with(BatchState::Aborted).finds(&[MissingOutput]);
+}
+
+#[test]
+fn the_exactly_once_check_reports_an_output_record_with_no_matching_input() {
+    fetched_two("in => out")
+        .acked("abc")
+        .finds(&[UnexpectedOutput]);
+    fetched_two("in -> out").acked("abc").finds(&[]);
+    let dirty = |rule| {
+        fetched_two(rule)
+            .stored("in", "c")
+            .last_stored("in", BatchState::Aborted)
+            .acked("abc")
+    };
+    dirty("in => out").finds(&[UnexpectedOutput]);
+    assert_eq!(
+        dirty("in -> out").finds(&[AbortedInput]).conclusion(),
+        Conclusion::Pass
+    );
+}
+
+#[test]
+fn the_at_least_once_check_is_inconclusive_if_two_input_records_have_the_same_id() {
+    let with = |rule, outputs| {
+        run()
+            .expect(rule)
+            .stored("in", "aa")
+            .fetched(0, 2)
+            .acked(outputs)
+            .committed(2)
+    };
+    with("in => out", "aa").finds(&[]);
+    with("in => out", "a").finds(&[MissingOutput]);
+    with("in -> out", "aa").finds(&[Undecided]);
+}
+
+#[test]
+fn an_expect_rule_with_several_destinations_accepts_a_record_in_any_of_them() {
+    let listing = || Listing {
+        ids: vec!["b".into()],
+        ..Listing::default()
+    };
+    let with = |rule| {
+        fetched_two(rule)
+            .acked("a")
+            .stored("dead", "b")
+            .committed(2)
+            .with(|run| {
+                run.topics.listings = [(Side::Command("ls | sort".into()), listing())].into();
+            })
+    };
+    with("in => out").finds(&[MissingOutput]);
+    with("in => out|dead").finds(&[]);
+    with("in => out|exec:ls | sort").finds(&[]);
+}
+
+#[test]
+fn the_per_key_order_check_passes_if_an_application_produces_an_earlier_record_again() {
+    let two_keys = || fetched_two("in -> out in order");
+    let one_key =
+        || two_keys().with(|run| run.log("in").batches[0].records[1].key = Some("a".into()));
+    one_key().acked("aba").finds(&[]);
+    one_key().acked("bab").finds(&[OutOfOrder]);
+    two_keys().acked("ab").finds(&[Undecided]);
+}
+
+#[test]
+fn the_checker_reports_an_application_kill_as_ineffective_if_no_connection_closes() {
+    let killed = || {
+        run()
+            .acked("a")
+            .fault(APP_KILL)
+            .requests(ApplicationFault::AppKill)
+    };
+    killed().finds(&[NoFault]);
+    killed()
+        .after(5)
+        .acked("b")
+        .last(|batch| batch.connection = 1)
+        .fault(APP_KILL)
+        .with(|run| run.traffic.closed = [(0, run.traffic.now), (1, run.traffic.now)].into())
+        .finds(&[NoFault]);
+    killed()
+        .with(|run| run.traffic.closed = [(0, run.traffic.now)].into())
+        .finds(&[]);
+}
+
+#[test]
+fn decoding_recorded_traffic_fails_if_a_batch_refers_to_an_unknown_client() {
+    let recording = run().acked("a");
+    assert!(Recording::decode(&recording.encode()).is_some());
+    assert!(Recording::decode(&recording.last(|batch| batch.client = 1).encode()).is_none());
+}
+
+#[test]
+fn the_checker_reports_a_loss_if_a_non_committing_consumer_skips_an_input_record() {
+    fetched_two("in -> out")
+        .acked("b")
+        .alive_for(30)
+        .finds(&[MissingOutput]);
+    fetched_two("in -> out")
+        .acked("b")
+        .committed(0)
+        .alive_for(30)
+        .finds(&[StuckGroup]);
+}
+
+/// The files are from `crash-test --report` on the services of `examples/mistakes`.
+#[test]
+fn the_checker_finds_missing_and_repeated_output_in_recordings_of_buggy_applications() {
+    let worst = |bytes: &[u8]| {
+        let report = Recording::decode(bytes).unwrap().report();
+        let worst = report
+            .findings
+            .first()
+            .filter(|finding| finding.severity <= Severity::Unknown);
+        worst.map(|finding| finding.kind)
+    };
+    assert_eq!(
+        worst(include_bytes!("recordings/off-by-one-bug.msgpack")),
+        Some(MissingOutput)
+    );
+    assert_eq!(
+        worst(include_bytes!("recordings/offsets-outside-bug.msgpack")),
+        Some(RepeatedOutput)
+    );
+    assert_eq!(
+        worst(include_bytes!("recordings/offsets-outside-fixed.msgpack")),
+        None
+    );
+}
+
+#[test]
+fn the_checker_accepts_duplicates_in_the_intermediate_topic_of_a_pipeline() {
+    let second = || fetched_two("out -> dead").acked("aba").stored("dead", "ab");
+    second().finds(&[Undecided]);
+    second().expect("in -> out").finds(&[]);
+}
+
+#[test]
+fn the_advice_for_a_lost_record_distinguishes_offset_commits_before_and_after_a_kill() {
+    let advice = |run: Run| run.finds(&[MissingOutput]).findings[0].details[1].clone();
+    let behind = || fetched_two("in -> out").acked("a");
+    assert!(advice(behind().committed(2).fault(APP_KILL)).starts_with("commit only after"));
+    assert!(advice(behind().fault(APP_KILL).after(1).committed(2)).contains("skipped"));
+}
+
+#[test]
+fn the_checker_accepts_output_after_the_offset_commit_if_the_app_was_killed_in_between() {
+    let committed = || fetched_two("in -> out").committed(2);
+    committed().acked("ab").finds(&[EarlyCommit]);
+    committed().fault(APP_KILL).after(1).acked("ab").finds(&[]);
+}
+
+#[test]
+fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
+    let assert_advice = |run: Run, advice| {
+        let details = run.report().findings[0].details.join("\n");
+        assert!(details.contains(advice), "{details}");
+    };
+    let lose_one = |run: Run| {
+        run.expect("in -> out")
+            .stored("in", "ab")
+            .fetched(0, 2)
+            .acked("a")
+            .committed(2)
+    };
+    let with_incident = |kind| {
+        lose_one(run()).with(|run| {
+            run.traffic.incidents.push(Incident {
+                client: 0,
+                at: Duration::from_secs(1),
+                kind,
+            });
+        })
+    };
+
+    assert_advice(lose_one(run()).fault(APP_KILL), "commit only after");
+    assert_advice(
+        with_incident(IncidentKind::Rebalance),
+        "partitions are revoked",
+    );
+    let aborted = with_incident(IncidentKind::Error(22))
+        .with(|run| run.traffic.commits[0].transactional = true);
+    assert_advice(aborted, "seek back");
+    let stopping = run().fault(Fault::Application(ServiceFault::Stop)).after(1);
+    assert_advice(
+        lose_one(stopping)
+            .disconnected()
+            .fault(Fault::Application(ServiceFault::Exit)),
+        "on SIGTERM",
+    );
+}
+
+#[test]
+fn a_group_is_stuck_if_its_remaining_member_never_fetches_the_partition_of_a_stopped_one() {
+    let behind = || fetched_two("in -> out").acked("a").committed(1);
+    behind().disconnected().alive_for(40).finds(&[Pending]);
+    behind()
+        .fetched(2, 2)
+        .with(|run| run.traffic.fetches[1].connection = 1)
+        .disconnected()
+        .alive_for(40)
+        .finds(&[StuckGroup]);
+}

@@ -1,0 +1,395 @@
+//! Reads the topics after a run. It uses the nodes' own ports, so the relays do not record it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use chronik_client::admin::{self, Admin, ClusterView, CoordinatorOf, OffsetSpec};
+use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use chronik_client::{ErrorCode, bootstrap};
+use chronik_model::ClusterSpec;
+use chronik_protocol::records::{Batches, records};
+use chronik_registry::client::{Decoder, RegistryClient};
+use chronik_scenarios::workload::partition_data;
+use chronik_scenarios::{ScenarioError, Unmet, poll_until, unmet};
+use chronik_supervisor::shell_output;
+use chronik_supervisor::traffic::{Partition, Traffic};
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::outcome::{PartitionLog, Topics};
+use super::rule::{Rule, Side};
+
+/// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
+const QUIET: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const FETCH: FetchOptions = FetchOptions {
+    bytes: 0,
+    wait: Duration::ZERO,
+    most: FETCH_BYTES,
+};
+
+pub struct TopicReader {
+    /// Node 1 first.
+    pub brokers: Vec<SocketAddr>,
+    pub limit: Duration,
+    pub registry: Option<RegistryClient>,
+    pub timeout: Duration,
+    /// For the commands of rules and feeds.
+    pub variables: Vec<(&'static str, String)>,
+}
+
+fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
+    view.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| Partition {
+            topic: topic.name.as_str().into(),
+            index: partition.index as i32,
+        })
+    })
+}
+
+/// Merges two Metadata responses. For each partition, the higher leader epoch wins.
+pub fn merge_views(mut view: ClusterView, other: ClusterView) -> ClusterView {
+    for topic in other.topics {
+        let Some(known) = view
+            .topics
+            .iter_mut()
+            .find(|candidate| candidate.name == topic.name)
+        else {
+            view.topics.push(topic);
+            continue;
+        };
+        known.partitions.extend(topic.partitions);
+        known.partitions.sort_by_key(|partition| {
+            (
+                partition.index,
+                Reverse(partition.epoch),
+                partition.leader.is_none(),
+            )
+        });
+        known.partitions.dedup_by_key(|partition| partition.index);
+    }
+    view
+}
+
+/// The sides of the rules that mean this topic.
+fn sides_in(rules: &[Rule], view: &ClusterView, topic: &str) -> impl Iterator<Item = Side> {
+    let sides = rules.iter().flat_map(Rule::sides);
+    sides
+        .filter(move |side| side.topic(|name| view.topic(name).is_some()) == Some(topic))
+        .cloned()
+}
+
+impl TopicReader {
+    /// Creates a reader for the topics of the cluster that `spec` describes. Does not connect yet.
+    pub fn new(spec: &ClusterSpec) -> Self {
+        let brokers = spec
+            .ports
+            .0
+            .iter()
+            .map(|ports| ([127, 0, 0, 1], ports.kafka).into());
+
+        let servers = ["BOOTSTRAP_SERVERS", "KAFKA_BOOTSTRAP_SERVERS"]
+            .map(|name| (name, spec.ports.bootstrap()));
+        Self {
+            brokers: brokers.collect(),
+            registry: RegistryClient::of(&spec.ports.0),
+            variables: [
+                &servers[..],
+                &[("CHRONIK_CLUSTER", spec.name.clone())],
+                &spec.feature_variables(),
+            ]
+            .concat(),
+            limit: spec.engine.max_stall() + spec.settings.election_delay(),
+            timeout: spec.engine.request_timeout(ANSWER_TIMEOUT),
+        }
+    }
+
+    /// Returns the high watermark of each partition of the input and output topics that `rules` name. Fails if the
+    /// watermarks cannot be read in time.
+    pub async fn high_watermarks(
+        &self,
+        rules: &[Rule],
+    ) -> Result<BTreeMap<Partition, i64>, ScenarioError> {
+        poll_until("the topics can be read", self.limit, async || {
+            let view = self.fetch_metadata().await?;
+            self.ends(&view, |partition| {
+                sides_in(rules, &view, &partition.topic).next().is_some()
+            })
+            .await
+        })
+        .await
+    }
+
+    /// Waits until the topics named in `rules` are quiet: their high watermarks stay unchanged for [`QUIET`]. Returns
+    /// `false` if `deadline` passes first. Fails if reading the high watermarks times out.
+    pub async fn wait_until_quiet(
+        &self,
+        rules: &[Rule],
+        deadline: Instant,
+    ) -> Result<bool, ScenarioError> {
+        let mut polls = tokio::time::interval(QUIET);
+        let mut last = None;
+        while polls.tick().await < deadline {
+            let ends = Some(self.high_watermarks(rules).await?);
+            if ends == last {
+                return Ok(true);
+            }
+            last = ends;
+            polls.reset();
+        }
+        Ok(false)
+    }
+
+    /// Updates `topics` with the cluster's new records and committed offsets. Reads the topics and consumer groups that
+    /// appear in the application's `traffic` or in `rules`, the user's `--expect` options. If a rule takes its records
+    /// from a shell command, also runs that command. Fails if a command fails or reading times out.
+    ///
+    /// Reads offsets before records, so that an input that the application commits meanwhile does not seem to lack its
+    /// output.
+    pub async fn update(
+        &self,
+        topics: &mut Topics,
+        traffic: &Traffic,
+        rules: &[Rule],
+    ) -> Result<(), ScenarioError> {
+        self.list(rules.iter().map(|rule| &rule.input), topics, traffic.now)
+            .await?;
+        poll_until("the topics can be read", self.limit, async || {
+            for group in traffic.groups() {
+                let offsets = self
+                    .coordinator(CoordinatorOf::Group, group)
+                    .await?
+                    .group_offsets(group)
+                    .await?;
+                let offsets = offsets.into_iter().map(|found| {
+                    (
+                        Partition {
+                            topic: found.topic.into(),
+                            index: found.partition,
+                        },
+                        found.offset,
+                    )
+                });
+                topics.committed.insert(group.to_owned(), offsets.collect());
+            }
+            self.read_logs(topics, traffic, rules).await
+        })
+        .await?;
+        self.list(
+            rules.iter().flat_map(|rule| &rule.outputs),
+            topics,
+            traffic.now,
+        )
+        .await
+    }
+
+    async fn list(
+        &self,
+        sides: impl Iterator<Item = &Side>,
+        topics: &mut Topics,
+        now: Duration,
+    ) -> Result<(), ScenarioError> {
+        for side in sides {
+            let Side::Command(command) = side else {
+                continue;
+            };
+            // A database may be locked, or lack its table before the first row.
+            let printed = poll_until("the command of a rule succeeds", self.limit, async || {
+                run_command(command, &self.variables)
+                    .await
+                    .map_err(Unmet::observed)
+            })
+            .await?;
+            let ids: Vec<String> = printed
+                .lines()
+                .map(str::trim)
+                .filter(|id| !id.is_empty())
+                .map(str::to_owned)
+                .collect();
+            let listing = topics.listings.entry(side.clone()).or_default();
+            if listing.ids.len() != ids.len() {
+                listing.changed_at = now;
+            }
+            listing.ids = ids;
+        }
+        Ok(())
+    }
+
+    async fn read_logs(
+        &self,
+        topics: &mut Topics,
+        traffic: &Traffic,
+        rules: &[Rule],
+    ) -> Result<(), Unmet> {
+        let unsure = traffic
+            .batches
+            .iter()
+            .filter(|batch| batch.acked_offset().is_none() || batch.acks == 1);
+        let committed = topics.committed.values().flat_map(BTreeMap::keys);
+        let needed: BTreeSet<_> = unsure
+            .map(|batch| &batch.partition)
+            .chain(committed)
+            .map(|partition| &partition.topic)
+            .collect();
+        let view = self.fetch_metadata().await?;
+        for partition in partitions(&view) {
+            let new = PartitionLog::new(sides_in(rules, &view, &partition.topic));
+            if needed.contains(&partition.topic) || !new.sides.is_empty() {
+                let log = topics.logs.entry(partition.clone()).or_insert(new);
+                log.is_complete &= !traffic.deleted_topics.contains(&*partition.topic);
+                self.read_log(
+                    &self.connect_to_leader(&view, &partition).await?,
+                    &partition,
+                    log,
+                )
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_log(
+        &self,
+        leader: &Admin,
+        partition: &Partition,
+        log: &mut PartitionLog,
+    ) -> Result<(), Unmet> {
+        let topic = &*partition.topic;
+        let index = partition.index as u32;
+        let start = leader
+            .list_offset(topic, index, OffsetSpec::Earliest)
+            .await?;
+        let end = leader.list_offset(topic, index, OffsetSpec::Latest).await?;
+        if log.end < start {
+            (log.end, log.is_complete) = (start, false);
+        }
+        let mut decoder = Decoder::new(self.registry);
+        while log.end < end {
+            let offset = log.end;
+            let request = fetch_request(
+                topic,
+                &[Position {
+                    partition: index,
+                    offset,
+                }],
+                FETCH,
+            )
+            .with_isolation_level(0);
+            let data = partition_data(leader.call(request).await?, topic, index)
+                .map_err(|code| Unmet::observed(ErrorCode(code)))?;
+            for batch in Batches::new(data.records.unwrap_or_default()) {
+                let batch = batch.map_err(Unmet::observed)?;
+                if self.registry.is_some() {
+                    decoder
+                        .prepare(&records(&batch).map_err(Unmet::observed)?)
+                        .await
+                        .map_err(Unmet::observed)?;
+                }
+                log.add_batch(topic, &batch, &decoder)
+                    .map_err(Unmet::observed)?;
+            }
+            if log.end <= offset {
+                return Err(unmet!("{partition} returns no records at offset {offset}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches metadata from all nodes and keeps, for each partition, the entry with the highest leader epoch. Fails if
+    /// no node responds.
+    ///
+    /// Asking one node is not enough: a recently isolated leader may still report itself, although it lacks the newest
+    /// records.
+    pub async fn fetch_metadata(&self) -> Result<ClusterView, Unmet> {
+        let asked = self
+            .brokers
+            .iter()
+            .map(|broker| admin::metadata(*broker, None, self.timeout));
+        let views = join_all(asked).await.into_iter().flatten();
+        views
+            .reduce(merge_views)
+            .ok_or_else(|| "no node answers".into())
+    }
+
+    /// Connects to the leader of a partition. Fails if the partition has no leader, or the leader does not respond.
+    pub async fn connect_to_leader(
+        &self,
+        view: &ClusterView,
+        partition: &Partition,
+    ) -> Result<Admin, Unmet> {
+        Ok(Admin::connect(self.leader_address(view, partition)?, self.timeout).await?)
+    }
+
+    /// Connects to the coordinator of `key`, which is a group id or a transactional id. Fails if the coordinator is
+    /// unknown or does not respond.
+    pub async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
+        Ok(Admin::connect(self.coordinator_address(key_type, key).await?, self.timeout).await?)
+    }
+
+    /// Looks up the address of the coordinator for `key`, which is a group id or a transactional id. Fails if no node
+    /// answers, or the coordinator is not known.
+    pub async fn coordinator_address(
+        &self,
+        key_type: CoordinatorOf,
+        key: &str,
+    ) -> Result<SocketAddr, Unmet> {
+        let (broker, _) = bootstrap::connect_any(&self.brokers, self.timeout).await?;
+        Ok(broker.find_coordinator(key_type, key).await?.addr)
+    }
+
+    fn leader_address(
+        &self,
+        view: &ClusterView,
+        partition: &Partition,
+    ) -> Result<SocketAddr, Unmet> {
+        let leader = view.leader(&partition.topic, partition.index as u32);
+        let address = leader.and_then(|node| self.brokers.get(node.position()));
+        address
+            .copied()
+            .ok_or_else(|| unmet!("{partition} has no leader"))
+    }
+
+    async fn ends(
+        &self,
+        view: &ClusterView,
+        wanted: impl Fn(&Partition) -> bool,
+    ) -> Result<BTreeMap<Partition, i64>, Unmet> {
+        let mut ends = BTreeMap::new();
+        for partition in partitions(view).filter(wanted) {
+            let leader = self.connect_to_leader(view, &partition).await?;
+            let end = leader
+                .list_offset(&partition.topic, partition.index as u32, OffsetSpec::Latest)
+                .await?;
+            ends.insert(partition, end);
+        }
+        Ok(ends)
+    }
+}
+
+/// Runs a shell command with the environment `variables` and returns its stdout. Fails if the command cannot start,
+/// exits with an error, or takes more than a minute.
+pub async fn run_command(
+    command: &str,
+    variables: &[(&str, String)],
+) -> Result<String, ScenarioError> {
+    let failed = |why: String| ScenarioError::Command {
+        command: command.to_owned(),
+        why,
+    };
+    let output =
+        tokio::time::timeout(Duration::from_mins(1), shell_output(command, variables)).await;
+    let output = output
+        .map_err(|_elapsed| failed("it did not end within a minute".into()))?
+        .map_err(|error| failed(error.to_string()))?;
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        return Err(failed(format!(
+            "{}: {}",
+            output.status,
+            errors.lines().last().unwrap_or_default()
+        )));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}

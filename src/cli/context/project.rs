@@ -1,0 +1,118 @@
+//! Finds and applies the project file, and gives its errors and warnings their exit codes and advice.
+
+use chronik_project::{
+    Mistake, MistakeKind, Project, ProjectError, ProjectSetup, SetupError, SetupWarning,
+};
+use chronik_supervisor::{ClusterName, ControlError, ControlErrorCode, DirectoryError, escape};
+
+use super::cluster::{Cluster, user_dirs};
+use super::target::Target;
+use crate::cli::output::environment;
+use crate::cli::output::outcome::{Exit, Failure};
+
+/// An error shows this many characters of a line.
+const SHOWN_CHARS: usize = 120;
+
+/// The cluster of the current project file; `None` without such a file. Fails if the file yields no valid name.
+pub fn cluster_name() -> Result<Option<ClusterName>, Failure> {
+    let Some(path) = environment::project_file() else {
+        return Ok(None);
+    };
+    match chronik_project::cluster_name(&user_dirs(), &path) {
+        Err(ProjectError::Mistake(mistake)) => Err(Failure::from(mistake)
+            .hint("--cluster names a cluster without the file; `chronik-dev ls` lists them")),
+        name => Ok(Some(name?)),
+    }
+}
+
+/// Runs `work` with the exclusive right to set up the topics of a running cluster, and returns its warnings as text.
+pub async fn set_up(
+    project: &Project,
+    cluster: &Cluster,
+    work: impl AsyncFnOnce(ProjectSetup<'_>) -> Result<Vec<SetupWarning>, SetupError>,
+) -> Result<Vec<String>, Failure> {
+    let target = Target::from_cluster(cluster.clone()).await?;
+    let failed = |error| setup_failure(error, &target);
+    let setup = ProjectSetup::lock(project, &user_dirs(), &cluster.name).await;
+    let warnings = work(setup.map_err(failed)?).await.map_err(failed)?;
+    Ok(warnings.into_iter().map(warning_text).collect())
+}
+
+fn warning_text(warning: SetupWarning) -> String {
+    match warning {
+        SetupWarning::NeedsReset(difference) => {
+            format!("{difference}; `chronik-dev reset` deletes all data and applies the file")
+        }
+        SetupWarning::Note(text) => text,
+    }
+}
+
+fn setup_failure(error: SetupError, target: &Target) -> Failure {
+    let message = error.to_string();
+    match error {
+        SetupError::Project(error) => error.into(),
+        SetupError::Seed(mistake) => mistake.into(),
+        SetupError::Directory(error) => error.into(),
+        SetupError::Control(error) => error.into(),
+        SetupError::Registry(error) => error.into(),
+        SetupError::Request { action, source } => target.admin_failure(action, source),
+        SetupError::NoTopic(name) => target.no_topic(&name),
+        SetupError::Locked => {
+            Failure::new(Exit::Locked, "LOCKED", message).hint("wait for it, or end it")
+        }
+        SetupError::RegistryOff => {
+            Failure::usage(message).hint("start the cluster with --schema-registry")
+        }
+        SetupError::AutoCreated => {
+            Failure::new(Exit::Precondition, "PRECONDITION", message).hint("close your clients")
+        }
+        SetupError::IncompleteReset(cause) => setup_failure(*cause, target)
+            .fact("the old topics are deleted")
+            .hint("run `chronik-dev reset` again when the cause is gone"),
+    }
+}
+
+impl From<ProjectError> for Failure {
+    fn from(error: ProjectError) -> Self {
+        let message = error.to_string();
+        match error {
+            ProjectError::Mistake(mistake) => mistake.into(),
+            ProjectError::Unreadable { source, .. } => {
+                Self::system(message, &source).hint("CHRONIK_PROJECT=none ignores it")
+            }
+            ProjectError::OtherProject { owner, path, .. } => {
+                let hint = "change or remove `name` in this file, \
+                            and leave out --cluster and CHRONIK_CLUSTER";
+                Self::new(Exit::Precondition, "PRECONDITION", message)
+                    .fact(format!("its file: {}", owner.display()))
+                    .fact(format!("this file: {}", path.display()))
+                    .hint(hint)
+            }
+        }
+    }
+}
+
+impl From<Mistake> for Failure {
+    fn from(mistake: Mistake) -> Self {
+        let shown: String = mistake.line.trim_end().chars().take(SHOWN_CHARS).collect();
+        let failure = Self::usage(escape(&mistake.to_string())).fact(format!(
+            "{} | {}",
+            mistake.line_number,
+            escape(&shown)
+        ));
+        match mistake.kind {
+            MistakeKind::Invalid => failure,
+            MistakeKind::UnquotedName => {
+                failure.hint(r#"a name with dots needs quotes: [topics."orders.v1"]"#)
+            }
+            MistakeKind::UntrustedCommand => failure
+                .hint("if you trust it, make it yours with chown; CHRONIK_PROJECT=none ignores it"),
+        }
+    }
+}
+
+impl From<DirectoryError> for Failure {
+    fn from(error: DirectoryError) -> Self {
+        ControlError::from_error(ControlErrorCode::Precondition, &error).into()
+    }
+}

@@ -1,0 +1,43 @@
+//! Types that all crates share: ids, specs, defaults, and the messages between a node and its
+//! parent process.
+//!
+//! This crate may use only `platform`.
+//!
+//! No I/O, no clock, no async. All data that the supervisor and its nodes exchange is defined here.
+
+mod bug;
+mod cluster;
+pub mod configs;
+pub mod defaults;
+mod duration;
+pub mod engine;
+mod ids;
+mod invariant;
+mod metadata_outcome;
+mod node;
+mod report;
+mod seal;
+pub mod security;
+mod settings;
+mod spelling;
+mod status;
+pub mod template;
+mod voters;
+
+pub use bug::Bug;
+pub use cluster::{ClientListener, ClusterSpec, NodePorts, PortPlan, Service};
+pub use duration::{DurationError, parse_duration, show_duration};
+pub use engine::{Capability, Engine};
+pub use ids::{BootId, ClusterId, GroupId, MemberId, NodeId, TopicId};
+pub use invariant::Invariant;
+pub use metadata_outcome::MetadataOutcome;
+pub use node::{NodeSpec, Peer};
+pub use report::{NodeExit, NodeReport};
+pub use seal::{SealError, seal, unseal, unseal_any_version};
+pub use settings::{InternalTopicSettings, SettingError, Settings, SyncMode};
+pub use spelling::closest_match;
+pub use status::{
+    LastingRetry, LinkStatus, LostRecords, MetadataStatus, NodeStatus, PartitionStatus,
+    ReplicaRole, StuckReplica,
+};
+pub use voters::Voters;

@@ -1,0 +1,67 @@
+//! The machine: everything that differs between operating systems, the allocator, and measurements of processes and disks.
+//!
+//! This crate uses no other crate of the workspace.
+//!
+//! `linux` and `portable` have the same items. `portable` is for macOS. The feature `portable` selects
+//! it on Linux too, so that its code is tested there.
+
+#[cfg_attr(
+    all(target_os = "linux", not(feature = "portable")),
+    path = "linux/mod.rs"
+)]
+#[cfg_attr(
+    any(not(target_os = "linux"), feature = "portable"),
+    path = "portable/mod.rs"
+)]
+mod system;
+
+mod process;
+pub mod sync_time;
+
+use std::io;
+use std::path::Path;
+
+pub use process::{ProcessInfo, open_files};
+pub use system::{
+    HAS_CONTAINER_BRIDGE, HAS_LOOPBACK_RANGE, HAS_PARENT_DEATH_SIGNAL, HOLDS_PORTS,
+    MAX_SOCKET_PATH, Pipe, die_with_parent, ignores_hangup, listening_pid, lower_priority,
+    open_direct,
+};
+
+/// glibc's allocator keeps the memory of deleted partitions.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Returns memory that has been unused for some seconds to the system. The allocator has no thread for that: without
+/// these calls, a node that became idle after a load kept over 100 MiB. It may block.
+pub fn release_unused_memory() {
+    mimalloc::collect(false);
+}
+
+/// Whether this is the build of `cargo run` and `cargo test`, in which few crates are optimized.
+pub const IS_DEV_BUILD: bool = cfg!(debug_assertions);
+
+/// The bytes of a file system.
+#[derive(Debug, Clone, Copy)]
+pub struct DiskSpace {
+    /// The free space for users other than root.
+    pub free: u64,
+    pub total: u64,
+}
+
+/// The space of the file system that contains `path`. Fails if the file system does not report its size.
+pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
+    let found = rustix::fs::statvfs(path)?;
+    if found.f_blocks == 0 {
+        return Err(io::Error::other("the file system does not report its size"));
+    }
+    Ok(DiskSpace {
+        free: found.f_bavail.saturating_mul(found.f_frsize),
+        total: found.f_blocks.saturating_mul(found.f_frsize),
+    })
+}
+
+/// The load average of the last minute, if the system provides it.
+pub fn load_average() -> Option<f64> {
+    Some(sysinfo::System::load_average().ok()?.one)
+}

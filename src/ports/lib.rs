@@ -1,0 +1,36 @@
+//! Chooses the loopback ports of a cluster, reserves them, and binds them for the nodes.
+//!
+//! This crate may use `model` and `platform`.
+//!
+//! Two supervisors of one user never get overlapping plans. A leased port refuses connections until
+//! its node listens, and it stays leased while that node is down. The caller chooses with
+//! [`PlanPolicy`] what happens if a port is taken. Only loopback addresses are bound, except for a
+//! short check by the crate `portpicker`. On macOS no socket is kept, and only the lock file reserves
+//! a port.
+//!
+//! ```text
+//! supervisor                                        node
+//! lock file per port  (decides between supervisors)
+//! bind + listen, REUSEADDR; close  (is it free?)
+//! bind, REUSEPORT only, no listen  (kept)  ───────▶ bind, REUSEADDR + REUSEPORT; listen
+//!                                          down ──▶ connections are refused, port stays reserved
+//! ```
+
+mod acquire;
+mod holder;
+pub mod http_guard;
+mod lease;
+mod locks;
+mod loopback;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+pub use acquire::{AcquiredPorts, PlanPolicy, acquire};
+pub use holder::{PortHolder, holder_of};
+pub use lease::{LeaseError, PortLease, PortTaken, find_taken, lease};
+pub use locks::{LockError, PortLocks, create_private_dir};
+pub use loopback::{
+    ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,
+};
+pub use plan::{PortLayout, RegistryPort, SearchPortUse, plan};

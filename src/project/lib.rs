@@ -1,0 +1,139 @@
+//! The project file, `chronik.toml`: the cluster, topics and seed records that a project needs.
+//!
+//! This crate reads the file, sets a running cluster up from it, and imports compose files. It may use `application`,
+//! for the rules of `crash-test`, and the crates below that.
+
+mod file;
+mod import;
+mod mistake;
+mod seed;
+mod setup;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU16;
+use std::path::{Path, PathBuf};
+
+use chronik_application::rule::Rule;
+use chronik_client::admin::NewTopic;
+use chronik_model::Settings;
+use chronik_registry::schema::{Compatibility, SchemaSource};
+use chronik_supervisor::{ClusterName, Features, UserDirs, find};
+
+use self::file::ProjectFile;
+pub use self::import::{ImportError, ImportedSetup, VariableLookup, import};
+pub use self::mistake::{Mistake, MistakeKind, json_error_message};
+use self::seed::Seed;
+pub use self::setup::{ProjectSetup, SetupError, SetupWarning};
+
+/// A new project file, with its keys as comments.
+pub const TEMPLATE: &str = include_str!("template.toml");
+
+#[derive(Debug, thiserror::Error)]
+pub enum ProjectError {
+    #[error("cannot read {}", .path.display())]
+    Unreadable {
+        path: PathBuf,
+        source: std::io::Error,
+    },
+    #[error(transparent)]
+    Mistake(#[from] Mistake),
+    /// The cluster was set up from the file `owner`, and not from `path`.
+    #[error("cluster {cluster} belongs to another project")]
+    OtherProject {
+        cluster: ClusterName,
+        owner: PathBuf,
+        path: PathBuf,
+    },
+}
+
+/// The checked content of a project file. Its paths are absolute.
+#[derive(Debug, Default)]
+pub struct Project {
+    /// `None` if there is no file.
+    pub path: Option<PathBuf>,
+    pub nodes: Option<u16>,
+    pub engine: Option<String>,
+    pub engine_home: Option<PathBuf>,
+    pub port_base: Option<NonZeroU16>,
+    /// The Kafka port of each node, or empty.
+    pub ports: Vec<u16>,
+    /// Each is `KEY=VALUE`.
+    pub settings: Vec<String>,
+    pub features: Features,
+    /// The subjects to register, each after those that it refers to.
+    pub schemas: Vec<ProjectSchema>,
+    pub topics: BTreeMap<String, NewTopic>,
+    /// By the name of the topic.
+    pub seeds: BTreeMap<String, Seed>,
+    /// This and the next two are the defaults of the options of `crash-test`.
+    pub feed: Vec<String>,
+    pub feed_command: Option<String>,
+    pub expect: Vec<Rule>,
+}
+
+#[derive(Debug)]
+pub struct ProjectSchema {
+    pub subject: String,
+    /// The versions of its references are not known yet.
+    pub source: SchemaSource,
+    pub compatibility: Option<Compatibility>,
+}
+
+impl Project {
+    /// Loads the project file (`chronik.toml`) at `path`, and the files with its topics' initial records. Returns an
+    /// empty project if `path` is `None`. Fails if a file is unreadable or invalid.
+    ///
+    /// The broker settings must be valid for `engine`, which defaults to the engine in the project file. The records
+    /// must be valid under those settings, with `overrides` applied.
+    pub fn load(
+        path: Option<PathBuf>,
+        engine: Option<&str>,
+        overrides: &Settings,
+    ) -> Result<Self, ProjectError> {
+        path.map_or_else(
+            || Ok(Self::default()),
+            |path| Ok(ProjectFile::read(path)?.parse(engine, overrides)?),
+        )
+    }
+}
+
+/// The name of the cluster of the project file at `path`. Validates only the name, so that a mistake in another key
+/// cannot block commands such as `down`.
+///
+/// Fails if the file cannot be read as TOML, or the name is invalid or belongs to another project.
+pub fn cluster_name(user_dirs: &UserDirs, path: &Path) -> Result<ClusterName, ProjectError> {
+    let name = ProjectFile::read(path.to_owned())?.name()?;
+    let name = name.unwrap_or_else(|| ClusterName::of_project(path));
+    refuse_other_project(user_dirs, &name, path)?;
+    Ok(name)
+}
+
+/// The project file from which a cluster was set up. `None` if there was none, or if its directory no longer exists.
+/// The file itself may be missing, as on another branch.
+pub fn file_of(user_dirs: &UserDirs, cluster: &ClusterName) -> Option<PathBuf> {
+    find(user_dirs, cluster)?
+        .project_state()
+        .ok()?
+        .file
+        .filter(|file| file.parent().is_some_and(Path::exists))
+}
+
+/// Fails if the cluster was set up from another project file than `path`.
+pub fn refuse_other_project(
+    user_dirs: &UserDirs,
+    cluster: &ClusterName,
+    path: &Path,
+) -> Result<(), ProjectError> {
+    let directory = |file: &Path| file.parent()?.canonicalize().ok();
+    let is_other = |owner: &PathBuf| {
+        owner.file_name() != path.file_name() || directory(owner) != directory(path)
+    };
+    let Some(owner) = file_of(user_dirs, cluster).filter(is_other) else {
+        return Ok(());
+    };
+    Err(ProjectError::OtherProject {
+        cluster: cluster.clone(),
+        owner,
+        path: path.to_owned(),
+    })
+}

@@ -1,0 +1,45 @@
+//! The errors and warnings of a setup.
+
+use chronik_client::CallError;
+use chronik_registry::client::RegistryCallError;
+use chronik_supervisor::{ControlError, DirectoryError};
+
+use crate::{Mistake, ProjectError};
+
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    #[error(transparent)]
+    Project(#[from] ProjectError),
+    /// A seed record does not fit its registered schema.
+    #[error(transparent)]
+    Seed(#[from] Mistake),
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    #[error(transparent)]
+    Registry(#[from] RegistryCallError),
+    #[error("another `up` or `reset` is setting up the topics")]
+    Locked,
+    #[error("cannot {action}")]
+    Request {
+        action: &'static str,
+        source: CallError,
+    },
+    #[error("topic {0} was deleted during the setup")]
+    NoTopic(String),
+    #[error("the project file has schemas, but the Schema Registry is off")]
+    RegistryOff,
+    #[error("a running client keeps auto-creating a topic of the file")]
+    AutoCreated,
+    /// A reset has deleted the old topics, and failed afterwards.
+    #[error(transparent)]
+    IncompleteReset(Box<Self>),
+}
+
+#[derive(Debug)]
+pub enum SetupWarning {
+    /// A difference between the cluster and the file that only a reset removes.
+    NeedsReset(String),
+    Note(String),
+}

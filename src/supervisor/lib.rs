@@ -1,0 +1,65 @@
+//! Supervises a cluster: starts, watches and stops its node processes, and owns its ports, links
+//! and directory.
+//!
+//! This crate may use `registry` and the crates below it, but not `node`.
+//!
+//! One actor handles all events in one loop, and each node process has its own task. Only
+//! `process/` starts, signals and reaps processes. The supervisor depends only on a node's
+//! spec file, its reports, its exit code and the requests that any client can send.
+//! It prints nothing and reads no environment variables. Its errors name the
+//! problem; `cli/output/advice.rs` writes the advice.
+//!
+//! ```text
+//!  up (foreground) ──▶ supervise() ─┐                 ┌─▶ node-1 (stdin, stdout: reports)
+//!  up -d, run ──▶ launch() ──▶ supervise() ──▶ actor ─┼─▶ node-2
+//!  kill, status, ... ──▶ ClusterHandle ── socket ──▲  └─▶ node-3
+//! ```
+
+mod actor;
+mod api;
+mod control;
+mod engine;
+mod handle;
+mod probe;
+mod process;
+mod relay;
+mod run;
+mod startup;
+mod state_dir;
+#[cfg(test)]
+mod tests;
+
+pub use actor::SupervisorExit;
+pub use api::{
+    ActionResult, ActiveFault, AwaitedNodes, ClientEffect, ClientFault, ClusterEvent, ClusterName,
+    ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
+    DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope, InjectedFault, LastErrors,
+    LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats, NodeState, NodeView,
+    Problem, ProcessExit, ProcessFault, RequestFilter, Selector, ServiceFault, StartPhase, escape,
+    is_error, last_line, traffic,
+};
+pub use control::election::leader_for;
+pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard};
+pub use handle::launcher::{
+    StopOutcome, SupervisorProcess, launch, launcher_gone, read_request, write_events,
+};
+pub use handle::profile::register_profiles;
+pub use handle::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
+pub use handle::stored_cluster::{load_spec, wipe};
+pub use process::init::run_as_init;
+pub use process::spawn::{ExitWatcher, Spawner, exec_engine, run_shell_command};
+pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
+pub use process::user_command::{
+    ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
+};
+pub use run::supervise;
+pub use startup::dry_run::{DryRun, dry_run};
+pub use startup::error::{PortConflict, StartError};
+pub use startup::prepare::check_option_conflicts;
+pub use state_dir::disk_faults::has_all_kinds;
+pub use state_dir::project_state::{ProjectState, SeedState};
+pub use state_dir::user_dirs::{UserDirs, ensure_private};
+pub use state_dir::{
+    ClusterDir, ClusterEntry, DirectoryError, find, list, lock_abandoned, register,
+    remove_abandoned,
+};

@@ -1,0 +1,17 @@
+//! The tests that need all cores: scenarios with their time limits, and clusters with hundreds of partitions. They run
+//! one at a time, in a test program of their own.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
+
+mod many_partitions;
+#[expect(dead_code, reason = "the tests in `it` use the rest")]
+#[path = "../it/produce.rs"]
+mod produce;
+mod readme;
+mod scenarios;
+#[expect(dead_code, reason = "the tests in `it` use the rest")]
+#[path = "../it/support/mod.rs"]
+mod support;
+
+/// Each test holds this lock while it runs.
+static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

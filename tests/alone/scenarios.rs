@@ -1,0 +1,93 @@
+//! Scenarios pass on a healthy cluster.
+
+use serde_json::Value;
+
+use crate::TURN;
+use crate::support::user::User;
+
+/// Nodes have one thread on a small machine, and several from six cores on.
+const THREADS: [&str; 2] = ["--set=node.threads=1", "--set=node.threads=2"];
+
+/// Runs scenarios that must pass. Returns the data of each.
+fn passing(user: &User, words: &[&str]) -> Vec<Value> {
+    let data = user.data(&[&["scenario"], words].concat());
+    let left = std::fs::read_dir(user.path("tmp")).unwrap();
+    assert_eq!(left.count(), 0, "the cluster is removed");
+    data["scenarios"].as_array().unwrap().clone()
+}
+
+#[test]
+fn the_seven_scenarios_pass_with_one_thread_and_with_several() {
+    let _turn = TURN.blocking_lock();
+    for threads in THREADS {
+        assert_eq!(
+            passing(&User::new(), &["all", "--nodes=3", threads]).len(),
+            7
+        );
+    }
+}
+
+#[test]
+fn chaos_passes_with_one_thread_and_with_several() {
+    let _turn = TURN.blocking_lock();
+    for threads in THREADS {
+        passing(&User::new(), &["chaos", "--for=8s", threads]);
+    }
+}
+
+#[test]
+fn the_startup_and_failover_scenarios_run_without_losing_acked_records() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    let report = user.path("report");
+    let report = report.to_str().unwrap();
+    let ran = passing(
+        &user,
+        &["clean-startup", "leader-failover", "--report", report],
+    );
+    assert_eq!(ran.len(), 2);
+    for scenario in &ran {
+        let formation = scenario["metrics"]["formation_ms"].as_f64();
+        assert!(formation.is_some_and(|ms| ms > 0.0), "{scenario:#}");
+    }
+    let page = std::fs::read_to_string(user.path("report/report.html")).unwrap();
+    assert!(page.contains("Machine's synced write, median"), "{page}");
+    assert!(page.contains("Machine's load average"), "{page}");
+    let counts = &ran[1]["counts"];
+    assert!(counts["acked"].as_u64().unwrap() >= 1_500, "{counts}");
+    assert_eq!(counts["acked"], counts["read"]);
+    for none in ["lost", "duplicated", "reordered"] {
+        assert_eq!(counts[none], 0, "{counts}");
+    }
+    assert!(!user.path("report/history.jsonl").exists());
+    let history = user.path("report/leader-failover/run-1/history.jsonl");
+    user.ok(&["verify", history.to_str().unwrap()]);
+}
+
+#[test]
+fn node_failure_and_network_partition_scenarios_find_no_violation_on_five_nodes() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    let names = ["node-failure-recovery", "network-partition", "quorum-loss"];
+    let ran = passing(&user, &[&names[..], &["--nodes", "5"]].concat());
+    assert_eq!(ran.len(), names.len());
+}
+
+#[test]
+fn a_scenario_on_an_existing_cluster_leaves_no_faults_or_topics_behind() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    user.up(&[]);
+    passing(&user, &["network-partition", "--cluster", "dev"]);
+    let status = user.data(&["status"]);
+    assert_eq!(status["state"], "ready");
+    assert_eq!(status["faults"].as_array().unwrap().len(), 0);
+    let topics = user.data(&["topic", "list"]);
+    let own = |topic: &Value| topic["internal"] != true;
+    let left = topics.as_array().unwrap().iter().filter(|topic| own(topic));
+    assert_eq!(left.count(), 0, "{topics}");
+    let bootstrap = status["bootstrap"].as_str().unwrap();
+    let ran = passing(&user, &["all", "--bootstrap", bootstrap]);
+    let names: Vec<&str> = ran.iter().filter_map(|one| one["name"].as_str()).collect();
+    assert_eq!(names, ["clean-startup", "topic-replication"]);
+}

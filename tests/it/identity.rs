@@ -339,6 +339,7 @@ fn a_stored_cluster_of_an_older_format_is_refused_and_stays_unchanged_until_it_i
     for command in [&["up", "-d"][..], &["topic", "list"], &["env"]] {
         user.fails(command, 5, "down --wipe --cluster dev");
     }
+    User::new().fails(&["up", "--dry-run", &data_dir], 5, "another version");
     let (_, other) = user.json(&["up", "-d", "--cluster=other", &data_dir]);
     assert!(
         other.to_string().contains("directory of cluster dev"),

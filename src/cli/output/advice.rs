@@ -191,7 +191,7 @@ fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
         ],
         DirectoryError::Elsewhere(path) => vec![
             format!("leave out --data-dir, or set it to {}", path.display()),
-            format!("or delete the cluster in that directory: {wipe}"),
+            format!("or delete the cluster in {}: {wipe}", path.display()),
         ],
         DirectoryError::Damaged { .. } => {
             vec![format!(

@@ -17,12 +17,14 @@ use std::time::Duration;
 use chronik_model::{NodeId, TopicId};
 pub use cluster::{BrokerAddresses, ClusterAdmin, GroupDescription, OffsetRanges};
 pub use configs::{ConfigEntry, ConfigSource};
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest, InitProducerIdRequest,
-    MetadataRequest, TopicName,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
+    InitProducerIdRequest, MetadataRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec, group_id};
@@ -145,8 +147,25 @@ impl Admin {
     /// Creates one topic and returns its id, or `None` if the broker does not support topic ids. Fails if the request
     /// fails or the broker rejects it, for example because the topic exists.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<Option<TopicId>, CallError> {
+        self.create(topic.into_request()).await
+    }
+
+    /// Like [`Self::create_topic`], for a topic with one partition on `replicas`. The first replica is the preferred
+    /// leader. Brokers reject a `topic` that also has a partition count or a replication factor.
+    pub async fn create_topic_on(
+        &self,
+        topic: NewTopic,
+        replicas: &[NodeId],
+    ) -> Result<Option<TopicId>, CallError> {
+        let brokers = replicas.iter().map(|node| BrokerId(node.broker_id()));
+        let assignment = CreatableReplicaAssignment::default().with_broker_ids(brokers.collect());
+        self.create(topic.into_request().with_assignments(vec![assignment]))
+            .await
+    }
+
+    async fn create(&self, topic: CreatableTopic) -> Result<Option<TopicId>, CallError> {
         let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic.into_request()])
+            .with_topics(vec![topic])
             .with_timeout_ms(self.timeout_ms());
         let created = self.only(self.call(request).await?.topics)?;
         self.check(created.error_code, created.error_message.as_ref())?;

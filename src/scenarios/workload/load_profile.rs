@@ -1,5 +1,13 @@
 //! The sets of clients that a scenario can start on a topic.
 
+use std::time::Duration;
+
+use chronik_platform::IS_DEV_BUILD;
+
+/// With a batch for each record, a lasting load on the `dev` build would saturate two cores, and groups would miss their
+/// time limits.
+const DEV_LINGER: Duration = Duration::from_millis(40);
+
 /// The clients that put load on a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoadProfile {
@@ -26,6 +34,16 @@ pub enum LoadProfile {
 }
 
 impl LoadProfile {
+    /// The shortest time between two batches of a producer. A load of a fixed size never lingers, so that in each build
+    /// some producers have several batches in flight, and some fetches return several batches.
+    pub(super) fn linger(self) -> Duration {
+        if IS_DEV_BUILD && !matches!(self, Self::Exactly(_)) {
+            DEV_LINGER
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// The records a second for each partition, of all producers together.
     pub(super) fn rate(self, nodes: usize, record_bytes: usize) -> f64 {
         let full = super::pace::max_produce_rate(record_bytes);

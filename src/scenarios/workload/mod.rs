@@ -227,6 +227,7 @@ impl Workload {
             acks: context.acks,
             size: record_size,
             timeout: ATTEMPT_TIMEOUT,
+            linger: profile.linger(),
             broker_choice: BrokerChoice::Next,
         };
         let idempotent = ProducerOptions {

@@ -42,9 +42,6 @@ const PLAIN_IN_FLIGHT: usize = 1;
 const STAYING_PAUSE: Duration = Duration::from_millis(25);
 /// Interval of the check for due records.
 const TICK: Duration = Duration::from_millis(if IS_DEV_BUILD { 5 } else { 1 });
-/// The shortest time between two new batches, like `linger.ms`. With a batch for each record, the `dev` build would
-/// saturate two cores, and groups would miss their time limits.
-const LINGER: Duration = Duration::from_millis(if IS_DEV_BUILD { 40 } else { 0 });
 /// The timeout of an attempt grows to at most four times its length.
 const MAX_DOUBLINGS: u32 = 2;
 /// Maximum size of a batch, well below Kafka's default `message.max.bytes` of 1 MiB.
@@ -78,6 +75,8 @@ pub struct ProducerOptions {
     pub size: usize,
     /// Timeout of an attempt.
     pub timeout: Duration,
+    /// The shortest time between two new batches, like `linger.ms`.
+    pub linger: Duration,
     pub broker_choice: BrokerChoice,
 }
 
@@ -182,7 +181,7 @@ impl PartitionProducer {
         }
     }
 
-    /// Puts due records into a batch, as many as fit; `None` if none are due, or during the [`LINGER`].
+    /// Puts due records into a batch, as many as fit; `None` if none are due, or while the producer lingers.
     fn seal(&mut self) -> Option<Batch> {
         let due = self
             .config
@@ -193,7 +192,7 @@ impl PartitionProducer {
         if records == 0 || (records < most && Instant::now() < self.next_seal_at) {
             return None;
         }
-        self.next_seal_at = Instant::now() + LINGER;
+        self.next_seal_at = Instant::now() + self.config.options.linger;
         let bytes = self.fill(records as u32);
         let batch = Batch::new(bytes, self.sealed, records as u32, self.sequence);
         self.sealed += records;

@@ -5,10 +5,12 @@ use chronik_model::{Engine, PortPlan};
 use chronik_ports::PlanPolicy;
 
 use super::error::StartError;
-use super::prepare::{acquire, conflict, loss_of_one, moved, next_ports, nodes, stored};
-use crate::api::{LaunchRequest, LinkMode};
-use crate::state_dir::ClusterDir;
+use super::prepare::{
+    acquire, checked_spec, conflict, loss_of_one, moved, next_ports, nodes, stored,
+};
+use crate::api::{DataLocation, LaunchRequest, LinkMode};
 use crate::state_dir::user_dirs::UserDirs;
+use crate::state_dir::{ClusterDir, entry_at};
 
 /// What a request would start.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,7 +28,13 @@ pub struct DryRun {
 /// Returns the ports and directory that the requested cluster would use, without starting it. Fails if the request is
 /// invalid, contradicts the cluster's saved configuration, or needs ports that are not available.
 pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, StartError> {
-    let (directory, stored) = stored(user_dirs, request)?;
+    let (mut directory, mut stored) = stored(user_dirs, request)?;
+    if let (None, DataLocation::Chosen(path)) = (&directory, &request.home)
+        && let Some(unlisted) = entry_at(path)
+    {
+        stored = checked_spec(&unlisted, request)?;
+        directory = Some(unlisted);
+    }
     let mut notices = Vec::new();
     // A running cluster holds its ports. Do not try to lease them, because that would fail.
     let runs = directory.as_ref().is_some_and(ClusterDir::is_locked);

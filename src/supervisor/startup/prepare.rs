@@ -459,6 +459,15 @@ pub(super) fn stored(
     {
         return Err(DirectoryError::Elsewhere(dir.path().to_owned()).into());
     }
+    let spec = checked_spec(&dir, request)?;
+    Ok((Some(dir), spec))
+}
+
+/// The spec in `dir`. Fails if it cannot be read, or if the request contradicts it.
+pub(super) fn checked_spec(
+    dir: &ClusterDir,
+    request: &LaunchRequest,
+) -> Result<Option<ClusterSpec>, StartError> {
     let spec = dir.load_spec()?;
     if let Some(spec) = &spec {
         check(spec, request)?;
@@ -470,5 +479,5 @@ pub(super) fn stored(
             });
         }
     }
-    Ok((Some(dir), spec))
+    Ok(spec)
 }

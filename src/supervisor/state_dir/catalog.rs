@@ -59,7 +59,8 @@ pub fn list(user_dirs: &UserDirs) -> Result<Vec<ClusterEntry>, DirectoryError> {
     Ok(found)
 }
 
-fn entry_at(path: &Path) -> Option<ClusterDir> {
+/// The directory at `path`, if it has a cluster.
+pub fn entry_at(path: &Path) -> Option<ClusterDir> {
     let dir = ClusterDir {
         path: std::fs::canonicalize(path).ok()?,
     };

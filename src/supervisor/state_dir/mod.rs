@@ -29,7 +29,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-pub use catalog::{ClusterEntry, find, list, lock_abandoned, register, remove_abandoned};
+pub use catalog::{ClusterEntry, entry_at, find, list, lock_abandoned, register, remove_abandoned};
 use chronik_model::{Capability, ClusterSpec, NodeId, SealError, seal, unseal};
 use chronik_platform::{DiskSpace, disk_space};
 pub use claim::{ClaimResult, ClaimedDir, claim, claim_existing};

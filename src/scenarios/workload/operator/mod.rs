@@ -257,6 +257,9 @@ impl Operator {
     }
 
     /// Deletes the topic if it exists, and creates it with one partition and a replica on every node.
+    ///
+    /// `broker` becomes the leader. CreateTopics waits for the leader, so with a leader behind a cut link it would
+    /// return only when no node has old metadata any more.
     async fn replace_topic(&mut self, broker: &Admin) -> RequestResult {
         let view = broker.metadata(Some(&[&self.topic])).await?;
         self.id = None;
@@ -266,13 +269,15 @@ impl Operator {
         let configs = self.removal.configs().into_iter();
         let topic = NewTopic {
             name: self.topic.clone(),
-            partitions: Some(1),
-            replication_factor: Some(self.context.brokers.len() as u16),
+            partitions: None,
+            replication_factor: None,
             configs: configs
                 .map(|(key, value)| (key.to_owned(), value))
                 .collect(),
         };
-        self.id = broker.create_topic(topic).await?;
+        let mut replicas: Vec<_> = self.context.brokers.keys().copied().collect();
+        replicas.sort_by_key(|node| self.context.brokers[node] != broker.addr());
+        self.id = broker.create_topic_on(topic, &replicas).await?;
         self.partitions = vec![AckedRecords::default()];
         for commits in &mut self.commits {
             commits.acked = None;

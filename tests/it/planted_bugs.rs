@@ -145,7 +145,15 @@ fn caught(Row(bug, scenario, invariant, seed): &Row) -> Result<String, String> {
 }
 
 fn run_all(rows: &[Row]) -> Vec<Result<String, String>> {
-    let waiting = Mutex::new(rows.iter());
+    // `chaos` fills two cores. Beside another scenario it would violate `progress` with or without a bug.
+    let (heavy, light): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.1 == "chaos");
+    let mut results = run_side_by_side(light);
+    results.extend(heavy.into_iter().map(caught));
+    results
+}
+
+fn run_side_by_side(rows: Vec<&Row>) -> Vec<Result<String, String>> {
+    let waiting = Mutex::new(rows.into_iter());
     let next = || waiting.lock().unwrap().next();
     let work = || std::iter::from_fn(next).map(caught).collect::<Vec<_>>();
     std::thread::scope(|scope| {

@@ -21,7 +21,6 @@ pub const MAX_SOCKET_PATH: usize = 103;
 
 /// Does nothing on this platform, and never fails. The Linux version makes the kernel kill this process when its parent
 /// exits.
-#[expect(clippy::unnecessary_wraps, reason = "on Linux it can fail")]
 pub fn die_with_parent() -> io::Result<()> {
     Ok(())
 }

@@ -75,21 +75,29 @@ impl ScenarioRun {
         }
     }
 
-    /// Adds a member to the group of `topic`, and waits until the others have handed partitions over to it. A timeout is
-    /// recorded as a failed check.
+    /// Adds a member to the group of `topic` when that is stable, and waits until the others have handed partitions over
+    /// to it. A timeout is recorded as a failed check.
     pub async fn add_member_and_settle(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
-        let within = self.progress_timeout();
-        let load = self
+        let index = self
             .workloads
-            .iter_mut()
-            .find(|load| load.topic == topic.number)
-            .expect("the topic is under load");
-        load.rebalance(&self.context, topic);
-        let settled = until_sync("a new member gets its partitions", within, || {
-            load.is_group_settled()
-                .then_some(())
-                .ok_or_else(|| unmet!("the group still rebalances"))
-        })
+            .iter()
+            .position(|load| load.topic == topic.number);
+        let index = index.expect("the topic is under load");
+        self.expect_stable_group(&self.workloads[index]).await?;
+        self.workloads[index].rebalance(&self.context, topic);
+        self.expect_stable_group(&self.workloads[index]).await
+    }
+
+    async fn expect_stable_group(&self, load: &Workload) -> Result<(), ScenarioError> {
+        let settled = until_sync(
+            "a new member gets its partitions",
+            self.progress_timeout(),
+            || {
+                load.is_group_settled()
+                    .then_some(())
+                    .ok_or_else(|| unmet!("the group still rebalances"))
+            },
+        )
         .await;
         self.expect_in_time(settled)
     }

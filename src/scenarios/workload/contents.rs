@@ -223,12 +223,9 @@ fn mix_bytes(hash: u64, bytes: Option<&[u8]>) -> u64 {
     let Some(bytes) = bytes else {
         return mix(hash, u64::MAX);
     };
-    let words = bytes.chunks(8).map(|chunk| {
-        let mut word = [0; 8];
-        word[..chunk.len()].copy_from_slice(chunk);
-        u64::from_be_bytes(word)
-    });
-    words.fold(mix(hash, bytes.len() as u64), mix)
+    // A loop over the bytes in this crate would take a fifth of a scenario's CPU time in the `dev` build.
+    let checksum = crc32c::crc32c(bytes);
+    mix(mix(hash, bytes.len() as u64), checksum.into())
 }
 
 /// Combines a hash with a word, using the finaliser of `SplitMix64`.

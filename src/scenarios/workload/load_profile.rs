@@ -47,8 +47,10 @@ impl LoadProfile {
     /// The records a second for each partition, of all producers together.
     pub(super) fn rate(self, nodes: usize, record_bytes: usize) -> f64 {
         let full = super::pace::max_produce_rate(record_bytes);
+        // `chaos` runs several reduced loads at once, and with large records each would be a full one.
+        let most = if IS_DEV_BUILD { full / 2.0 } else { full };
         // All replicas share one machine, so more nodes get fewer records.
-        let reduced = full.min(750.0 / nodes.max(3) as f64);
+        let reduced = most.min(750.0 / nodes.max(3) as f64);
         match self {
             Self::ReducedLoad => reduced,
             // Each of these records is written once more, and larger, by a transaction.

@@ -369,7 +369,10 @@ impl Member {
                     .send_replace(Some(member.membership().generation));
             }
             Err(MembershipError::Seek(_)) => return Err(NextAction::Find),
-            Err(_) if self.is_slow_to_release() && !committed.is_empty() => {
+            Err(_)
+                if self.is_slow_to_release()
+                    && cursors.iter().any(|cursor| cursor.position > 0) =>
+            {
                 tokio::time::sleep(SLOW_RELEASE).await;
                 // So all partitions are committed below, also those without new records.
                 committed.clear();

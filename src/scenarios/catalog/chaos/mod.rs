@@ -87,7 +87,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = run.create_movable_topic("orders", PARTITIONS).await?;
     let invoices = run.create_movable_topic("invoices", 2).await?;
     let payments = run.create_topic("payments", 1, &[]).await?;
-    let shipments = start_server_assigned_group(run).await?;
+    start_server_assigned_group(run).await?;
     let idle = IdleConsumers::start(&run.context, run.create("idle", 1, &[]).await?);
     let mut group_kinds = [GroupKind::Static, GroupKind::Cooperative];
     group_kinds.rotate_left(run.plan.seed as usize % 2);
@@ -103,7 +103,6 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     verify(run, &mut operators).await?;
     let mut schemas = schemas::SchemaWriter::start(run).await?;
     run.begin_initial_phase().await?;
-    run.add_member_and_settle(&shipments).await?;
     let [.., deleting] = &mut operators;
     create_again_behind_cut(run, deleting, &invoices).await?;
 
@@ -153,11 +152,13 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.read_committed_records(&invoices).await
 }
 
-async fn start_server_assigned_group(run: &mut ScenarioRun) -> Result<LoadTopic, ScenarioError> {
+/// The group hands a partition over before the other load starts. Only an acked commit of the former owner proves that an
+/// assignment came too early, and under load that commit may time out.
+async fn start_server_assigned_group(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let shipments = run.create_topic("shipments", PARTITIONS, &[]).await?;
     run.context.group_kind = GroupKind::ServerAssigned;
     run.start_load(&shipments, LoadProfile::GroupOnly).await?;
-    Ok(shipments)
+    run.add_member_and_settle(&shipments).await
 }
 
 /// Starts the usual load on `orders`, and transactions that read `payments` and write `invoices`.

@@ -229,12 +229,14 @@ impl Args {
     ///
     /// These are normally the sizes from the command line. The exception is `all --extended` on a new cluster of
     /// our own engine, without custom sizes:
-    /// - Extended scenarios run only with small sizes.
+    /// - A scenario with a segment size of its own also enlarges its records itself, as far as its load allows.
+    /// - Other extended scenarios run only with small sizes.
     /// - `clean-startup` runs only with the default sizes.
     /// - All other scenarios run with both.
     pub fn sizes(&self, scenario: Scenario) -> Vec<SizeChoice> {
         let chosen = self.size != defaults::SCENARIO_SIZE
-            || self.options.set.iter().any(|set| set.starts_with(SEGMENTS));
+            || self.options.set.iter().any(|set| set.starts_with(SEGMENTS))
+            || scenario.settings.iter().any(|(key, _)| *key == SEGMENTS);
         let is_external = self
             .options
             .engine
@@ -360,6 +362,7 @@ mod tests {
             [asked, small]
         );
         assert_eq!(sizes(all, catalog::quorum_loss::SCENARIO), [small]);
+        assert_eq!(sizes(all, catalog::chaos::SCENARIO), [asked]);
         assert_eq!(sizes("all", catalog::leader_failover::SCENARIO), [asked]);
         let own = "all --extended --size 100";
         assert_eq!(sizes(own, catalog::quorum_loss::SCENARIO), [asked]);

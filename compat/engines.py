@@ -12,13 +12,14 @@ from applications import PRODUCERS, run_with_fault
 from cluster import Cluster
 from registries import INSTALLED, maven
 
-OLD, NEW = "3.9.1", "4.1.1"
+OLDEST, OLDER, OLD, NEW = "3.3.2", "3.6.2", "3.9.1", "4.1.1"
 # This version has a version of ApiVersions that the relays cannot read.
 NEWEST = "4.4.0"
 SCENARIOS = (
     "clean-startup topic-replication node-failure-recovery leader-failover graceful-shutdown "
     "metadata-persistence network-partition"
 ).split()
+UNSAFE = "--set=unclean.leader.election.enable=true,min.insync.replicas=1"
 QUICK = f"{NEW} network-partition"
 
 
@@ -29,7 +30,7 @@ def engine(version):
 
 
 def verdict(binary, expected, *words):
-    result = subprocess.run([binary, "scenario", *words, "--json"], capture_output=True, text=True, timeout=900)
+    result = subprocess.run([binary, "scenario", *words, "--json"], capture_output=True, text=True, timeout=1800)
     envelope = json.loads(result.stdout)
     assert envelope["data"] and envelope["data"]["verdict"] == expected, envelope["error"]
 
@@ -88,6 +89,12 @@ def cases(binary):
     yield f"{NEW} acks=1", partial(scenario, binary, NEW, "network-partition", "--acks", "1", expected="expected-loss")
     yield f"{NEW} commands", partial(commands, binary)
     yield f"{NEW} compare", partial(compare, binary)
-    yield f"{NEWEST} all", partial(scenario, binary, NEWEST, "all")
+    for version in (OLDER, OLD, NEWEST):
+        yield f"{version} all", partial(scenario, binary, version, "all")
+    for name in ("chaos", "late-commit", "unclean-election"):
+        yield f"{NEWEST} {name}", partial(scenario, binary, NEWEST, name)
+    yield f"{NEWEST} unsafe settings", partial(scenario, binary, NEWEST, "unclean-election", UNSAFE, expected="fail")
+    yield f"{OLD} transactions", partial(scenario, binary, OLD, "transactions")
+    yield f"{OLD} late-commit", partial(scenario, binary, OLD, "late-commit", expected="fail")
     yield f"{NEWEST} Java producer", partial(newest_producer, binary)
-    yield f"{OLD} network-partition", partial(scenario, binary, OLD, "network-partition")
+    yield f"{OLDEST} network-partition", partial(scenario, binary, OLDEST, "network-partition")

@@ -60,6 +60,16 @@ func (c *Cluster) Fail(api, errorName string, requests Requests) (FaultID, error
 	return c.inject(requests.appendTo("net", "fail", api, errorName)...)
 }
 
+// DeliverLate delivers requests such as "end-txn" after their retries; one by default.
+func (c *Cluster) DeliverLate(api string, requests Requests) (FaultID, error) {
+	return c.inject(requests.appendTo("net", "deliver-late", api)...)
+}
+
+// SlowDisk makes each sync of a running node take longer.
+func (c *Cluster) SlowDisk(selector string, delay time.Duration) (FaultID, error) {
+	return c.inject("disk", "slow", selector, fmt.Sprintf("%dms", delay.Milliseconds()))
+}
+
 // FillDisk leaves a running node no space for records.
 func (c *Cluster) FillDisk(selector string) (FaultID, error) {
 	return c.inject("disk", "fill", selector)

@@ -22,6 +22,10 @@ export interface Cluster {
   resetConnections(one: string, other: string): Promise<FaultId>;
   /** Executes requests such as "produce", and loses their responses; one by default. */
   loseResponse(api: string, requests?: Requests): Promise<FaultId>;
+  /** Delivers requests such as "end-txn" after their retries; one by default. */
+  deliverLate(api: string, requests?: Requests): Promise<FaultId>;
+  /** Makes each sync of a running node take longer. */
+  slowDisk(selector: string, delayMs: number): Promise<FaultId>;
   /** Answers requests with an error such as "NOT_ENOUGH_REPLICAS". */
   fail(api: string, error: string, requests?: Requests): Promise<FaultId>;
   /** Leaves a running node no space for records. */

@@ -81,6 +81,14 @@ class Cluster {
     return this.#inject(["net", "fail", api, error], requests);
   }
 
+  async deliverLate(api, requests) {
+    return this.#inject(["net", "deliver-late", api], requests);
+  }
+
+  async slowDisk(selector, delayMs) {
+    return this.#inject(["disk", "slow", selector, `${delayMs}ms`]);
+  }
+
   async fillDisk(selector) {
     return this.#inject(["disk", "fill", selector]);
   }

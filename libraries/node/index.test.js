@@ -51,6 +51,8 @@ test("each fault has a method", async (t) => {
   const cluster = await start();
   t.after(() => cluster.close());
   await cluster.heal(...(await cluster.pause("1")));
+  await cluster.heal(await cluster.slowDisk("1", 5));
+  await cluster.heal(await cluster.deliverLate("end-txn"));
   await cluster.fillDisk("1");
   await cluster.stop("3");
   await cluster.damageDisk("3");

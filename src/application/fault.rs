@@ -24,6 +24,7 @@ pub enum ApplicationFault {
     KillAfter(FaultApi),
     LostResponse(FaultApi),
     Retry(FaultApi),
+    LateEndTxn,
     Sigterm,
     AbortedInput,
     SecondInstance,
@@ -69,6 +70,7 @@ impl ApplicationFault {
             Self::LongOutage,
             Self::Chaos,
             Self::AppKill,
+            Self::LateEndTxn,
         ];
         // Faults begin when records flow, and by then a consumer has joined its group.
         let can_hit = |fault: &Self| fault.required_api() != Some(FaultApi::JoinGroup);
@@ -133,6 +135,7 @@ impl ApplicationFault {
             | Self::NetworkPartition
             | Self::LongOutage
             | Self::Chaos
+            | Self::LateEndTxn
             | Self::AppKill => self.to_string(),
             Self::NoOffsets => {
                 "The service was killed before its first commit, and more records arrived.".into()
@@ -149,6 +152,7 @@ impl fmt::Display for ApplicationFault {
             Self::KillAfter(step) => write!(f, "kill-after-{step}"),
             Self::LostResponse(step) => write!(f, "lost-{step}-response"),
             Self::Retry(step) => write!(f, "retry-{step}"),
+            Self::LateEndTxn => f.write_str("late-end-txn"),
             Self::Sigterm => f.write_str("sigterm"),
             Self::AbortedInput => f.write_str("aborted-input"),
             Self::SecondInstance => f.write_str("second-instance"),

@@ -72,6 +72,7 @@ impl FindingKind {
         match self {
             Self::Unacked
             | Self::Lost
+            | Self::TornTransaction
             | Self::CommandFailed
             | Self::MissingOutput
             | Self::RepeatedOutput
@@ -85,7 +86,7 @@ impl FindingKind {
             | Self::SkippedOffsets
             | Self::WeakAcks
             | Self::NoIdempotence => Severity::Warning,
-            Self::ConsumedAgain | Self::NotChecked => Severity::Note,
+            Self::ConsumedAgain | Self::NotChecked | Self::DeletedTopic => Severity::Note,
         }
     }
 }
@@ -110,6 +111,8 @@ pub enum FindingKind {
     Unacked,
     #[value(skip)]
     Lost,
+    #[value(skip)]
+    TornTransaction,
     #[value(skip)]
     CommandFailed,
     #[value(skip)]
@@ -136,6 +139,8 @@ pub enum FindingKind {
     NoFault,
     #[value(skip)]
     NotChecked,
+    #[value(skip)]
+    DeletedTopic,
     #[value(skip)]
     Undecided,
 }

@@ -42,6 +42,9 @@ pub struct PartitionLog {
     pub end: i64,
     /// False if retention, compaction or a deletion has removed records before they were read.
     pub is_complete: bool,
+    /// Retention, compaction or DeleteRecords may have removed records below this offset.
+    #[serde(default)]
+    pub removed_below: i64,
     /// By producer id: the indexes of the batches of its open transaction.
     open: BTreeMap<i64, Vec<usize>>,
 }
@@ -90,6 +93,7 @@ impl PartitionLog {
             batches: Vec::new(),
             end: 0,
             is_complete: true,
+            removed_below: 0,
             open: BTreeMap::new(),
         }
     }
@@ -156,6 +160,12 @@ impl PartitionLog {
             digests: records.iter().map(digest).collect(),
             records: stored.collect(),
         }
+    }
+
+    /// The batch with the record at `offset`. Below [`Self::removed_below`] it may not be found.
+    pub fn batch_at(&self, offset: i64) -> Option<&StoredBatch> {
+        let begun = &self.batches[..self.batches.partition_point(|batch| batch.offset <= offset)];
+        begun.last().filter(|batch| offset < batch.end())
     }
 
     /// The partition's batches, without those of open or aborted transactions.

@@ -13,6 +13,7 @@ use chronik_protocol::records::{Batches, records};
 use chronik_registry::client::{Decoder, RegistryClient};
 use chronik_scenarios::workload::partition_data;
 use chronik_scenarios::{ScenarioError, Unmet, poll_until, unmet};
+use chronik_supervisor::Fault;
 use chronik_supervisor::shell_output;
 use chronik_supervisor::traffic::{Partition, Traffic};
 use futures::future::join_all;
@@ -223,12 +224,10 @@ impl TopicReader {
         traffic: &Traffic,
         rules: &[Rule],
     ) -> Result<(), Unmet> {
-        let unsure = traffic
+        let committed = topics.committed.values().flat_map(BTreeMap::keys);
+        let needed: BTreeSet<_> = traffic
             .batches
             .iter()
-            .filter(|batch| batch.acked_offset().is_none() || batch.acks == 1);
-        let committed = topics.committed.values().flat_map(BTreeMap::keys);
-        let needed: BTreeSet<_> = unsure
             .map(|batch| &batch.partition)
             .chain(committed)
             .map(|partition| &partition.topic)
@@ -237,14 +236,25 @@ impl TopicReader {
         for partition in partitions(&view) {
             let new = PartitionLog::new(sides_in(rules, &view, &partition.topic));
             if needed.contains(&partition.topic) || !new.sides.is_empty() {
+                let was_deleted = traffic.deleted_topics.contains(&*partition.topic);
+                if was_deleted {
+                    // Earlier reads may be those of the deleted topic.
+                    topics.logs.remove(&partition);
+                }
                 let log = topics.logs.entry(partition.clone()).or_insert(new);
-                log.is_complete &= !traffic.deleted_topics.contains(&*partition.topic);
-                self.read_log(
-                    &self.connect_to_leader(&view, &partition).await?,
-                    &partition,
-                    log,
-                )
-                .await?;
+                log.is_complete &= !was_deleted;
+                let leader = self.connect_to_leader(&view, &partition).await?;
+                self.read_log(&leader, &partition, log).await?;
+                // Only compaction and damage leave gaps in a log, and a topic may have been compacted in the past.
+                let had_disk_fault = traffic
+                    .faults
+                    .iter()
+                    .any(|period| matches!(period.fault, Fault::Disk(..)));
+                if !log.is_complete
+                    && (!had_disk_fault || is_compacted(&leader, &partition.topic).await?)
+                {
+                    log.removed_below = log.end;
+                }
             }
         }
         Ok(())
@@ -263,7 +273,9 @@ impl TopicReader {
             .await?;
         let end = leader.list_offset(topic, index, OffsetSpec::Latest).await?;
         if log.end < start {
-            (log.end, log.is_complete) = (start, false);
+            log.end = start;
+            log.removed_below = start;
+            log.is_complete = false;
         }
         let mut decoder = Decoder::new(self.registry);
         while log.end < end {
@@ -294,6 +306,7 @@ impl TopicReader {
                 return Err(unmet!("{partition} returns no records at offset {offset}"));
             }
         }
+
         Ok(())
     }
 
@@ -366,6 +379,16 @@ impl TopicReader {
         }
         Ok(ends)
     }
+}
+
+async fn is_compacted(broker: &Admin, topic: &str) -> Result<bool, Unmet> {
+    let configs = broker.topic_configs(topic).await?;
+    let policy = configs
+        .into_iter()
+        .find(|config| config.name == "cleanup.policy");
+    Ok(policy
+        .and_then(|policy| policy.value)
+        .is_some_and(|policy| policy.contains("compact")))
 }
 
 /// Runs a shell command with the environment `variables` and returns its stdout. Fails if the command cannot start,

@@ -143,9 +143,9 @@ pub const PAUSE_OUTAGE: Duration = Duration::from_secs(1);
 /// The longest outage that scenarios accept for consumers and groups, and for producers where none of
 /// the limits above applies. A group has to find its coordinator and to rebalance.
 pub const CLIENT_OUTAGE: Duration = Duration::from_secs(2);
-/// If a limit has to be extended beyond this for the delays of the machine, the run is inconclusive:
-/// such a limit would hide a real outage.
-pub const LONGEST_EXTENDED_LIMIT: Duration = Duration::from_secs(5);
+/// A gap passes if late timers and syncs account for its excess, and that is at most the limit again, or this much.
+/// More would hide a real outage.
+pub const TOLERATED_DELAY: Duration = Duration::from_millis(500);
 /// A record passes through at least this many processes in turn. On a busy machine, each of them
 /// can be delayed as long as a timer.
 pub const DELAYED_PROCESSES: u32 = 5;

@@ -16,6 +16,30 @@ pub enum SyncMode {
     /// An append counts as stored when it is in the operating system's page cache, as in Apache
     /// Kafka (`storage.sync=os`).
     Os,
+    /// Like [`Self::Always`], but no sync reaches the operating system (`storage.sync=simulated`). The data survives a
+    /// kill and a simulated power loss, but no crash of the machine. Temporary clusters use it by default.
+    Simulated,
+}
+
+impl SyncMode {
+    pub const KEY: &str = "storage.sync";
+
+    /// The value of the setting.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Always => "always",
+            Self::Os => "os",
+            Self::Simulated => "simulated",
+        }
+    }
+
+    /// Runs `system_call`, which syncs a file or a directory, unless syncs are simulated. Fails if the call does.
+    pub fn perform(self, system_call: impl FnOnce() -> std::io::Result<()>) -> std::io::Result<()> {
+        match self {
+            Self::Always | Self::Os => system_call(),
+            Self::Simulated => Ok(()),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -341,9 +365,19 @@ impl Settings {
 
     /// When writes are flushed to disk (`storage.sync`). The default is [`SyncMode::Always`].
     pub fn sync_mode(&self) -> SyncMode {
-        match self.0.get("storage.sync").map(String::as_str) {
+        match self.0.get(SyncMode::KEY).map(String::as_str) {
             Some("os") => SyncMode::Os,
+            Some("simulated") => SyncMode::Simulated,
             _ => SyncMode::Always,
+        }
+    }
+
+    /// Adds the defaults of a cluster that is deleted when it stops: there, a real sync protects nothing.
+    pub fn add_temporary_defaults(&mut self, engine: &Engine) {
+        if engine.has(Capability::OwnSettings) {
+            self.0
+                .entry(SyncMode::KEY.into())
+                .or_insert_with(|| SyncMode::Simulated.name().into());
         }
     }
 
@@ -374,7 +408,7 @@ mod tests {
         let error = Settings::parse(["storage.sync=maybe"]).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "storage.sync=maybe: expected always or os"
+            "storage.sync=maybe: expected always or os or simulated"
         );
         assert!(matches!(
             Settings::parse(["nope=1"]),

@@ -30,6 +30,9 @@ pub struct NodeStatus {
     pub not_ready_reason: Option<String>,
     /// Whether the node rejects produce requests, because its disk or its quota is nearly full.
     pub disk_full: bool,
+    /// What the fault of a slow disk adds to each sync; absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync_delay_us: Option<u64>,
     /// Whether the node is transferring its leaderships and about to exit.
     pub leaving: bool,
     pub metadata: MetadataStatus,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_model::defaults::{ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE};
-use chronik_model::{ClusterId, NodeId, NodeSpec, seal, unseal};
+use chronik_model::{ClusterId, NodeId, NodeSpec, SyncMode, seal, unseal};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use serde::de::DeserializeOwned;
@@ -38,6 +38,7 @@ struct Identity {
 pub struct StoredIndex {
     dir: PathBuf,
     name: &'static str,
+    sync: SyncMode,
     index: Arc<AtomicU64>,
 }
 
@@ -49,11 +50,12 @@ struct IndexFile {
 impl StoredIndex {
     /// Loads a saved metadata log index from the file `name` in `dir`, or from its backup copy. The index is 0 if
     /// neither file exists. Fails if a file is unreadable or neither is intact.
-    pub fn read(dir: &Path, name: &'static str) -> Result<Self, FatalError> {
+    pub fn read(dir: &Path, name: &'static str, sync: SyncMode) -> Result<Self, FatalError> {
         let stored: Option<IndexFile> = read_sealed(dir, name)?;
         Ok(Self {
             dir: dir.to_owned(),
             name,
+            sync,
             index: Arc::new(AtomicU64::new(stored.map_or(0, |stored| stored.index))),
         })
     }
@@ -67,8 +69,10 @@ impl StoredIndex {
     /// Replaces the stored value with `index`, a position in the metadata log, and syncs it to disk. Fails if the write
     /// or sync fails.
     pub async fn set(&self, index: u64) -> std::io::Result<()> {
-        let (dir, name) = (self.dir.clone(), self.name);
-        tokio::task::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }))
+        let Self {
+            dir, name, sync, ..
+        } = self.clone();
+        tokio::task::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }, sync))
             .await??;
         self.index.store(index, Ordering::Release);
         Ok(())
@@ -96,7 +100,7 @@ pub async fn lock_data_dir(spec: &NodeSpec) -> Result<DataDirLock, FatalError> {
     let path = dir.join(IDENTITY);
     match read_sealed(dir, IDENTITY)? {
         Some(found) => check(&path, found, wanted)?,
-        None => write_sealed(dir, IDENTITY, &wanted)
+        None => write_sealed(dir, IDENTITY, &wanted, spec.settings.sync_mode())
             .map_err(|error| FatalError::io(&format!("cannot write {}", path.display()), &error))?,
     }
     Ok(DataDirLock { _lock: lock })
@@ -177,13 +181,18 @@ fn read_sealed<T: DeserializeOwned>(dir: &Path, name: &str) -> Result<Option<T>,
 }
 
 /// Writes a small file and its second copy. Both are durable on return.
-fn write_sealed<T: Serialize>(dir: &Path, name: &str, content: &T) -> std::io::Result<()> {
+fn write_sealed<T: Serialize>(
+    dir: &Path,
+    name: &str,
+    content: &T,
+    sync: SyncMode,
+) -> std::io::Result<()> {
     let text = seal(content).map_err(std::io::Error::other)?;
-    write_one(dir, name, &text)?;
-    write_one(dir, &copy_name(name), &text)
+    write_one(dir, name, &text, sync)?;
+    write_one(dir, &copy_name(name), &text, sync)
 }
 
-fn write_one(dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
+fn write_one(dir: &Path, name: &str, text: &str, sync: SyncMode) -> std::io::Result<()> {
     let temporary = dir.join(format!("{name}.new"));
     let mut options = OpenOptions::new();
     let mut file = options
@@ -193,9 +202,9 @@ fn write_one(dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
         .mode(0o600)
         .open(&temporary)?;
     file.write_all(text.as_bytes())?;
-    file.sync_all()?;
+    sync.perform(|| file.sync_all())?;
     fs::rename(&temporary, dir.join(name))?;
-    File::open(dir)?.sync_all()
+    sync.perform(|| File::open(dir)?.sync_all())
 }
 
 #[cfg(test)]
@@ -264,15 +273,25 @@ mod tests {
     #[tokio::test]
     async fn a_node_reads_the_backup_of_a_damaged_state_file() {
         let dir = tempfile::tempdir().unwrap();
-        let meta = StoredIndex::read(dir.path(), DISK_LOSS).unwrap();
+        let meta = StoredIndex::read(dir.path(), DISK_LOSS, SyncMode::Always).unwrap();
         assert_eq!(meta.get(), 0);
         meta.set(42).await.unwrap();
         assert_eq!(meta.get(), 42);
-        assert_eq!(StoredIndex::read(dir.path(), DISK_LOSS).unwrap().get(), 42);
+        assert_eq!(
+            StoredIndex::read(dir.path(), DISK_LOSS, SyncMode::Always)
+                .unwrap()
+                .get(),
+            42
+        );
         fs::write(dir.path().join(DISK_LOSS), "{").unwrap();
-        assert_eq!(StoredIndex::read(dir.path(), DISK_LOSS).unwrap().get(), 42);
+        assert_eq!(
+            StoredIndex::read(dir.path(), DISK_LOSS, SyncMode::Always)
+                .unwrap()
+                .get(),
+            42
+        );
         fs::write(dir.path().join(copy_name(DISK_LOSS)), "{").unwrap();
-        assert!(StoredIndex::read(dir.path(), DISK_LOSS).is_err());
+        assert!(StoredIndex::read(dir.path(), DISK_LOSS, SyncMode::Always).is_err());
     }
 
     #[tokio::test]

@@ -249,8 +249,9 @@ async fn connect(
     ticks: &watch::Sender<u64>,
 ) -> Result<(Cluster, Arc<PeerRequestRouter>), FatalError> {
     let boot = BootId(rand::random());
-    let disk_loss = StoredIndex::read(&spec.data_dir, identity::DISK_LOSS)?;
-    let last_move = StoredIndex::read(&spec.data_dir, identity::LAST_MOVE)?;
+    let stored_index = |name| StoredIndex::read(&spec.data_dir, name, spec.settings.sync_mode());
+    let disk_loss = stored_index(identity::DISK_LOSS)?;
+    let last_move = stored_index(identity::LAST_MOVE)?;
     let storage = open_storage(&spec)?;
     let (groups, leaders) = (RaftGroups::default(), LeaderTable::default());
     let requests = Arc::new(PeerRequestRouter {
@@ -290,7 +291,7 @@ async fn connect(
         tasks: TaskTracker::new(),
         disk_loss,
         last_move,
-        last_added: StoredIndex::read(&spec.data_dir, identity::LAST_ADDED)?,
+        last_added: stored_index(identity::LAST_ADDED)?,
         partitions: Arc::default(),
         producer_ids: Arc::default(),
         stuck: Arc::default(),

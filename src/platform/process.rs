@@ -17,6 +17,17 @@ pub struct ProcessInfo {
     pub started: u64,
 }
 
+/// What the scheduler has counted for a thread since its start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ThreadTimes {
+    pub id: u32,
+    pub running: Duration,
+    /// The time in which it could have run, but had no core.
+    pub run_queue: Duration,
+    /// Whether it is in an uninterruptible sleep now (state D).
+    pub waits_for_disk: bool,
+}
+
 impl ProcessInfo {
     /// Reads the name, state and resource usage of a process. `None` if the process has exited, or is not visible to
     /// this user.

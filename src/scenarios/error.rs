@@ -13,6 +13,7 @@ use super::history::RecordingError;
 
 /// The poll interval of [`poll_until`]. A poll takes the `dev` build several times as long.
 const POLL_INTERVAL: Duration = Duration::from_millis(if IS_DEV_BUILD { 15 } else { 3 });
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
@@ -93,6 +94,7 @@ pub async fn poll_until<T>(
 ) -> Result<T, ScenarioError> {
     let deadline = Instant::now() + timeout;
     loop {
+        let began = Instant::now();
         let last = match check().await {
             Ok(found) => return Ok(found),
             Err(last) => last,
@@ -105,7 +107,8 @@ pub async fn poll_until<T>(
                 last,
             });
         }
-        sleep(POLL_INTERVAL).await;
+        // The polls must leave a slow cluster the time for what they wait for.
+        sleep((2 * began.elapsed()).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
     }
 }
 

@@ -39,6 +39,7 @@ pub use api::{
     is_error, last_line, traffic,
 };
 pub use control::election::leader_for;
+pub use engine::installation;
 pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard};
 pub use handle::launcher::{
     StopOutcome, SupervisorProcess, launch, launcher_gone, read_request, write_events,

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::TURN;
-use crate::support::user::User;
+use crate::support::user::{Foreground, User};
 
 /// Nodes have one thread on a small machine, and several from six cores on.
 const THREADS: [&str; 2] = ["--set=node.threads=1", "--set=node.threads=2"];
@@ -43,7 +43,13 @@ fn the_startup_and_failover_scenarios_run_without_losing_acked_records() {
     let report = report.to_str().unwrap();
     let ran = passing(
         &user,
-        &["clean-startup", "leader-failover", "--report", report],
+        &[
+            "clean-startup",
+            "leader-failover",
+            "--set=storage.sync=always",
+            "--report",
+            report,
+        ],
     );
     assert_eq!(ran.len(), 2);
     for scenario in &ran {
@@ -90,4 +96,54 @@ fn a_scenario_on_an_existing_cluster_leaves_no_faults_or_topics_behind() {
     let ran = passing(&user, &["all", "--bootstrap", bootstrap]);
     let names: Vec<&str> = ran.iter().filter_map(|one| one["name"].as_str()).collect();
     assert_eq!(names, ["clean-startup", "topic-replication"]);
+}
+
+#[test]
+fn our_nodes_survive_an_unclean_election_and_late_commits() {
+    let _turn = TURN.blocking_lock();
+    passing(&User::new(), &["unclean-election", "late-commit"]);
+}
+
+#[test]
+fn on_a_busy_machine_a_healthy_cluster_does_not_fail_and_a_slow_election_does_not_pass() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    let cores = std::thread::available_parallelism().unwrap().get();
+    // Each ends with this process at the latest.
+    let spin = format!("while kill -0 {}; do :; done", std::process::id());
+    let _neighbors: Vec<_> = (0..4 * cores)
+        .map(|_| Foreground::spawn(user.shell(&spin)))
+        .collect();
+
+    let (code, envelope) = user.json(&["scenario", "leader-failover"]);
+    let blames_machine = code == 7 && envelope.to_string().contains("the machine was too slow");
+    assert!(code == 0 || blames_machine, "{envelope:#}");
+    let (code, envelope) = user.json(&[
+        "scenario",
+        "leader-failover",
+        "--set=election.delay.ms=8000",
+    ]);
+    assert!([1, 7].contains(&code), "{envelope:#}");
+}
+
+#[test]
+fn the_records_are_counted_after_a_missed_deadline_which_is_the_first_reason() {
+    let _turn = TURN.blocking_lock();
+    let (code, envelope) = User::new().json(&[
+        "scenario",
+        "leader-failover",
+        "--set=election.delay.ms=14000",
+    ]);
+    let scenario = &envelope["data"]["scenarios"][0];
+    assert_eq!(code, 1, "{envelope:#}");
+    assert_eq!(
+        scenario["metrics"]["messages_recovered"], scenario["counts"]["acked"],
+        "{scenario:#}"
+    );
+    assert!(
+        scenario["reasons"][0]
+            .to_string()
+            .contains("new leaders are elected"),
+        "{scenario:#}"
+    );
 }

@@ -94,12 +94,12 @@ async fn flipped(end: End, word: &str) {
 
 #[tokio::test]
 async fn a_node_detects_a_flipped_bit_in_a_segment_and_restores_the_records_from_its_peers() {
-    flipped(End::Stop, "/groups/").await;
+    Box::pin(flipped(End::Stop, "/groups/")).await;
 }
 
 #[tokio::test]
 async fn a_node_restores_its_records_from_peers_after_a_bit_flips_in_its_write_ahead_log() {
-    flipped(End::Kill, "/wal/").await;
+    Box::pin(flipped(End::Kill, "/wal/")).await;
 }
 
 #[tokio::test]

@@ -58,11 +58,18 @@ async fn each_chronik_server_process_is_started_with_its_config_file_ports_and_e
         let address = |service: &str| format!("127.0.0.1:{}", ports(node)[service]);
         json!({ "kafka": address("kafka"), "wal": address("replication"), "raft": address("raft") })
     };
-    let peers = [1, 2, 3].map(|node| {
-        let mut peer = addresses(node);
-        peer["id"] = json!(node);
-        peer
-    });
+    let peers = |from| {
+        [1, 2, 3].map(|node| {
+            let mut peer = addresses(node);
+            peer["id"] = json!(node);
+            if from != node && chronik_platform::HAS_LOOPBACK_RANGE {
+                for (key, service) in [("wal", "replication"), ("raft", "raft")] {
+                    peer[key] = json!(format!("127.0.{from}.{node}:{}", ports(node)[service]));
+                }
+            }
+            peer
+        })
+    };
     let mut all = BTreeSet::new();
     for node in 1..=3 {
         let env = written(&user, node, "env").await;
@@ -78,7 +85,7 @@ async fn each_chronik_server_process_is_started_with_its_config_file_ports_and_e
         let expected = json!({
             "enabled": true, "node_id": node, "data_dir": status["nodes"][node - 1]["data_dir"],
             "replication_factor": 3, "min_insync_replicas": 2,
-            "peers": peers, "bind": addresses(node), "advertise": addresses(node),
+            "peers": peers(node), "bind": addresses(node), "advertise": addresses(node),
         });
         assert_eq!(given, expected);
         assert_eq!(ports(node)["metrics"], 13_000 + node);
@@ -90,13 +97,11 @@ async fn each_chronik_server_process_is_started_with_its_config_file_ports_and_e
         }
     }
     assert_eq!(all.len(), 18);
-    for words in [
-        &["search", "orders"][..],
-        &["metrics"],
-        &["repair"],
-        &["net", "cut", "1..2"],
-    ] {
+    for words in [&["search", "orders"][..], &["metrics"], &["repair"]] {
         user.fails(words, 5, "is not available with engine chronik-server");
+    }
+    if chronik_platform::HAS_LOOPBACK_RANGE {
+        user.ok(&["net", "cut", "1..2"]);
     }
 }
 
@@ -306,4 +311,59 @@ async fn forward(listener: TcpListener, to: String) -> std::io::Result<()> {
         connections
             .spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
     }
+}
+
+/// Prints a file of its home, and exits.
+const THROWING: &str = r#"
+name = "throwing"
+command = ["sh", "-c", "cat {home}/broker-*.txt; exit 1"]
+home = { contains = ["broker-*.txt"], version = ["broker-*.txt"] }
+"#;
+
+#[test]
+fn a_broker_from_an_archive_that_does_not_start_fails_each_scenario_with_its_exception() {
+    let user = User::new();
+    std::fs::create_dir(user.path("release")).unwrap();
+    let trace = "\tat a.B.c(B.java:1)\n".repeat(9);
+    user.file(
+        "release/broker-1.2.txt",
+        &format!("a.ConfigException: no such unit\n{trace}"),
+    );
+    user.script(&format!(
+        "cd {} && tar -czf release.tgz release",
+        user.path("").display()
+    ));
+    let engine = format!("--engine={}", user.file("throwing.toml", THROWING));
+    let home = format!("--engine-home={}", user.path("release.tgz").display());
+
+    let output = user.run(&[
+        "scenario",
+        "clean-startup",
+        "leader-failover",
+        &engine,
+        &home,
+    ]);
+    let summary = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(
+        output.status.code(),
+        Some(1),
+        "{}",
+        describe_output(&output)
+    );
+    assert_eq!(summary.matches("no such unit").count(), 2, "{summary}");
+    assert!(summary.contains("Broker: throwing 1.2"), "{summary}");
+}
+
+#[test]
+fn a_setting_that_a_scenario_overrides_is_named_as_not_tested() {
+    let summary = User::new().ok(&[
+        "scenario",
+        "clean-startup",
+        "--set=default.replication.factor=1",
+    ]);
+    assert!(
+        summary.contains("Not tested: default.replication.factor=1"),
+        "{summary}"
+    );
+    assert!(!summary.contains("ALL TESTS PASSED"), "{summary}");
 }

@@ -121,3 +121,26 @@ fn ending_a_disk_full_fault_restores_the_disk_quota_that_the_user_had_set() {
     user.ok(&["heal"]);
     assert_eq!(std::fs::read_to_string(quota).unwrap(), "9000000000");
 }
+
+#[test]
+fn a_slow_disk_delays_the_ack_whether_syncs_are_real_or_simulated() {
+    let clusters: [(&[&str], _); 3] = [
+        (&[], "always"),
+        (&["--ephemeral"], "simulated"),
+        (&["--ephemeral", "--set=storage.sync=always"], "always"),
+    ];
+    for (options, mode) in clusters {
+        let user = User::new();
+        assert_eq!(
+            user.up(&[options, &["--nodes=1"]].concat())["storage_sync"],
+            mode
+        );
+        user.ok(&["topic", "create", "orders"]);
+        user.ok(&["disk", "slow", "1", "500ms"]);
+        let began = std::time::Instant::now();
+        user.ok(&["produce", "orders", "--count=1"]);
+        assert!(began.elapsed().as_millis() >= 500, "{mode}");
+        user.ok(&["heal"]);
+        assert!(!user.cluster().join("node-1/data/sync-delay").exists());
+    }
+}

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
+mod acked_batches;
 mod advice;
 mod alter_topics;
 mod application;

@@ -106,7 +106,7 @@ async fn an_isolated_leader_acks_no_records_while_the_other_nodes_resume_acking(
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     let recorder = orders.recorder();
     orders
-        .during(async {
+        .during(Box::pin(async {
             let alone = cluster.leader("orders", 0).await;
             let majority = others(alone);
             let groups = format!("{alone} {},{}", majority[0], majority[1]);
@@ -132,7 +132,7 @@ async fn an_isolated_leader_acks_no_records_while_the_other_nodes_resume_acking(
             cluster.run("net heal").await;
             cluster.healed().await;
             cluster.in_sync("orders").await;
-        })
+        }))
         .await;
     orders.say_gap("partition");
     orders.judge().await;

@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 67] = [
+const TABLE: [Row; 69] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 6),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -91,6 +91,8 @@ const TABLE: [Row; 67] = [
     Row("last-stable-offset-ignored", "transactions", Invariant::ReadCommitted, 1),
     Row("torn-read", "transactions", Invariant::Order, 1),
     Row("fenced-producer-accepted", "transactions", Invariant::FencedProducers, 1),
+    Row("fenced-producer-accepted", "late-commit", Invariant::FencedProducers, 1),
+    Row("offset-off-by-one-after-restart", "unclean-election", Invariant::OneOffsetOneValue, 1),
     Row("fenced-member-accepted", "chaos", Invariant::Expectations, 1),
 ];
 

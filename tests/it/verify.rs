@@ -23,6 +23,7 @@ const RECORDS: u32 = 600;
 fn header() -> Header {
     Header {
         engine: None,
+        untested: Vec::new(),
         limits: catalog::topic_replication::SCENARIO
             .gap_limits(&Engine::Own, std::time::Duration::ZERO),
         version: VERSION,

@@ -113,6 +113,8 @@ func TestEachFaultHasAMethod(t *testing.T) {
 		return fault
 	}
 	check(t, cluster.HealFault(signal(t, cluster.Pause, "1")))
+	check(t, cluster.HealFault(must(cluster.SlowDisk("1", time.Millisecond))))
+	check(t, cluster.HealFault(must(cluster.DeliverLate("end-txn", chronik.Requests{}))))
 	must(cluster.FillDisk("1"))
 	signal(t, cluster.Stop, "3")
 	check(t, cluster.DamageDisk("3"))

@@ -80,6 +80,14 @@ class Cluster:
         """Answers requests with an error such as "NOT_ENOUGH_REPLICAS"."""
         return self._inject("net", "fail", api, error, topic=topic, client=client, count=count)
 
+    def deliver_late(self, api, *, topic=None, client=None, count=None):
+        """Delivers requests such as "end-txn" after their retries; one by default."""
+        return self._inject("net", "deliver-late", api, topic=topic, client=client, count=count)
+
+    def slow_disk(self, selector, delay_ms):
+        """Makes each sync of a running node take longer."""
+        return self._inject("disk", "slow", selector, f"{delay_ms}ms")
+
     def fill_disk(self, selector):
         """Leaves a running node no space for records."""
         return self._inject("disk", "fill", selector)

@@ -87,6 +87,8 @@ input()
 
 def test_each_fault_has_a_method(chronik):
     chronik.heal(*chronik.pause("1"))
+    chronik.heal(chronik.slow_disk("1", 5))
+    chronik.heal(chronik.deliver_late("end-txn"))
     chronik.fill_disk("1")
     chronik.stop("3")
     chronik.damage_disk("3")

@@ -68,6 +68,17 @@ impl Cluster {
         self.inject_for(&["net", "fail", api, error], requests)
     }
 
+    /// Delivers requests such as "end-txn" after their retries; one by default.
+    pub fn deliver_late(&self, api: &str, requests: Requests) -> Result<FaultId, Error> {
+        self.inject_for(&["net", "deliver-late", api], requests)
+    }
+
+    /// Makes each sync of a running node take longer.
+    pub fn slow_disk(&self, selector: &str, delay: Duration) -> Result<FaultId, Error> {
+        let delay = format!("{}ms", delay.as_millis());
+        self.inject(&["disk", "slow", selector, &delay])
+    }
+
     /// Leaves a running node no space for records.
     pub fn fill_disk(&self, selector: &str) -> Result<FaultId, Error> {
         self.inject(&["disk", "fill", selector])

@@ -52,6 +52,8 @@ fn errors_have_a_message_and_hints() -> Result<(), Error> {
 fn each_fault_has_a_method() -> Result<(), Error> {
     let cluster = Cluster::start(Options::default())?;
     cluster.heal_fault(cluster.pause("1")?[0])?;
+    cluster.heal_fault(cluster.slow_disk("1", Duration::from_millis(5))?)?;
+    cluster.heal_fault(cluster.deliver_late("end-txn", Requests::default())?)?;
     cluster.fill_disk("1")?;
     cluster.stop("3")?;
     cluster.damage_disk("3")?;

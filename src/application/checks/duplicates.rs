@@ -22,7 +22,7 @@ pub fn check<'a>(
         .filter(|batch| batch.acks != 0 && !batch.transactional);
     let twice = batches.filter_map(|batch| {
         let Some(again) = batch.acked_offset() else {
-            return stored_without_ack(batch, stored_records)
+            return stored_without_ack(producer, batch, stored_records)
                 .filter(|_| !producer.was_killed_after(batch));
         };
         // The client had given up the connection when the first ack was on its way.
@@ -39,6 +39,7 @@ pub fn check<'a>(
 }
 
 fn stored_without_ack<'a>(
+    producer: &Producer<'a>,
     batch: &'a SentBatch,
     stored: &mut StoredRecords<'a>,
 ) -> Option<StoredTwice<'a>> {
@@ -50,7 +51,20 @@ fn stored_without_ack<'a>(
         .unacked_hashes()
         .iter()
         .map(|digest| stored.last[&(&batch.partition, *digest)]);
-    let later = non_empty(copies.filter(|offset| *offset > first))?;
+    let Some(later) = non_empty(copies.filter(|offset| *offset > first)) else {
+        // The request may have been stored after its retry.
+        let retry = producer.acked_later(batch).find(|other| {
+            other.timestamp_ms == batch.timestamp_ms
+                && other.first_digest.as_ref() == batch.unacked_hashes().first()
+        })?;
+        let offset = retry
+            .acked_offset()
+            .filter(|offset| (0..first).contains(offset))?;
+        return Some(StoredTwice {
+            part: BatchPart::whole(batch),
+            offsets: [offset, first],
+        });
+    };
     Some(StoredTwice {
         part: BatchPart {
             batch,

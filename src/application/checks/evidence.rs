@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_supervisor::traffic::{FaultPeriod, Traffic};
-use chronik_supervisor::{DiskFault, Fault};
+use chronik_supervisor::{ClientEffect, ClientFault, DiskFault, Fault};
 
 use super::matching::Matching;
 use super::problem::{Doubt, RunProblem};
@@ -58,6 +58,10 @@ fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
             && (recording.is_output(&batch.partition) || !recording.is_input(&batch.partition))
     });
     match period.fault {
+        Fault::Client(ClientFault {
+            effect: ClientEffect::DeliverLate(_),
+            ..
+        }) => traffic.late_deliveries > 0,
         // These are recorded only when they hit.
         Fault::Client(_) => true,
         Fault::Application(_) => has_closed_connection(period.began, traffic),

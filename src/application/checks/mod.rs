@@ -5,6 +5,7 @@ mod duplicates;
 mod early_commit;
 mod evidence;
 mod fetches;
+mod lost;
 pub mod matching;
 mod missing_output;
 mod offset_set;
@@ -13,6 +14,7 @@ pub mod problem;
 mod producer;
 pub mod record_times;
 mod stuck;
+mod torn_transaction;
 mod unacked;
 mod weak_settings;
 
@@ -53,14 +55,19 @@ pub struct CheckedClient<'a> {
 pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClient<'_>> {
     let fetches = Fetches::new(&recording.traffic);
     let mut stored = StoredRecords::new(&recording.traffic, &recording.topics);
+    let acks = lost::LastAcks::new(&recording.traffic);
+    let ends = torn_transaction::RequestedEnds::new(&recording.traffic);
     Producer::all(recording).into_iter().map(move |producer| {
         let mut problems = vec![
             duplicates::check(&producer, &mut stored),
             fetches.consumed_again(producer.client),
             fetches.skipped_offsets(producer.client),
             stuck::check(recording, producer.client),
+            lost::unchecked(&producer),
         ];
         problems.extend(unacked::check(&producer, &stored, recording));
+        problems.extend(lost::check(&producer, &acks));
+        problems.extend(torn_transaction::check(&producer, &ends));
         problems.extend(weak_settings::check(&producer));
         CheckedClient {
             summary: summary(&producer, &stored, &fetches),

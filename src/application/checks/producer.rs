@@ -143,7 +143,8 @@ impl<'a> Producer<'a> {
             .any(|other| other.timestamp_ms == batch.timestamp_ms)
     }
 
-    fn acked_later(&self, batch: &SentBatch) -> impl Iterator<Item = &&SentBatch> {
+    /// The batches for the same partition that were acked after `batch` had ended.
+    pub fn acked_later(&self, batch: &SentBatch) -> impl Iterator<Item = &&SentBatch> {
         let later = &self.batches[self
             .batches
             .partition_point(|other| other.ended < batch.ended)..];

@@ -91,6 +91,7 @@ impl CrashTest<'_> {
             | ApplicationFault::NetworkPartition
             | ApplicationFault::LongOutage
             | ApplicationFault::Chaos
+            | ApplicationFault::LateEndTxn
             | ApplicationFault::AppKill => unreachable!("{round} is not a round of crash-test"),
         }
     }

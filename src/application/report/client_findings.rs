@@ -8,6 +8,11 @@ use super::format::{describe_time, format_count, format_seconds};
 use crate::checks::problem::{BatchPart, ClientProblem, Gap, RunProblem, Stall, StoredTwice};
 use crate::finding::{Finding, FindingKind};
 
+const TORN_CAUSE: &str =
+    "an EndTxn request that arrives after its retry ends the next transaction (KAFKA-17754)";
+const TORN_ADVICE: &str =
+    "the client and the brokers both need KIP-890, as in Apache Kafka 4.0 and its Java client";
+
 pub struct ClientFindings<'a> {
     pub traffic: &'a Traffic,
     pub client_id: &'a str,
@@ -36,11 +41,23 @@ impl ClientFindings<'_> {
                 "without an ack may be lost, or removed by deletion, retention or compaction",
                 &parts,
             ),
-            ClientProblem::LostAfterAck(parts) => self.batches(
-                FindingKind::Lost,
-                "acknowledged by the leader and then lost: set acks=all",
+            ClientProblem::LostAfterAck(parts) => self.lost(&parts),
+            ClientProblem::TopicDeleted(parts) => self.batches(
+                FindingKind::DeletedTopic,
+                "not looked for, because a client has deleted the topic",
                 &parts,
             ),
+            ClientProblem::TopicGone(parts) => self.batches(
+                FindingKind::Undecided,
+                "acknowledged in a topic that is gone, and that no client was seen to delete",
+                &parts,
+            ),
+            ClientProblem::CommittedWithoutRequest(parts) => {
+                self.torn("of an aborted or unfinished transaction committed", &parts)
+            }
+            ClientProblem::AbortedAfterCommit(parts) => {
+                self.torn("of a committed transaction aborted", &parts)
+            }
             ClientProblem::Duplicates(all) => self.duplicates(&all),
             ClientProblem::WeakAcks(acks) => self.finding(
                 FindingKind::WeakAcks,
@@ -82,6 +99,34 @@ impl ClientFindings<'_> {
         let records = format_count(records, "record");
         let when = describe_time(self.traffic, batch.ended);
         format!("{} ({records}): {result} {when}", batch.partition)
+    }
+
+    fn lost(&self, parts: &[BatchPart<'_>]) -> Finding {
+        if parts.iter().all(|part| part.batch.acks == 1) {
+            return self.batches(
+                FindingKind::Lost,
+                "acknowledged by the leader and then lost: set acks=all",
+                parts,
+            );
+        }
+        self.batches(
+            FindingKind::Lost,
+            "acknowledged with acks=all, and then lost by the cluster",
+            parts,
+        )
+        .detail(
+            "check the replication factor, min.insync.replicas and unclean.leader.election.enable",
+        )
+    }
+
+    fn torn(&self, what: &str, parts: &[BatchPart<'_>]) -> Finding {
+        self.batches(
+            FindingKind::TornTransaction,
+            &format!("{what} by the cluster"),
+            parts,
+        )
+        .detail(TORN_CAUSE)
+        .detail(TORN_ADVICE)
     }
 
     fn duplicates(&self, all: &[StoredTwice<'_>]) -> Finding {

@@ -148,6 +148,14 @@ impl FaultDriver<'_> {
                 let fault = Fault::Link(LinkFault::Partition(sides));
                 self.inject_for(fault, self.election_time() + BROKEN).await
             }
+            // It hits many requests, because only some pairs of transactions show a difference.
+            ApplicationFault::LateEndTxn => {
+                self.inject_for(
+                    Fault::Client(ClientFault::deliver_end_txn_late(None)),
+                    REQUEST_WINDOW,
+                )
+                .await
+            }
             ApplicationFault::LostResponse(step) => {
                 let output = self.output_topic().await;
                 self.hit_request(lost_response(step, output.as_deref()))

@@ -1,6 +1,7 @@
 //! Each finding has a run that shows it, and a similar one that does not. A record is one letter,
 //! which is also its key.
 
+mod acked;
 mod rules;
 
 use chronik_model::NodeId;
@@ -121,6 +122,8 @@ impl Run {
             acks: -1,
             idempotent: true,
             transactional: false,
+            producer: Some(chronik_supervisor::traffic::ProducerEpoch { id: 1, epoch: 0 }),
+            first_digest: letters.bytes().next().map(u64::from),
             sent: now,
             ended: now,
             result,
@@ -257,7 +260,13 @@ fn the_checker_reports_no_loss_for_a_send_that_failed_just_before_a_producer_kil
 fn the_checker_is_inconclusive_about_a_failed_send_if_the_topic_was_deleted() {
     let deleted = |run: &mut Run| run.topics.logs.clear();
     run().failed("a").with(deleted).finds(&[Undecided]);
-    run().failed("a").acked("a").with(deleted).finds(&[]);
+    run()
+        .failed("a")
+        .acked("a")
+        // The recorder drops the digest when a client deletes the topic.
+        .last(|batch| batch.first_digest = None)
+        .with(deleted)
+        .finds(&[]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `disk`: fills, damages or removes the data directory of a node.
+//! `disk`: fills, slows, damages or removes the data directory of a node.
 
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ Exit codes:
 
 Examples:
   chronik-dev disk fill leader:orders/0 --for 10s
+  chronik-dev disk slow 2 20ms
   chronik-dev kill 2 && chronik-dev disk lose 2 --accept-loss && chronik-dev start 2"
 )]
 pub struct Args {
@@ -36,6 +37,17 @@ enum DiskCommand {
     Fill {
         #[command(flatten)]
         target: NodeArgs,
+        /// Remove the fault after this time
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_duration)]
+        lasting: Option<Duration>,
+    },
+    /// Make each sync of a running node take longer
+    Slow {
+        #[command(flatten)]
+        target: NodeArgs,
+        /// Delay of each sync, such as 20ms
+        #[arg(value_name = "DELAY", value_parser = parse_fault_duration)]
+        delay: Duration,
         /// Remove the fault after this time
         #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_duration)]
         lasting: Option<Duration>,
@@ -73,7 +85,7 @@ struct LossArgs {
     accept_loss: bool,
 }
 
-/// Runs the `disk` command, which simulates a full, lost or damaged disk on the selected nodes. Fails if the cluster is
+/// Runs the `disk` command, which simulates a full, slow, lost or damaged disk on the selected nodes. Fails if the cluster is
 /// not running, or the supervisor cannot inject the fault.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     match &args.what {
@@ -81,6 +93,16 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             &target.cluster.choose(printer)?,
             &target.select,
             DiskFault::Full,
+            *lasting,
+        ),
+        DiskCommand::Slow {
+            target,
+            delay,
+            lasting,
+        } => inject(
+            &target.cluster.choose(printer)?,
+            &target.select,
+            DiskFault::Slow(*delay),
             *lasting,
         ),
         DiskCommand::Lose(loss) => destroy(loss, DiskFault::Loss),

@@ -47,6 +47,7 @@ Faults:
   network-partition   Separate such a leader from the other nodes
   rolling-restart     Stop and start each node in turn
   chaos               A random one of those above, or lost-produce-response
+  late-end-txn        Deliver each EndTxn after its retry (KAFKA-17754)
   long-outage         Kill a majority of the nodes for 35 s
   app-kill            Kill the process group of CMD, and start CMD again
   lost-STEP-response  Execute a request, and reset the connection instead of the response

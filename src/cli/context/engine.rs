@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use chronik_model::Engine;
 use chronik_model::engine::{BUILT_IN, EngineSource, ExternalEngine, HomeLookup, ProgramLookup};
+use chronik_supervisor::{escape, installation};
 use nix::unistd::{AccessFlags, access};
 
+use super::cluster::user_dirs;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
@@ -54,9 +56,9 @@ impl EngineArgs {
     }
 }
 
-#[derive(Debug, Clone, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub struct EnginePaths {
-    /// For kafka: an unpacked release or a folder of jars [default: $KAFKA_HOME]
+    /// For kafka: a release, its archive, or a folder of jars [default: $KAFKA_HOME]
     #[arg(
         long,
         env = "CHRONIK_ENGINE_HOME",
@@ -93,6 +95,7 @@ impl EnginePaths {
             .as_ref()
             .map(|bin| self.program(name, bin))
             .transpose()?;
+        source.version = installation::version(file, source);
         Ok(Engine::External(Arc::new(engine)))
     }
 
@@ -110,8 +113,9 @@ impl EnginePaths {
         let variable = lookup.variable.as_deref();
         let or_variable = variable.map_or_else(String::new, |name| format!(" or {name}"));
         let failure = |message| {
-            missing(message, lookup.hint.as_deref())
-                .hint(format!("name its folder with --engine-home{or_variable}"))
+            missing(message, lookup.hint.as_deref()).hint(format!(
+                "name its folder or archive with --engine-home{or_variable}"
+            ))
         };
         let home = self
             .engine_home
@@ -128,14 +132,21 @@ impl EnginePaths {
         let home = home
             .canonicalize()
             .map_err(|error| wrong().fact(format!("caused by: {error}")))?;
+        let home = installation::unpack(home, &user_dirs()).map_err(|error| {
+            wrong().fact(format!(
+                "cannot unpack it with tar: {}",
+                escape(error.to_string().trim().lines().next().unwrap_or_default())
+            ))
+        })?;
         let patterns = &lookup.contains;
-        if patterns.is_empty() || patterns.iter().any(|pattern| contains(&home, pattern)) {
+        if let Some(home) = installation::find_home(home, patterns) {
             return Ok(home);
         }
         Err(wrong().fact(format!("it has no {}", patterns.join(" and no "))))
     }
 
-    fn program(&self, engine: &str, lookup: &ProgramLookup) -> Result<PathBuf, Failure> {
+    /// Finds the program of an engine. Fails if it is not installed.
+    pub fn program(&self, engine: &str, lookup: &ProgramLookup) -> Result<PathBuf, Failure> {
         let name = self.engine_bin.as_deref().unwrap_or(lookup.name.as_ref());
         let candidates = if name.components().count() > 1 {
             vec![name.to_owned()]
@@ -192,15 +203,4 @@ pub fn read(name: &str) -> Result<ExternalEngine, Failure> {
 fn missing(message: String, hint: Option<&str>) -> Failure {
     let failure = Failure::new(Exit::Precondition, "PRECONDITION", message);
     hint.into_iter().fold(failure, Failure::hint)
-}
-
-/// Whether a file below `home` matches a path whose last part may contain one `*`.
-fn contains(home: &Path, pattern: &str) -> bool {
-    let (folder, name) = pattern.rsplit_once('/').unwrap_or(("", pattern));
-    let Some((start, end)) = name.split_once('*') else {
-        return home.join(pattern).exists();
-    };
-    let entries = home.join(folder).read_dir().into_iter().flatten().flatten();
-    let mut names = entries.flat_map(|entry| entry.file_name().into_string());
-    names.any(|name| name.starts_with(start) && name.ends_with(end))
 }

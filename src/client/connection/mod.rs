@@ -22,10 +22,9 @@ use chronik_model::defaults::MAX_FRAME_BYTES;
 use chronik_model::security::{OWN_MECHANISM, Secret};
 use chronik_protocol::frame;
 use futures::TryFutureExt;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, MetadataRequest, RequestKind, ResponseKind, SaslAuthenticateRequest,
-    SaslHandshakeRequest,
+    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, RequestKind, ResponseKind,
+    SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
@@ -73,6 +72,8 @@ pub struct Connection {
     highest: BTreeMap<i16, i16>,
     /// The API keys in the broker's ApiVersions response.
     offered: BTreeSet<i16>,
+    /// The finalized level of the feature `transaction.version` (KIP-890); 0 if the broker reports none.
+    pub transaction_version: i16,
     observer: Option<Arc<dyn ResponseObserver>>,
     end: CloseReason,
     _task: JoinSet<()>,
@@ -114,7 +115,12 @@ impl Connection {
         let (mut connection, profile) =
             (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));
         connection.highest = profile.max_versions;
-        for offered in connection.offered_versions(timeout).await? {
+        let versions = connection.offered_versions(timeout).await?;
+        let mut features = versions.finalized_features.iter();
+        let transactions = features.find(|feature| &*feature.name == "transaction.version");
+        connection.transaction_version =
+            transactions.map_or(0, |feature| feature.max_version_level);
+        for offered in versions.api_keys {
             let highest = connection
                 .highest
                 .entry(offered.api_key)
@@ -133,18 +139,18 @@ impl Connection {
         Ok(connection)
     }
 
-    async fn offered_versions(&self, timeout: Duration) -> Result<Vec<ApiVersion>, ClientError> {
+    async fn offered_versions(
+        &self,
+        timeout: Duration,
+    ) -> Result<ApiVersionsResponse, ClientError> {
         match self.call(greeting(), timeout).await {
-            Ok(response) if response.error_code == 0 => Ok(response.api_keys),
+            Ok(response) if response.error_code == 0 => Ok(response),
             // An older broker rejects the request with a response in version 0 (KIP-511).
             Ok(_) | Err(ClientError::Malformed { .. }) if self.close_reason().is_none() => {
                 let (version, request) = (0, ApiVersionsRequest::default());
-                Ok(self
-                    .call(InVersion { version, request }, timeout)
-                    .await?
-                    .api_keys)
+                self.call(InVersion { version, request }, timeout).await
             }
-            response => Ok(response?.api_keys),
+            response => response,
         }
     }
 
@@ -160,6 +166,7 @@ impl Connection {
             correlation: AtomicI32::new(0),
             highest: BTreeMap::new(),
             offered: BTreeSet::new(),
+            transaction_version: 0,
             observer: None,
             end,
             _task: task,
@@ -168,6 +175,11 @@ impl Connection {
 
     pub fn addr(&self) -> SocketAddr {
         self.addr
+    }
+
+    /// Whether the broker's ApiVersions response lists the API of `R`.
+    pub fn offers<R: Api>(&self) -> bool {
+        self.offered.contains(&(R::KEY as i16))
     }
 
     /// Why the connection ended; `None` while it is open.
@@ -216,7 +228,7 @@ impl Connection {
 
     fn prepare<R: Api>(&self, request: R) -> Result<(Outgoing, PendingResponse<R>), ClientError> {
         // Commands try such a request anyway. A scenario must not, because real clients do not send it.
-        if self.observer.is_some() && !self.offered.contains(&(R::KEY as i16)) {
+        if self.observer.is_some() && !self.offers::<R>() {
             let why = format!("ApiVersions does not list {:?}", R::KEY);
             return Err(ClientError::malformed(self.addr, why));
         }

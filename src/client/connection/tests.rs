@@ -7,6 +7,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Encodable;
 use tokio::net::TcpListener;
 
+use kafka_protocol::messages::api_versions_response::ApiVersion;
+
 use super::*;
 
 const SOON: Duration = Duration::from_secs(5);

@@ -230,13 +230,11 @@ pub const BROKER: &[ConfigKey] = &[
     .between(1024, INT_MAX)
     .capped_at(defaults::MAX_FRAME_BYTES),
     ConfigKey::new(
-        "storage.sync",
-        (String, AllowedValues::OneOf(&["always", "os"])),
-        Computed(|scope| match scope.settings.sync_mode() {
-            SyncMode::Always => "always".to_owned(),
-            SyncMode::Os => "os".to_owned(),
-        }),
-        "When an append counts as stored: after fdatasync (always) or in the page cache (os).",
+        SyncMode::KEY,
+        (String, AllowedValues::OneOf(&["always", "os", "simulated"])),
+        Computed(|scope| scope.settings.sync_mode().name().to_owned()),
+        "When an append counts as stored: after fdatasync (always), in the page cache (os), or after a sync without the \
+         system call (simulated, the default of temporary clusters).",
     ),
     long(
         "storage.wal.bytes",

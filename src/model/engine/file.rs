@@ -82,6 +82,8 @@ pub struct ProgramLookup {
     pub name: String,
     /// The folder `bin` below this environment variable is searched before `PATH`.
     pub variable: Option<String>,
+    /// The option with which the program prints its version.
+    pub version_option: Option<String>,
     pub hint: Option<String>,
 }
 
@@ -93,6 +95,9 @@ pub struct HomeLookup {
     /// One of these files must exist. A file name may contain one `*`.
     #[serde(default)]
     pub contains: Vec<String>,
+    /// Paths like those of `contains`, in which the `*` stands for the engine's version.
+    #[serde(default)]
+    pub version: Vec<String>,
     pub hint: Option<String>,
 }
 
@@ -146,14 +151,20 @@ pub struct HealthCheck {
 }
 
 /// How the leader of the cluster's metadata is found.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum LeaderSource {
     /// The controller in Metadata responses.
     #[default]
     Metadata,
     /// The node whose Raft port answers DescribeQuorum without an error.
     DescribeQuorum,
+    /// The node on whose page a field of a JSON object is `true`.
+    Http {
+        port: Spanned<Service>,
+        path: String,
+        field: String,
+    },
 }
 
 /// The ports that nodes reach through relays.
@@ -309,7 +320,12 @@ impl EngineFile {
             return Err(LineError::at(text, port.span().start, message));
         }
         let relayed = self.links.iter().flat_map(|links| &links.ports);
+        let leader = match &self.ready.leader {
+            LeaderSource::Http { port, .. } => Some(port),
+            LeaderSource::Metadata | LeaderSource::DescribeQuorum => None,
+        };
         let mut named = relayed
+            .chain(leader)
             .chain(self.ready.http.iter().map(|http| &http.port))
             .chain(&self.open_ports);
         if let Some(port) = named.find(|port| !self.has_port(*port.get_ref())) {

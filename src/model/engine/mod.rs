@@ -47,6 +47,8 @@ pub struct EngineSource {
     pub bin: Option<PathBuf>,
     /// The value of `{home}`, an absolute path.
     pub home: Option<PathBuf>,
+    /// The version of the broker, if its engine file says how to find it.
+    pub version: Option<String>,
 }
 
 impl TryFrom<EngineSource> for ExternalEngine {
@@ -88,6 +90,14 @@ impl Engine {
 
     pub fn name(&self) -> &str {
         self.file().map_or(Self::OWN_NAME, |file| &file.name)
+    }
+
+    /// The version of the broker, if it is known.
+    pub fn version(&self) -> Option<&str> {
+        match self {
+            Self::Own => Some(env!("CARGO_PKG_VERSION")),
+            Self::External(engine) => engine.source.version.as_deref(),
+        }
     }
 
     /// The number of nodes if the user chooses none.

@@ -32,6 +32,7 @@ impl StatusSources {
             uptime_ms: self.started.elapsed().as_millis() as u64,
             ready: readiness == Readiness::Ready,
             not_ready_reason: readiness.reason().map(str::to_owned),
+            sync_delay_us: cluster.storage.sync_delay_us(),
             disk_full: cluster.storage.space_level() != SpaceLevel::Enough,
             leaving: *self.leaving.borrow(),
             metadata: metadata(cluster),

@@ -1,5 +1,6 @@
 //! Starts and stops the storage: its shared components and its threads.
 
+use chronik_model::SyncMode;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -44,7 +45,7 @@ pub fn start(
     options: StorageOptions,
     faults: Faults,
 ) -> io::Result<(Arc<StorageThreads>, Vec<DamagedLog>)> {
-    let disk = prepare(dir, faults)?;
+    let disk = prepare(dir, options.sync, faults)?;
     let file_cache = Arc::new(SegmentFileCache::new(disk.clone()));
     let allocator = WalFileAllocator::new(disk.clone(), options.wal_bytes);
     let mut recovered = recovery::recover(&disk, &file_cache, &allocator, options)?;
@@ -68,14 +69,14 @@ pub fn start(
 }
 
 /// Creates the directories and makes their names durable.
-fn prepare(dir: &Path, faults: Faults) -> io::Result<Arc<Disk>> {
+fn prepare(dir: &Path, sync: SyncMode, faults: Faults) -> io::Result<Arc<Disk>> {
     if !dir.is_dir() {
         fs::create_dir_all(dir)?;
         if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            File::open(parent)?.sync_all()?;
+            sync.perform(|| File::open(parent)?.sync_all())?;
         }
     }
-    let disk = Disk::open(dir, faults)?;
+    let disk = Disk::open(dir, sync, faults)?;
     let new_wal = disk.create_dir(wal::DIRECTORY)?;
     let new_groups = disk.create_dir("groups")?;
     if new_wal || new_groups {

@@ -309,7 +309,14 @@ impl Storage {
     /// Updates how much space is left under the quota that simulates a full disk. Rereads the quota file and, if a
     /// quota is set, measures the stored files. Does blocking I/O. Fails if the quota file is unreadable or invalid.
     pub fn measure_space(&self) -> io::Result<()> {
+        // An idle node has no sync that would notice a slow disk.
+        self.shared().disk.sync_delay.refresh();
         self.shared().disk.capacity.measure()
+    }
+
+    /// What the fault of a slow disk adds to each sync; `None` without one.
+    pub fn sync_delay_us(&self) -> Option<u64> {
+        self.shared().disk.sync_delay.micros()
     }
 
     /// Returns (size of the file system, space that this node can still write), in bytes. May block. Fails if the file

@@ -301,7 +301,12 @@ mod tests {
     #[test]
     fn cleaning_up_a_deleted_log_keeps_the_snapshot_of_a_new_log_with_the_same_id() {
         let root = tempfile::tempdir().unwrap();
-        let disk = Disk::open(root.path(), Faults::of_directory(root.path())).unwrap();
+        let disk = Disk::open(
+            root.path(),
+            chronik_model::SyncMode::Always,
+            Faults::of_directory(root.path()),
+        )
+        .unwrap();
         disk.create_dir("groups").unwrap();
         let file_cache = Arc::new(SegmentFileCache::new(disk.clone()));
         let allocator = WalFileAllocator::new(disk.clone(), 1 << 20);

@@ -185,20 +185,20 @@ impl CurrentWalFile {
         let size = file.len()?;
         let direct = match sync {
             SyncMode::Always => DirectFile::reopen(&file, end)?,
-            SyncMode::Os => None,
+            SyncMode::Os | SyncMode::Simulated => None,
         };
         Ok(Self { file, size, direct })
     }
 
     /// Writes a batch after the previous one, which ends at position `end`. Syncs the batch if
-    /// `sync` is [`SyncMode::Always`].
+    /// `sync` is not [`SyncMode::Os`].
     fn append(&mut self, slices: &mut [IoSlice<'_>], end: u64, sync: SyncMode) -> io::Result<()> {
         if let Some(direct) = &mut self.direct {
             return direct.append(slices);
         }
         self.file.write_all_at(slices, end)?;
         match sync {
-            SyncMode::Always => self.file.sync(),
+            SyncMode::Always | SyncMode::Simulated => self.file.sync(),
             SyncMode::Os => Ok(()),
         }
     }
@@ -273,7 +273,7 @@ impl Wal {
         let started = Instant::now();
         current.append(&mut encoded.slices(), self.end.position, sync)?;
         let mut stats = stats.lock().expect("no thread panics while it counts");
-        if sync == SyncMode::Always {
+        if sync != SyncMode::Os {
             stats.add_sync(started.elapsed());
         }
         stats.batches += 1;

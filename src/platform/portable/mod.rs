@@ -35,6 +35,16 @@ pub fn open_direct(_path: &Path) -> Option<File> {
 /// whole process.
 pub fn lower_priority() {}
 
+/// Always empty: macOS reports these times only through calls that need unsafe code.
+pub fn thread_times(_pid: u32) -> Vec<crate::ThreadTimes> {
+    Vec::new()
+}
+
+/// Always `None`: macOS has no control groups.
+pub fn throttled_time() -> Option<std::time::Duration> {
+    None
+}
+
 /// The process that listens on a loopback port. `None` if there is none, or if it is not visible to this
 /// user.
 pub fn listening_pid(port: u16) -> Option<u32> {

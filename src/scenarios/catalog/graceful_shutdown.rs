@@ -3,15 +3,13 @@
 //! Leadership must move before the process exits. The process must exit in time and without an error,
 //! and the outage must stay within the limit.
 
-use std::time::Duration;
-
 use chronik_model::{NodeId, defaults};
 
 use super::load_orders;
-use crate::error::{ScenarioError, Unmet, unmet};
+use crate::error::{ScenarioError, unmet};
 use crate::history::{
-    FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange, Phase, TopicPartition,
-    millis,
+    Expectation, FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange, Phase,
+    TopicPartition, millis,
 };
 use crate::runner::{Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
@@ -43,21 +41,12 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.await_new_leaders(&orders, &[leader]).await?;
     run.wait_for_acks("load on the others").await?;
     if run.plan.target.is_supervised() {
-        let (code, limit) = (exit_code(run), run.plan.engine.stop_grace().as_secs());
-        let what = format!("the node exits with code {code} within {limit} s");
-        run.expect(&what, ended_well(run, stop, leader));
-        let moved = handed_over(run, stop, (leader, partition));
-        run.expect("leadership moves before the node exits", moved);
+        expect_graceful_exit(run, stop, leader, partition);
     }
 
     run.end_fault(stop).await?;
     run.wait_for_rejoin(leader).await?;
     run.finish().await
-}
-
-fn look<T>(run: &ScenarioRun, look: impl FnOnce(&History) -> Option<T>) -> Result<T, Unmet> {
-    let found = run.context.recorder.with_history(look);
-    found.ok_or_else(|| unmet!("its exit was not observed"))
 }
 
 /// Returns the time of SIGTERM, the time of the exit and the exit status.
@@ -73,47 +62,65 @@ fn end_of(history: &History, stop: FaultNumber, node: NodeId) -> Option<(Micros,
     })
 }
 
-fn exit_code(run: &ScenarioRun) -> i32 {
-    run.plan.engine.file().map_or(0, |file| file.stop.exit_code)
-}
-
-fn ended_well(run: &ScenarioRun, stop: FaultNumber, node: NodeId) -> Result<(), Unmet> {
-    let (signaled, ended, status) = look(run, |history| end_of(history, stop, node))?;
-    let took = ended.since(signaled);
-    let is_clean = format!("{status} ").starts_with(&format!("exit code {} ", exit_code(run)));
-    if is_clean && took <= run.extended_timeout(run.plan.engine.stop_grace(), signaled) {
-        return Ok(());
-    }
-    Err(unmet!("{status} after {:.0} ms", millis(took)))
-}
-
-/// Checks that another node was named as leader, or acked a write, before the old leader exited.
-fn handed_over(
+fn expect_graceful_exit(
     run: &ScenarioRun,
     stop: FaultNumber,
-    (old, partition): (NodeId, TopicPartition),
-) -> Result<(), Unmet> {
-    let (signaled, ended, _) = look(run, |history| end_of(history, stop, old))?;
-    let moved = look(run, |history| {
-        let mut reported = history.metadata_of(partition);
-        let reported = reported.find_map(|(response, seen)| {
-            let moved = seen.leader.is_some_and(|leader| leader != old);
-            (response.at >= signaled && moved).then_some(response.at)
-        });
-        let mut attempts = history.attempts.iter();
-        let served = attempts.find_map(|attempt| {
-            let elsewhere = attempt.partition == partition && attempt.broker != old;
-            (elsewhere && attempt.answered >= signaled && attempt.is_acked())
-                .then_some(attempt.answered)
-        });
-        reported.into_iter().chain(served).min()
-    })?;
-    // On a busy machine the run may notice the new leader late, so allow for the machine's measured
-    // delays.
-    if moved.since(ended) <= run.extended_timeout(Duration::ZERO, signaled) {
-        return Ok(());
+    node: NodeId,
+    partition: TopicPartition,
+) {
+    let code = run.plan.engine.file().map_or(0, |file| file.stop.exit_code);
+    let limit = run.plan.engine.stop_grace();
+    let what = format!(
+        "the node exits with code {code} within {} s",
+        limit.as_secs()
+    );
+    let recorder = &run.context.recorder;
+    let Some((signaled, ended, status)) =
+        recorder.with_history(|history| end_of(history, stop, node))
+    else {
+        return run.expect(&what, Err(unmet!("its exit was not observed")));
+    };
+    if format!("{status} ").starts_with(&format!("exit code {code} ")) {
+        run.expect_within(&what, &(signaled..ended), limit, &status);
+    } else {
+        // At the limit, the supervisor kills the node.
+        let began = (ended.since(signaled) >= limit).then_some(signaled);
+        let why = format!("{status} after {:.0} ms", millis(ended.since(signaled)));
+        run.record(
+            Expectation {
+                began,
+                ..Expectation::broken(ended, &what, why)
+            }
+            .into(),
+        );
     }
-    Err(unmet!(
-        "it exited at {ended}, and another leader was first seen at {moved}"
-    ))
+
+    let what = "leadership moves before the node exits";
+    match recorder.with_history(|history| moved_at(history, partition, node, signaled)) {
+        Some(moved) => run.expect_within(
+            what,
+            &(signaled..moved),
+            ended.since(signaled),
+            "that is when it exited",
+        ),
+        None => run.expect(what, Err(unmet!("no other leader was seen"))),
+    }
+}
+
+/// When another node than `old` was first named as the leader, or acked a write.
+fn moved_at(
+    history: &History,
+    partition: TopicPartition,
+    old: NodeId,
+    since: Micros,
+) -> Option<Micros> {
+    let reported = history.metadata_of(partition).find_map(|(response, seen)| {
+        let moved = seen.leader.is_some_and(|leader| leader != old);
+        (response.at >= since && moved).then_some(response.at)
+    });
+    let served = history.attempts.iter().find_map(|attempt| {
+        let elsewhere = attempt.partition == partition && attempt.broker != old;
+        (elsewhere && attempt.answered >= since && attempt.is_acked()).then_some(attempt.answered)
+    });
+    reported.into_iter().chain(served).min()
 }

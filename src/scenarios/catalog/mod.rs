@@ -6,10 +6,10 @@ pub mod clean_startup;
 pub mod disk_damage;
 pub mod disk_full;
 pub mod disk_loss;
-pub mod lost_responses;
-
 pub mod graceful_shutdown;
+pub mod late_commit;
 pub mod leader_failover;
+pub mod lost_responses;
 pub mod metadata_persistence;
 pub mod network_partition;
 pub mod node_failure_recovery;
@@ -22,6 +22,7 @@ pub mod rolling_restart;
 pub mod search_after_failover;
 pub mod topic_replication;
 pub mod transactions;
+pub mod unclean_election;
 
 use super::error::ScenarioError;
 use super::runner::{Need, Scenario, ScenarioRun};
@@ -42,6 +43,8 @@ pub static ALL: &[Scenario] = &[
     search_after_failover::SCENARIO,
     transactions::SCENARIO,
     lost_responses::SCENARIO,
+    late_commit::SCENARIO,
+    unclean_election::SCENARIO,
     disk_loss::SCENARIO,
     disk_damage::SCENARIO,
     power_loss::SCENARIO,

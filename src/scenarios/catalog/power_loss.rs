@@ -4,8 +4,11 @@
 //! of files may be undone. An acked record was synced on a majority, so every acked record must be
 //! there after the start.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use chronik_model::Capability;
-use chronik_supervisor::ControlError;
+use chronik_supervisor::{ControlError, DiskFault, Fault};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -16,10 +19,15 @@ use crate::runner::{Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
-    faults: &[FaultKind::Stop, FaultKind::Kill, FaultKind::PowerLoss],
+    faults: &[
+        FaultKind::Stop,
+        FaultKind::DiskSlow,
+        FaultKind::Kill,
+        FaultKind::PowerLoss,
+    ],
     needs: &[Need::NewCluster, Need::Engine(Capability::Storage)],
-    // One stop at the beginning, then a kill and a power loss for each cut.
-    evidence: |_, _| MinimumEvidence::with_faults(1 + 2 * CUTS),
+    // One stop at the beginning, then slow disks, a kill and a power loss for each cut.
+    evidence: |_, nodes| MinimumEvidence::with_faults(1 + (nodes as u32 + 2) * CUTS),
     ..Scenario::new(
         "power-loss",
         "kill all and drop unsynced writes; no acked record is lost",
@@ -29,6 +37,8 @@ pub const SCENARIO: Scenario = Scenario {
 
 /// Number of simulated power losses, each at another moment of the load.
 const CUTS: u32 = 3;
+/// The time of a sync in ms. If it took none, a power loss would seldom fall between a write and its sync.
+const SYNC_TAKES: Range<u64> = 5..40;
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let nodes = run.nodes();
@@ -44,8 +54,16 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enter_phase(Phase::During, true);
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     for _ in 0..CUTS {
+        let mut slow_disks = Vec::new();
+        for node in &nodes {
+            let slow = DiskFault::Slow(Duration::from_millis(rng.random_range(SYNC_TAKES)));
+            slow_disks.push(run.nemesis()?.inject(Fault::Disk(*node, slow)).await?);
+        }
         run.step("cutting the power of all nodes");
         let kill = run.nemesis()?.kill(&nodes).await?;
+        for slow in slow_disks {
+            run.end_fault(slow).await?;
+        }
         let cut = run.nemesis()?.cut_power(&nodes, rng.random()).await?;
         run.end_fault(kill).await?;
         run.end_fault(cut).await?;

@@ -37,12 +37,13 @@ pub const SCENARIO: Scenario = Scenario {
 const SIZE: usize = 2048;
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+    let protocols = run.transaction_protocols().await?;
     let orders = run.create_topic("orders", PARTITIONS, &[]).await?;
     let invoices = run.create_topic("invoices", PARTITIONS, &[]).await?;
     run.start_load(&orders, LoadProfile::ReducedIdempotent)
         .await?;
     run.enlarge_records(SIZE);
-    run.start_processors(&orders, &invoices);
+    run.start_processors(&orders, &invoices, protocols);
     run.begin_initial_phase().await?;
 
     run.keep_transaction_open(&orders, &invoices).await?;

@@ -15,14 +15,18 @@ use crate::history::{History, Phase, ProduceOutcome};
 /// them during faults. The returned report marks the loss as expected. `strict_counts` has the record counts from the
 /// first check, which tolerated no loss.
 ///
-/// Returns `None` if the first check stands: the engine allows no loss, no record was lost, or no injected fault is
-/// known to have taken effect.
+/// Returns `None` if the first check stands: the engine allows no loss, no record was lost, a lost record had been
+/// read, or no injected fault is known to have taken effect.
 pub fn check(history: &History, strict_counts: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict_counts
         .lost
         .filter(|lost| *lost > 0 && history.faults.iter().any(|fault| fault.proven.is_some()))?;
     let mut report = check_strictly(&without_lost_acks(history));
+    // A lost record had been read, which no setting allows. So the loss itself is the failure to report.
+    if report.invariant(Invariant::OneOffsetOneValue).result == InvariantResult::Failed {
+        return None;
+    }
     report.counts = Counts {
         reordered: report.counts.reordered,
         ..strict_counts

@@ -1,12 +1,14 @@
 //! The types of the checker's result, which are also serialized as JSON. A [`ViolationLog`]
 //! collects the violations of one invariant and derives the result.
 
+use std::ops::Range;
+
 use serde::{Serialize, Serializer};
 
 use super::facts::HistoryIndex;
 use super::related_events;
 use crate::Invariant;
-use crate::history::{History, Micros, TopicPartition, ValueId};
+use crate::history::{Expectation, History, Micros, ReplicaRead, TopicPartition, ValueId};
 
 /// The overall result of a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
@@ -80,6 +82,12 @@ pub struct Violation {
     pub evidence: Vec<RelatedEvent>,
     /// The command that repeats the scenario.
     pub repeat: String,
+    /// The expectation that was not met, if this is about one.
+    #[serde(skip)]
+    pub expectation: Option<String>,
+    /// Whether it is known to occur without a fault.
+    #[serde(skip)]
+    pub needs_no_fault: bool,
 }
 
 /// An event that helps to explain a violation.
@@ -244,7 +252,60 @@ impl<'a> ViolationLog<'a> {
             value: location.value.map(|value| value.to_string()),
             evidence: related_events::find_related(history, location),
             repeat: history.header.repeat.clone(),
+            expectation: None,
+            needs_no_fault: history.faults.is_empty(),
         });
+    }
+
+    /// Records a state at the end of a wait, which more time might have corrected. It is a violation unless the delays of
+    /// the machine explain it.
+    pub fn record_after_wait(
+        &mut self,
+        wait: &Range<Micros>,
+        location: ViolationLocation,
+        describe: impl FnOnce(&str) -> String,
+    ) {
+        let Some(lost) = self.history.excuse_for_deadline(wait) else {
+            return self.record_violation(location, describe);
+        };
+        let name = location
+            .partition
+            .map(|partition| self.history.name_of(partition));
+        self.record_missing_evidence(|| lost.explain(&describe(&name.unwrap_or_default())));
+    }
+
+    /// Records that a replica was not read to its end. It is a violation if the replica had its time.
+    pub fn record_incomplete_replica(
+        &mut self,
+        read: &ReplicaRead,
+        describe: impl FnOnce(&str) -> String,
+    ) {
+        let history = self.history;
+        if history.has_known_replication_defect() {
+            return self.record_missing_evidence(|| describe(&history.name_of(read.partition)));
+        }
+        self.record_after_wait(
+            &(read.began..read.ended),
+            ViolationLocation::partition(read.partition),
+            describe,
+        );
+    }
+
+    /// Records an expectation that was not met for the reason `why`.
+    pub fn record_broken_expectation(&mut self, expectation: &Expectation, why: &str) {
+        let Expectation {
+            at, began, what, ..
+        } = expectation;
+        let index = self.anomalies.len();
+        self.record_after_wait(
+            &(began.unwrap_or(*at)..*at),
+            ViolationLocation::default(),
+            |_| format!("{what}: {why}"),
+        );
+        if let Some(violation) = self.anomalies.get_mut(index) {
+            violation.expectation = Some(what.clone());
+            violation.needs_no_fault = self.history.is_before_faults(*at);
+        }
     }
 
     /// Records that the history lacks data needed to check this invariant; `describe` says which data. The check's

@@ -29,7 +29,7 @@ pub use findings::{
 };
 
 use super::Invariant;
-use super::history::History;
+use super::history::{EndReason, History};
 
 /// Checks a history against all invariants.
 pub fn check_history(history: &History) -> CheckReport {
@@ -41,10 +41,16 @@ pub fn check_history(history: &History) -> CheckReport {
 fn check_strictly(history: &History) -> CheckReport {
     let facts = HistoryIndex::new(history);
     let invariants = Invariant::ALL.map(|invariant| check(invariant, &facts));
-    let mut reasons = reasons(&invariants, InvariantResult::Failed);
+    let ordered = by_importance(&invariants, history.end.map(|end| end.how));
+    let mut reasons = reasons(&ordered, InvariantResult::Failed);
     let failed = !reasons.is_empty();
     reasons.extend(minimum_evidence::missing_evidence(history));
-    reasons.extend(self::reasons(&invariants, InvariantResult::Unknown));
+    let mut unknown = self::reasons(&ordered, InvariantResult::Unknown);
+    // A run that the machine has stopped lacks evidence, but that is only the consequence.
+    if !failed && history.end.is_some_and(|end| end.how == EndReason::GaveUp) {
+        std::mem::swap(&mut reasons, &mut unknown);
+    }
+    reasons.extend(unknown);
     CheckReport {
         verdict: match (failed, reasons.is_empty()) {
             (true, _) => Verdict::Failed,
@@ -55,6 +61,21 @@ fn check_strictly(history: &History) -> CheckReport {
         counts: counts(&facts, &invariants),
         invariants: invariants.into(),
     }
+}
+
+/// The results in the order in which reasons are given. If a run was given up, its expectations come first: they say
+/// why, and other violations may follow from that. Lost records and torn transactions come before their consequences.
+pub(crate) fn by_importance(
+    invariants: &[InvariantReport],
+    end: Option<EndReason>,
+) -> Vec<&InvariantReport> {
+    let mut ordered: Vec<_> = invariants.iter().collect();
+    ordered.sort_by_key(|report| match report.invariant {
+        Invariant::Expectations if end == Some(EndReason::GaveUp) => 0,
+        Invariant::AckedIsDurable | Invariant::AtomicTransactions | Invariant::ReadCommitted => 1,
+        _ => 2,
+    });
+    ordered
 }
 
 /// Checks one invariant. A violation counts even if the scenario says that the invariant does not
@@ -85,7 +106,7 @@ fn check(invariant: Invariant, facts: &HistoryIndex<'_>) -> InvariantReport {
 
 /// Returns one line for each invariant whose result is `result`: its first violation or, if there
 /// is none, the first remark in its report.
-fn reasons(invariants: &[InvariantReport], result: InvariantResult) -> Vec<String> {
+fn reasons(invariants: &[&InvariantReport], result: InvariantResult) -> Vec<String> {
     let reports = invariants.iter().filter(|report| report.result == result);
     let reasons = reports.map(|report| {
         let violation = report.anomalies.first().map(|violation| &violation.what);

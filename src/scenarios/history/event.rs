@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ClientSpan, Commit, CommittedOffset, FaultBegan, FaultEnded, FaultProven, GapException,
-    MachineDelay, MemberLost, ProduceAttempt, Read, ReplicaRead, SearchRead, StableRead,
-    Transaction,
+    LoadReduction, MachineDelay, MemberLost, ProduceAttempt, Read, ReplicaRead, SearchRead,
+    StableRead, Transaction,
 };
 
 /// One line of a history. Events are in the order of recording.
@@ -53,6 +53,7 @@ pub enum Event {
     GapException(GapException),
     MemberLost(MemberLost),
     MachineDelay(MachineDelay),
+    LoadReduction(LoadReduction),
     Healed(Healed),
     End(ScenarioEnd),
 }
@@ -103,6 +104,11 @@ impl Micros {
     /// The time in milliseconds, with fractions.
     pub fn ms(self) -> f64 {
         self.0 as f64 / 1e3
+    }
+
+    /// The period of this length that ends at this time.
+    pub fn preceding(self, length: Duration) -> std::ops::Range<Self> {
+        Self::of(self.duration().saturating_sub(length))..self
     }
 
     /// The duration from `earlier` to this time. Zero if `earlier` is later.
@@ -220,7 +226,7 @@ pub enum Phase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expectation {
     pub at: Micros,
-    /// When the wait began, if the expectation is a deadline that was missed.
+    /// When the wait began, if the expectation is a deadline that was missed, or an error that has ended the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<Micros>,
     /// The expected fact, for example "no write is acked without a quorum".

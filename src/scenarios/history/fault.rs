@@ -34,6 +34,8 @@ pub enum FaultKind {
     PowerLoss,
     /// Stops the data directory of a running node from growing.
     DiskFull,
+    /// Delays each sync of a node.
+    DiskSlow,
     /// Delays, drops or fails the requests of clients, or their responses.
     Client,
 }
@@ -50,6 +52,7 @@ impl fmt::Display for FaultKind {
             Self::DiskDamage => "disk-damage",
             Self::PowerLoss => "power-loss",
             Self::DiskFull => "disk-full",
+            Self::DiskSlow => "disk-slow",
             Self::Client => "client",
         })
     }

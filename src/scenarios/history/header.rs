@@ -28,6 +28,9 @@ pub struct Header {
     /// Options and cluster settings as name and value, for example messages and size. Also the load
     /// average of the machine and the time of a synced write, if known.
     pub settings: Vec<(String, String)>,
+    /// The user's settings whose effect this scenario does not test.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untested: Vec<UntestedSetting>,
     /// Checks that do not apply to this scenario or cluster.
     #[serde(rename = "without")]
     pub skipped: Vec<InapplicableInvariant>,
@@ -54,6 +57,13 @@ impl Header {
 pub struct InapplicableInvariant {
     pub invariant: Invariant,
     /// Why the invariant does not apply, for example "this scenario has no consumer group".
+    pub why: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UntestedSetting {
+    /// `KEY=VALUE`.
+    pub setting: String,
     pub why: String,
 }
 

@@ -15,6 +15,7 @@
 //! file can still be read, but the verdict on its history is never "passed".
 
 mod check;
+mod delays;
 mod event;
 mod fault;
 mod file;
@@ -31,6 +32,9 @@ use std::ops::Range;
 
 pub use check::EventError;
 use chronik_model::NodeId;
+pub use delays::{
+    DelaySource, LoadReduction, LostTime, MachineDelay, Timeliness, time_limit_extension,
+};
 pub use event::{
     ClientId, EndReason, Event, Expectation, ExpectationResult, Healed, LogEnd, MetadataSeen,
     Micros, Milestone, NO_EPOCH, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark,
@@ -39,12 +43,10 @@ pub use event::{
 pub use fault::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, RecordedFault};
 pub use file::{HistoryError, Recording, RecordingError, read_history};
 pub use header::{
-    EnginePromises, Header, InapplicableInvariant, LEAST_ACKS, MinimumEvidence, VERSION,
+    EnginePromises, Header, InapplicableInvariant, LEAST_ACKS, MinimumEvidence, UntestedSetting,
+    VERSION,
 };
-pub use progress::{
-    ClientKind, ClientSpan, DelaySource, GapException, GapLimits, LoadClient, MachineDelay,
-    MemberLost, time_limit_extension,
-};
+pub use progress::{ClientKind, ClientSpan, GapException, GapLimits, LoadClient, MemberLost};
 pub use requests::{
     AssignmentId, BatchIdentity, Commit, CommitOutcome, CommittedOffset, LeaderEpochStart,
     ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead, SearchRead,
@@ -53,6 +55,9 @@ pub use requests::{
 pub use transaction::{StableRead, Transaction, TransactionOutcome};
 pub use value::{MIN_VALUE_LEN, ParsedValue, ValueHeader, encode_value, parse_value, topic_hash};
 pub use value_id::{ValueId, ValueRange, ValueSet};
+
+/// An expectation that is recorded only if it failed in an earlier run, and was not met at once in this one.
+pub const REPLICATES: &str = "a new cluster replicates a record";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
@@ -91,6 +96,7 @@ pub struct History {
     pub exceptions: Vec<GapException>,
     pub lost_members: Vec<MemberLost>,
     pub delays: Vec<MachineDelay>,
+    pub reductions: Vec<LoadReduction>,
     /// The time of the last [`Healed`] event. `None` if the faults were never healed.
     pub healed: Option<Micros>,
     /// `None` in an incomplete history.
@@ -150,6 +156,7 @@ impl History {
             Event::GapException(exception) => self.exceptions.push(exception),
             Event::MemberLost(lost) => self.lost_members.push(lost),
             Event::MachineDelay(delay) => self.delays.push(delay),
+            Event::LoadReduction(reduction) => self.reductions.push(reduction),
             Event::Healed(healed) => self.healed = Some(healed.at),
             Event::End(end) => self.end = Some(end),
         }
@@ -227,6 +234,18 @@ impl History {
     /// Whether `time` is at or after the time when all faults were healed. False if they never were.
     pub fn is_after_healing(&self, time: Micros) -> bool {
         self.healed.is_some_and(|healed| time >= healed)
+    }
+
+    /// If true, the run has waited only briefly for each replica. See [`REPLICATES`].
+    pub fn has_known_replication_defect(&self) -> bool {
+        self.expectations.iter().any(|one| one.what == REPLICATES)
+    }
+
+    /// Whether no fault had begun at `time`.
+    pub fn is_before_faults(&self, time: Micros) -> bool {
+        self.faults
+            .first()
+            .is_none_or(|fault| time < fault.began.at)
     }
 
     fn fault_mut(&mut self, fault: FaultNumber) -> &mut RecordedFault {

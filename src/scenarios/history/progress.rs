@@ -1,12 +1,9 @@
 //! What the check of progress needs: the clients that ran, their time limits, and the events that
-//! suspend or extend these limits.
+//! suspend these limits.
 
 use std::fmt;
-use std::ops::Range;
-use std::time::Duration;
 
 use chronik_model::NodeId;
-use chronik_model::defaults::{DELAY_COUNTS_FOR, DELAYED_PROCESSES, DELAYED_SYNCS};
 use serde::{Deserialize, Serialize};
 
 use super::{ClientId, Micros, TopicPartition};
@@ -128,38 +125,4 @@ pub struct MemberLost {
     /// The topic's number.
     pub topic: u32,
     pub session_timeout: Micros,
-}
-
-/// A delay of the machine that runs the scenario.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MachineDelay {
-    /// When the delay ended.
-    pub at: Micros,
-    pub of: DelaySource,
-    pub length: Micros,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DelaySource {
-    /// A timer fired late.
-    Timer,
-    /// A synced write to the nodes' disk.
-    Sync,
-}
-
-/// Returns how much to extend the time limit of a waiting client, so that a slow test machine does not fail the
-/// scenario. `delays` lists the machine's late timers and slow disk syncs; only those during `wait_period` or at most
-/// `DELAY_COUNTS_FOR` before it count.
-pub fn time_limit_extension(delays: &[MachineDelay], wait_period: &Range<Micros>) -> Duration {
-    let longest = |source| {
-        let overlapping = delays.iter().filter(|delay| {
-            delay.of == source
-                && wait_period.start.since(delay.at) <= DELAY_COUNTS_FOR
-                && delay.at.since(wait_period.end) <= delay.length.duration()
-        });
-        let lengths = overlapping.map(|delay| delay.length.duration());
-        lengths.max().unwrap_or_default()
-    };
-    longest(DelaySource::Timer) * DELAYED_PROCESSES + longest(DelaySource::Sync) * DELAYED_SYNCS
 }

@@ -12,6 +12,7 @@ const PLACE: TopicPartition = TopicPartition(0, 0);
 fn header() -> Header {
     Header {
         engine: None,
+        untested: Vec::new(),
         limits: crate::history::GapLimits::default(),
         version: VERSION,
         scenario: String::from("leader-failover"),

@@ -89,6 +89,16 @@ impl LeaderLoss<'_> {
         Some(self.measured(history, old.unwrap_or(self.began()), after[first].at))
     }
 
+    /// Whether Metadata names another leader after the fault, or the old one in a later epoch.
+    pub fn has_new_leader(&self, history: &History) -> bool {
+        history.metadata_of(self.partition).any(|(response, seen)| {
+            response.at > self.began()
+                && seen.leader.is_some_and(|leader| {
+                    leader != self.old.node || Some(seen.epoch) > self.old.epoch
+                })
+        })
+    }
+
     fn began(&self) -> Micros {
         self.fault.began.at
     }

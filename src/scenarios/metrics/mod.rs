@@ -76,7 +76,11 @@ pub fn measure(history: &History) -> Metrics {
     let losses = leader_losses(history, &acks);
     let (handed_over, failed): (Vec<_>, Vec<_>) =
         losses.iter().partition(|loss| loss.is_handover());
-    let outage = |loss: &&LeaderLoss<'_>| loss.outage(history, &acks);
+    let outage = |loss: &&LeaderLoss<'_>| {
+        // A broker that forwards requests acks at another node without any failover.
+        loss.outage(history, &acks)
+            .filter(|_| loss.has_new_leader(history))
+    };
     let times = [
         (Metric::Formation, node_times::startup_interval(history)),
         (

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_model::NodeId;
+use chronik_model::defaults::PROGRESS_TIMEOUT;
 use chronik_supervisor::{
     ActiveFault, ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId,
     HealScope, LinkFault, NodeAction, ProcessFault, Selector,
@@ -313,7 +314,11 @@ impl Nemesis {
             FaultKind::Pause => {
                 handle.apply_action(NodeAction::Resume, nodes, None).await?;
             }
-            FaultKind::Cut | FaultKind::Slow | FaultKind::Client | FaultKind::DiskFull => {
+            FaultKind::Cut
+            | FaultKind::Slow
+            | FaultKind::Client
+            | FaultKind::DiskFull
+            | FaultKind::DiskSlow => {
                 // The fault may have expired or never begun. After an interrupted injection its id is unknown.
                 let is_own = |active: &&ActiveFault| {
                     Some(&active.fault) == fault.as_ref() && id.is_none_or(|id| id == active.id)
@@ -403,8 +408,9 @@ impl Nemesis {
     ) -> Result<(), ScenarioError> {
         for (from, to) in edges {
             let handle = self.handle()?;
-            poll_until(what, ANSWER_TIMEOUT, async || {
-                let answered = handle.probe_link(*from, *to, ANSWER_TIMEOUT).await;
+            let timeout = self.context.recorder.extend_timeout(ANSWER_TIMEOUT);
+            poll_until(what, PROGRESS_TIMEOUT, async || {
+                let answered = handle.probe_link(*from, *to, timeout).await;
                 answered.map_err(|why| unmet!("{from} to {to}: {why}"))
             })
             .await?;
@@ -427,6 +433,7 @@ impl From<DiskFault> for FaultKind {
     fn from(fault: DiskFault) -> Self {
         match fault {
             DiskFault::Full => Self::DiskFull,
+            DiskFault::Slow(_) => Self::DiskSlow,
             DiskFault::Loss => Self::DiskLoss,
             DiskFault::Damage { .. } => Self::DiskDamage,
             DiskFault::PowerLoss { .. } => Self::PowerLoss,

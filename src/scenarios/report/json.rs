@@ -36,6 +36,7 @@ fn with_scenarios(report: &Report, show: impl Fn(&ScenarioReport) -> Value) -> V
         "passed": report.number_of(Conclusion::Pass),
         "failed": report.number_of(Conclusion::Fail) + report.number_of(Conclusion::ExpectedLoss),
         "skipped": report.skipped.iter().map(skipped).collect::<Value>(),
+        "untested_settings": report.untested(),
         "unknown": report.number_of(Conclusion::Unknown)
             + report.number_of(Conclusion::Interrupted),
     })
@@ -59,6 +60,7 @@ fn scenario(scenario: &ScenarioReport) -> Value {
             "reordered": scenario.sum_counter(|counts| counts.reordered),
             "unknown": scenario.sum_counter(|counts| counts.unknown),
         },
+        "reasons": scenario.reported_run().check.reasons,
         "anomalies": scenario.violations().collect::<Vec<_>>(),
         "faults": scenario.runs.iter().flat_map(|run| &run.faults).map(fault).collect::<Value>(),
         "exceptions": scenario.runs.iter().flat_map(|run| &run.exceptions).map(exception).collect::<Value>(),

@@ -7,6 +7,7 @@
 //! [`save_node_files`]). This module checks nothing and prints nothing.
 
 mod directory;
+mod failures;
 mod html;
 mod json;
 mod junit;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::timeline_data::TimelineData;
 use crate::checker::{CheckReport, Conclusion, Counts, Violation};
-use crate::history::{Header, History, RecordedFault};
+use crate::history::{EndReason, Header, History, LoadReduction, RecordedFault, UntestedSetting};
 use crate::metrics::{Distribution, ExceptedTime, Metric, Metrics, allowed_stall_times};
 
 #[derive(Debug, Clone)]
@@ -16,6 +16,9 @@ pub struct RunReport {
     /// Time from the start of the run to the verdict.
     pub took: Duration,
     pub conclusion: Conclusion,
+    pub end: Option<EndReason>,
+    /// The load at the end, if it had to be reduced.
+    pub reduction: Option<LoadReduction>,
     pub faults: Vec<RecordedFault>,
     /// Number of nodes that listed all brokers in their last metadata response.
     pub healthy: usize,
@@ -42,12 +45,21 @@ impl RunReport {
             timeline: TimelineData::from_history(history, &metrics),
             metrics,
             took: duration,
+            end: history.end.map(|end| end.how),
+            reduction: history.reductions.last().copied(),
             faults: history.faults.clone(),
             healthy: healthy(history),
             remaining: remaining(history),
             exceptions: allowed_stall_times(history),
             kept: None,
         }
+    }
+
+    /// The value of one of [`Self::settings`].
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.settings()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| &**value)
     }
 
     /// Returns the scenario run's settings as `(name, value)` pairs. Omits the random seed, because reports show it
@@ -183,6 +195,19 @@ impl Report {
             return Conclusion::Interrupted;
         }
         all().max().unwrap_or(Conclusion::Unknown)
+    }
+
+    /// The user's settings that no scenario has tested.
+    pub fn untested(&self) -> Vec<&UntestedSetting> {
+        let lists = || {
+            self.scenarios
+                .iter()
+                .map(|scenario| &scenario.reported_run().header.untested)
+        };
+        let first = lists().take(1).flatten();
+        first
+            .filter(|setting| lists().all(|list| list.contains(setting)))
+            .collect()
     }
 
     /// The number of scenarios with this conclusion.

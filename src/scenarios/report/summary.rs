@@ -3,11 +3,14 @@
 //!
 //! Every result is shown as a word and a symbol, so that it can be read without colors.
 
-use chronik_model::Invariant;
+use chronik_model::SyncMode;
+use chronik_model::engine::Engine;
 
+use super::failures::{Failures, ShownDefects};
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{count_with_noun, distribution, format_value, one_line, seconds, title};
 use crate::checker::Conclusion;
+use crate::history::LoadReduction;
 use crate::metrics::{Metric, Unit};
 
 /// The meaning of a span, from which `cli` chooses a color.
@@ -75,7 +78,10 @@ pub fn summary(report: &Report) -> Vec<Line> {
         Line::default(),
         heading("Scenario Results:"),
     ];
-    lines.extend(report.scenarios.iter().flat_map(scenario));
+    let mut shown = ShownDefects::default();
+    for one in &report.scenarios {
+        lines.extend(scenario(one, &shown.list(one.reported_run())));
+    }
     lines.extend(report.skipped.iter().map(skipped));
     let sections = [
         ("Performance Metrics:", metrics(report, Unit::Millis)),
@@ -86,6 +92,7 @@ pub fn summary(report: &Report) -> Vec<Line> {
         lines.extend(metrics);
     }
     lines.push(Line::default());
+    lines.extend(cluster(report));
     lines.extend(overall(report));
     lines
 }
@@ -125,6 +132,11 @@ fn closing(report: &Report, conclusion: Conclusion) -> String {
         )
     };
     match conclusion {
+        Conclusion::Pass if !report.untested().is_empty() => format!(
+            "{} PASSED, {} NOT TESTED",
+            count_with_noun(all, "SCENARIO"),
+            count_with_noun(report.untested().len(), "SETTING")
+        ),
         Conclusion::Pass if report.skipped.is_empty() => String::from("ALL TESTS PASSED!"),
         Conclusion::Pass => {
             let skipped = report.skipped.len();
@@ -140,7 +152,7 @@ fn closing(report: &Report, conclusion: Conclusion) -> String {
         Conclusion::Unknown if all == 0 => String::from("INCONCLUSIVE: nothing ran"),
         Conclusion::Unknown => {
             let unknown = some(Conclusion::Unknown);
-            format!("INCONCLUSIVE: {unknown} HAD TOO LITTLE DATA")
+            format!("INCONCLUSIVE: {unknown} COULD NOT BE JUDGED")
         }
         Conclusion::Interrupted => String::from("INTERRUPTED: results so far are above"),
     }
@@ -148,15 +160,17 @@ fn closing(report: &Report, conclusion: Conclusion) -> String {
 
 /// Longer reasons are cut off after this number of characters.
 const REASON: usize = 160;
+/// The first reason has room for a broker's exception.
+const FIRST_REASON: usize = 800;
 /// Number of failures that are listed below the first one.
 const MORE_FAILURES: usize = 6;
 
-fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
+fn scenario(scenario: &ScenarioReport, failures: &Failures) -> Vec<Line> {
     let conclusion = scenario.conclusion();
     let verdict = format!("  {} {}", conclusion.emoji(), conclusion.uppercase_name());
     let says = match conclusion {
         Conclusion::Pass => passed(scenario),
-        _ => why(scenario),
+        _ => why(scenario, failures),
     };
     let first = Line::styled(conclusion.style(), verdict)
         .and(SpanStyle::Plain, " - ")
@@ -167,12 +181,14 @@ fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
     if conclusion != Conclusion::Pass && run.header.minimum.faults > 0 && run.faults.is_empty() {
         lines.push(aside("no fault was injected: the run ended before it"));
     }
-    lines.extend(other_failures(run).iter().map(|line| aside(line)));
+    lines.extend(other_failures(failures).iter().map(|line| aside(line)));
+    lines.extend(run.reduction.map(|load| aside(&reduced_load(load))));
     let exceptions = run.exceptions.iter();
     lines.extend(exceptions.map(|exception| aside(&exception.to_string())));
     if conclusion == Conclusion::Pass {
         return lines;
     }
+    lines.extend(record_counts(run).as_deref().map(aside));
     if let Some(kept) = scenario.output_dir() {
         lines.push(aside(&format!("report: {}", kept.display())));
     }
@@ -184,32 +200,66 @@ fn scenario(scenario: &ScenarioReport) -> Vec<Line> {
 }
 
 /// One line for each failure besides the first one.
-fn other_failures(run: &RunReport) -> Vec<String> {
-    let violations = run.check.invariants.iter().flat_map(|report| {
-        // Each expectation is about something else. The violations of an invariant are alike.
-        let is_each_shown = report.invariant == Invariant::Expectations;
-        report
-            .anomalies
-            .iter()
-            .take(if is_each_shown { usize::MAX } else { 1 })
-    });
-    let others = violations
-        .skip(1)
-        .filter(|_| run.conclusion == Conclusion::Fail);
+fn other_failures(failures: &Failures) -> Vec<String> {
+    let others = failures.described.iter().skip(1);
     let mut lines: Vec<String> = others
-        .map(|one| {
-            format!(
-                "also: {}",
-                shortened(&format!("{}: {}", one.invariant, one.what))
-            )
-        })
+        .map(|text| format!("also: {}", shortened(text, REASON)))
         .collect();
-    lines.dedup();
     if lines.len() > MORE_FAILURES {
         let more = lines.split_off(MORE_FAILURES).len();
         lines.push(format!("and {more} more"));
     }
+    if !failures.shown_earlier.is_empty() {
+        lines.push(format!(
+            "also violated, as above without a fault: {}",
+            failures.shown_earlier.join("; ")
+        ));
+    }
     lines
+}
+
+/// What is left of the acked records of a run that did not pass.
+fn record_counts(run: &RunReport) -> Option<String> {
+    let acked = run.check.counts.acked.filter(|acked| *acked > 0)?;
+    Some(
+        match [Metric::Recovered, Metric::Replicated].map(|metric| run.metrics.value(metric)) {
+            [Some(anywhere), Some(everywhere)] => format!(
+                "records: {acked} acked, {anywhere} read back, {everywhere} of them from every replica"
+            ),
+            _ => format!("records: {acked} acked; their loss was not measured"),
+        },
+    )
+}
+
+fn reduced_load(load: LoadReduction) -> String {
+    let records = (load.divisor > 1).then(|| format!(", 1/{} of the records", load.divisor));
+    format!(
+        "the load was reduced to what the cluster carried: {} ms more between requests{}",
+        load.pause.ms(),
+        records.unwrap_or_default()
+    )
+}
+
+/// The engine with its version and its syncs, and the settings that were not tested.
+fn cluster(report: &Report) -> Vec<Line> {
+    let run = report.scenarios.first().map(ScenarioReport::reported_run);
+    let broker = run.and_then(|run| {
+        let engine = run.setting("engine").unwrap_or(Engine::OWN_NAME);
+        let sync = run
+            .setting(SyncMode::KEY)
+            .map(|mode| format!(", {}={mode}", SyncMode::KEY));
+        let text = format!(
+            "Broker: {engine} {}{}",
+            run.setting("engine_version")?,
+            sync.unwrap_or_default()
+        );
+        Some(Line::styled(SpanStyle::Aside, one_line(&text)))
+    });
+    let untested = report.untested().into_iter().map(|untested| {
+        let text = format!("Not tested: {} ({})", untested.setting, untested.why);
+        Line::styled(SpanStyle::Doubt, one_line(&text))
+    });
+    broker.into_iter().chain(untested).collect()
 }
 
 fn skipped(skipped: &SkippedScenario) -> Line {
@@ -224,7 +274,7 @@ fn aside(text: &str) -> Line {
 }
 
 /// The first reason for the scenario's conclusion, and the number of other reasons.
-fn why(scenario: &ScenarioReport) -> String {
+fn why(scenario: &ScenarioReport, failures: &Failures) -> String {
     let run = scenario.reported_run();
     let runs = match scenario.runs.len() {
         1 => String::new(),
@@ -236,7 +286,12 @@ fn why(scenario: &ScenarioReport) -> String {
     };
     let reasons = &run.check.reasons;
     let stopped = run.conclusion == Conclusion::Interrupted;
-    let Some(first) = reasons.first().filter(|_| !stopped) else {
+    let Some(first) = failures
+        .described
+        .first()
+        .or(reasons.first())
+        .filter(|_| !stopped)
+    else {
         return format!("{runs}stopped after {}", seconds(run.took));
     };
     let more = match reasons.len() - 1 {
@@ -245,11 +300,11 @@ fn why(scenario: &ScenarioReport) -> String {
         0 => String::new(),
         more => format!("; and {more} more"),
     };
-    format!("{runs}{}{more}", shortened(&one_line(first)))
+    format!("{runs}{}{more}", shortened(&one_line(first), FIRST_REASON))
 }
 
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(REASON) {
+fn shortened(text: &str, characters: usize) -> String {
+    match text.char_indices().nth(characters) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

@@ -300,6 +300,7 @@ fn hits(fault: &RecordedFault, node: NodeId) -> bool {
         | FaultKind::Cut
         | FaultKind::Slow
         | FaultKind::DiskFull
+        | FaultKind::DiskSlow
         | FaultKind::Client => began.nodes.contains(&node),
     }
 }

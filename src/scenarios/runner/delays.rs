@@ -1,5 +1,5 @@
-//! Records the delays of this machine's timers and disk. They extend time limits and the timeouts of
-//! clients, so that a busy machine does not make a scenario fail.
+//! Records the delays of this machine. They extend the timeouts of clients, and the checker finds out whether they
+//! explain a missed time limit.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use chronik_platform::sync_time;
 use tokio::task::JoinSet;
 
+use super::thread_waits::WaitCounters;
 use crate::history::{DelaySource, Event, MachineDelay, Micros, time_limit_extension};
 use crate::workload::Recorder;
 
@@ -15,6 +16,8 @@ use crate::workload::Recorder;
 const TIMER: Duration = Duration::from_millis(2);
 /// Pause between two synced writes that are measured.
 const SYNC_PAUSE: Duration = Duration::from_millis(50);
+/// Interval at which the waits of all threads are read. A JVM has about a hundred threads.
+const SAMPLE_EVERY: Duration = Duration::from_millis(200);
 /// Shorter delays are not recorded. Timers have a resolution of 1 ms, so most are that late.
 const SHORTEST: Duration = Duration::from_millis(2);
 
@@ -23,11 +26,12 @@ const ADJUST_EVERY: Duration = Duration::from_millis(50);
 /// The most that is added to a timeout. A client must still notice a paused broker within its limit.
 const LARGEST_SLOWDOWN: Duration = Duration::from_millis(700);
 
-/// Starts tasks that record this machine's timer and disk sync delays until they are aborted. `directory` must be on
-/// the disk that the nodes write to; with `None`, only timers are measured.
+/// Starts tasks that record this machine's delays until they are aborted. `directory` must be on
+/// the disk that the nodes sync to; with `None`, no sync is measured.
 pub fn start_recording(recorder: &Recorder, directory: Option<PathBuf>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(watch_timers(recorder.clone()));
+    tasks.spawn(watch_threads(recorder.clone()));
     tasks.spawn(adjust_timeouts(recorder.clone()));
     if let Some(directory) = directory {
         tasks.spawn(watch_syncs(recorder.clone(), directory));
@@ -56,6 +60,25 @@ async fn watch_timers(recorder: Recorder) {
             DelaySource::Timer,
             (set - before).saturating_sub(TIMER),
         );
+    }
+}
+
+async fn watch_threads(recorder: Recorder) {
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+    let mut before = None;
+    loop {
+        let processes = recorder.processes();
+        let Ok(now) = tokio::task::spawn_blocking(|| WaitCounters::read(processes)).await else {
+            return;
+        };
+        for (source, length) in before
+            .iter()
+            .flat_map(|before| now.waits_since(before, cores))
+        {
+            record(&recorder, source, length);
+        }
+        before = Some(now);
+        tokio::time::sleep(SAMPLE_EVERY).await;
     }
 }
 

@@ -2,17 +2,17 @@
 //! check of progress.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::time::Duration;
 
 use chronik_model::Capability;
-use chronik_model::defaults::LONGEST_EXTENDED_LIMIT;
 use futures::future::{try_join, try_join_all};
 
 use super::scenario_run::ScenarioRun;
 use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
 use crate::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
-    ProduceAttempt, TopicPartition, millis, time_limit_extension,
+    ProduceAttempt, Timeliness, TopicPartition, millis,
 };
 use crate::workload::{NewGroup, Recorder, Workload, request_producer_id};
 
@@ -123,22 +123,13 @@ impl ScenarioRun {
             Err(late) => return self.expect_in_time(Err(late)),
         };
         let limits = recorder.with_history(|history| history.header.limits);
-        let limit = limits.consumers.duration();
-        let (took, extended) = (started.since(since), self.extended_timeout(limit, since));
-        let why = format!(
-            "it took {:.0} ms, and the limit is {:.0} ms; last status: {}",
-            millis(took),
-            millis(extended),
-            last.borrow()
+        let status = format!("last status: {}", last.borrow());
+        self.expect_within(
+            what,
+            &(since..started),
+            limits.consumers.duration() + recorder.load_pause(),
+            &status,
         );
-        if took > limit && (limit..extended).contains(&LONGEST_EXTENDED_LIMIT) {
-            self.record_unchecked(what, format!("the machine was too slow to judge: {why}"));
-        } else {
-            self.expect(
-                what,
-                (took <= extended).then_some(()).ok_or(Unmet::Observed(why)),
-            );
-        }
         Ok(())
     }
 
@@ -157,11 +148,32 @@ impl ScenarioRun {
         .await
     }
 
-    /// Returns `timeout` plus extra time, so that a slow machine does not fail the scenario. The extra time depends on
-    /// the timer and disk delays measured since `started_at`.
-    pub fn extended_timeout(&self, timeout: Duration, started_at: Micros) -> Duration {
-        let (recorder, wait) = (&self.context.recorder, started_at..self.now());
-        timeout + recorder.with_history(|history| time_limit_extension(&history.delays, &wait))
+    /// Records whether a wait for `condition` has kept its limit. If the delays of the machine explain why it has not, the
+    /// condition counts as unchecked.
+    pub fn expect_within(
+        &self,
+        condition: &str,
+        wait: &Range<Micros>,
+        limit: Duration,
+        detail: &str,
+    ) {
+        let took = wait.end.since(wait.start);
+        let why = format!(
+            "it took {:.0} ms, and the limit is {:.0} ms; {detail}",
+            millis(took),
+            millis(limit)
+        );
+        match self
+            .context
+            .recorder
+            .with_history(|history| Some(history.timeliness(wait, limit)))
+        {
+            Some(Timeliness::InTime) => self.expect(condition, Ok(())),
+            Some(Timeliness::Explained(lost)) => {
+                self.record_unchecked(condition, lost.explain(&why));
+            }
+            Some(Timeliness::Late(_)) | None => self.expect(condition, Err(Unmet::Observed(why))),
+        }
     }
 
     /// Exempts all clients from the check for stalled progress until the returned guard is dropped. `reason` appears in

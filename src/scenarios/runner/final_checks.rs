@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use chronik_client::admin::ClusterView;
 use chronik_model::NodeId;
+use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::agreement::{addresses_to_probe, check_same_topic};
+use super::moves::Placement;
 use super::scenario_run::ScenarioRun;
 use crate::error::{ScenarioError, poll_until, unmet};
-use crate::history::{Event, History, TopicPartition};
+use crate::history::{Event, History, ReadAnswer, TopicPartition};
 use crate::workload::{
-    LoadTopic, Replica, Searcher, abort, committed_offsets, group_of, metadata_event,
+    LoadTopic, Replica, Searcher, Workload, abort, committed_offsets, group_of, metadata_event,
 };
 
 /// How long a log end has to stay the same before replicas are compared.
@@ -34,22 +36,77 @@ impl ScenarioRun {
         self.read_committed().await
     }
 
-    /// Ends all injected faults, then adds each node's metadata to the history, to help diagnose an aborted scenario.
-    /// Errors are ignored: metadata may be missing if a fault cannot be ended or a node is unreachable.
-    pub async fn heal_and_record_metadata(&mut self) {
-        self.step("reading the metadata of all nodes");
-        let failures = match &mut self.nemesis {
-            Some(nemesis) => nemesis.heal_all().await,
-            None => Vec::new(),
+    /// Ends the faults and the load of a scenario that cannot go on, and records the replicas and the metadata that can
+    /// be read. Errors are ignored, because the checker notices what is missing.
+    pub async fn heal_and_read_cluster(&mut self) {
+        self.step("reading what is left");
+        let have_faults_ended = match &mut self.nemesis {
+            Some(nemesis) => nemesis.heal_all().await.is_empty(),
+            None => true,
         };
-        if failures.is_empty() {
-            // Another such event would devalue the replicas that were read already.
-            if !self.context.recorder.with_history(is_healed) {
-                self.record_all_healed();
-            }
-            // If a node does not answer, the checker notices the missing metadata.
+        // Another such event would devalue the replicas that were read already.
+        if have_faults_ended && !self.context.recorder.with_history(is_healed) {
+            self.record_all_healed();
+        }
+        join_all(self.workloads.drain(..).map(Workload::end)).await;
+        let topics = self.remaining_topics();
+        let reads = topics.iter().flat_map(|topic| {
+            topic
+                .all_partitions()
+                .map(|partition| self.read_without_leader(topic, partition))
+        });
+        join_all(reads).await;
+        if have_faults_ended {
             drop(self.record_final_metadata().await);
         }
+    }
+
+    /// Reads the replicas of a partition that may have no leader, up to the highest offset that a client was given.
+    async fn read_without_leader(&self, topic: &LoadTopic, partition: TopicPartition) {
+        let recorder = &self.context.recorder;
+        let is_final = |history: &History| {
+            history
+                .replicas
+                .iter()
+                .any(|read| read.partition == partition && history.is_after_healing(read.began))
+        };
+        let original = Placement {
+            topic: topic.name.to_string(),
+            partition: partition.1,
+            replicas: recorder.with_history(|history| history.replicas_of(partition).to_vec()),
+        };
+        let moves = recorder.with_history(|history| history.topics[topic.number as usize].moves);
+        if recorder.with_history(is_final)
+            || (moves
+                && self
+                    .move_replicas(self.nodes()[0], std::slice::from_ref(&original))
+                    .await
+                    .is_err())
+        {
+            return;
+        }
+        let ends = original
+            .replicas
+            .iter()
+            .map(|node| self.high_watermark(*node, &topic.name, partition));
+        let served = join_all(ends)
+            .await
+            .into_iter()
+            .flatten()
+            .map(|end| end.end)
+            .max();
+        let seen = recorder.with_history(|history| highest_watermark(history, partition));
+        let goal = served
+            .max(seen)
+            .unwrap_or(0)
+            .max(self.required_end_offset(partition));
+        join_all(
+            original
+                .replicas
+                .iter()
+                .map(|node| self.read_replica(topic, (partition, *node, goal))),
+        )
+        .await;
     }
 
     /// Waits until each node's Metadata for this topic matches its Metadata for all topics. The clients of
@@ -100,7 +157,7 @@ impl ScenarioRun {
         }
         let reads = wanted.into_iter();
         let reads = reads.map(|wanted| self.read_replica(topic, wanted));
-        futures::future::join_all(reads).await;
+        join_all(reads).await;
         Ok(())
     }
 
@@ -123,7 +180,7 @@ impl ScenarioRun {
             // If the node does not report its log start, read from offset 0.
             let start = self.log_start(node, &topic.name, partition.1).await;
             let start = start.unwrap_or(0);
-            let read = replica.read(start..goal, self.progress_timeout()).await;
+            let read = replica.read(start..goal, self.replica_timeout()).await;
             // Retention excuses an incomplete read only if it has deleted the next record.
             let needed = read.unread.as_ref().map_or(start, |_| read.end);
             match self.log_start(node, &topic.name, partition.1).await {
@@ -155,7 +212,7 @@ impl ScenarioRun {
                 replica.read_stable(goal, self.progress_timeout())
             }));
         }
-        for read in futures::future::join_all(reads).await {
+        for read in join_all(reads).await {
             self.record(Event::StableRead(read));
         }
         Ok(())
@@ -286,6 +343,18 @@ impl ScenarioRun {
     }
 }
 
+fn highest_watermark(history: &History, partition: TopicPartition) -> Option<i64> {
+    let reads = history
+        .reads
+        .iter()
+        .filter(|read| read.partition == partition);
+    let watermarks = reads.filter_map(|read| match read.answer {
+        ReadAnswer::Records { high_watermark, .. } => Some(high_watermark),
+        ReadAnswer::Error { .. } | ReadAnswer::Lost { .. } => None,
+    });
+    watermarks.max()
+}
+
 fn is_healed(history: &History) -> bool {
     let mut faults = history.faults.iter();
     history
@@ -356,7 +425,7 @@ impl ScenarioRun {
                     .map(|searcher| searcher.read(partition, goal, deadline)),
             );
         }
-        for read in futures::future::join_all(reads).await {
+        for read in join_all(reads).await {
             self.record(Event::Search(read));
         }
         Ok(())

@@ -3,8 +3,12 @@
 
 use std::time::Duration;
 
+use chronik_client::Connection;
+use chronik_client::transactions::TransactionProtocol;
+use kafka_protocol::messages::EndTxnRequest;
 use tokio::time::Instant;
 
+use super::load_control::{LoadControl, LoadDecision};
 use super::scenario_run::ScenarioRun;
 use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
 use crate::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
@@ -14,6 +18,8 @@ use crate::workload::{LoadProfile, LoadTopic, Workload};
 const DRAINED: &str = "every record is acked or rejected";
 /// Clients that work off a backlog get at most this many times the limit of a wait.
 const LIMITS_FOR_BACKLOG: u32 = 6;
+/// The records a second for each partition in the scenarios that fill segments.
+const USUAL_RATE: u32 = 250;
 
 impl ScenarioRun {
     /// Starts the test producers and consumers that `profile` specifies on `topic`. Fails if no broker returns a
@@ -124,9 +130,74 @@ impl ScenarioRun {
         self.expect_in_time(started)
     }
 
-    /// Starts clients that process the records of `input` in transactions and write to `output`.
-    pub fn start_processors(&mut self, input: &LoadTopic, output: &LoadTopic) {
-        let workload = Workload::start_transactional(&self.context, input, output, self.plan.size);
+    /// Waits until the load needs no further reduction. Fails on a timeout.
+    pub(super) async fn wait_until_load_is_carried(&self) -> Result<(), ScenarioError> {
+        let control = LoadControl::new(&self.plan);
+        until_sync(
+            "the cluster carries the load",
+            self.progress_timeout(),
+            || match control.decide_now(&self.context.recorder) {
+                LoadDecision::Keep => Ok(()),
+                LoadDecision::Observe | LoadDecision::Reduce(_) => Err(unmet!("acks are slow")),
+            },
+        )
+        .await
+    }
+
+    /// Extends the limit of a wait for an amount of records, as far as the load is below the usual one.
+    pub(super) fn limit_for_volume(&self, limit: Duration) -> Duration {
+        let divisor = self.context.recorder.load().divisor.into();
+        limit
+            * self
+                .plan
+                .rate
+                .map_or(divisor, |rate| USUAL_RATE.div_ceil(rate))
+    }
+
+    /// The transaction protocols that all brokers offer, the oldest first. Fails if one does not respond in time, or with
+    /// [`ScenarioError::Unsupported`] if one has no transactions.
+    pub async fn transaction_protocols(
+        &self,
+    ) -> Result<&'static [TransactionProtocol], ScenarioError> {
+        let connect = async || {
+            let all = self
+                .context
+                .brokers
+                .values()
+                .map(|addr| Connection::open(*addr, self.timeout()));
+            Ok(futures::future::try_join_all(all).await?)
+        };
+        let brokers = poll_until(
+            "every broker lists its versions",
+            self.progress_timeout(),
+            connect,
+        )
+        .await?;
+        if !brokers.iter().all(Connection::offers::<EndTxnRequest>) {
+            return Err(ScenarioError::Unsupported(
+                "the brokers do not offer transactions".into(),
+            ));
+        }
+        if brokers.iter().any(|broker| broker.transaction_version < 2) {
+            return Ok(&[TransactionProtocol::Classic]);
+        }
+        Ok(&[TransactionProtocol::Classic, TransactionProtocol::NewEpochs])
+    }
+
+    /// Starts clients that process the records of `input` in transactions and write to `output`. Their sessions use the
+    /// `protocols` in turn.
+    pub fn start_processors(
+        &mut self,
+        input: &LoadTopic,
+        output: &LoadTopic,
+        protocols: &'static [TransactionProtocol],
+    ) {
+        let workload = Workload::start_transactional(
+            &self.context,
+            [input, output],
+            self.plan.size,
+            protocols,
+        );
         self.workloads.push(workload);
         self.loaded.push(output.clone());
     }

@@ -17,12 +17,15 @@ mod conditions;
 mod delays;
 mod expectations;
 mod final_checks;
+mod header;
 mod load;
+mod load_control;
 mod moves;
 mod readiness;
 mod scenario;
 mod scenario_run;
 mod target;
+mod thread_waits;
 mod topics;
 
 use std::path::PathBuf;
@@ -37,6 +40,7 @@ use chronik_supervisor::{
 pub use expectations::IN_FLIGHT;
 use expectations::missed_deadline;
 pub use moves::{Mover, Placement};
+pub use readiness::KnownDefects;
 pub use scenario::{Need, Scenario};
 pub use scenario_run::ScenarioRun;
 pub use target::Target;
@@ -46,21 +50,20 @@ use tokio::sync::watch;
 use super::checker::{Conclusion, check_history};
 use super::error::ScenarioError;
 use super::history::{
-    EndReason, EnginePromises, Event, Expectation, FaultKind, Header, InapplicableInvariant,
-    MinimumEvidence, RecordingError, ScenarioEnd, VERSION, millis,
+    EndReason, EnginePromises, Event, Expectation, ExpectationResult, FaultKind, History,
+    InapplicableInvariant, Micros, NodeChange, ScenarioEnd,
 };
 use super::metrics::measure;
 use super::report::{self, NodeFiles, RunReport};
 use super::workload::{
-    ATTEMPT_TIMEOUT, GroupKind, HistorySink, Leaders, Recorder, RunContext, SilentBrokers,
-    check_responses,
+    ATTEMPT_TIMEOUT, GroupKind, Leaders, Recorder, RunContext, SilentBrokers, check_responses,
 };
 
 /// After Ctrl-C, our own cluster may take this long to complete its start. The run can then remove it before it ends.
 const INTERRUPTED_START_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Minimum number of segments that each partition seals in a run with small segments.
-const SEALED: u64 = 5;
+/// An error that may be a timeout comes after a wait of at least this length.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone)]
 pub struct RunPlan {
@@ -87,6 +90,10 @@ pub struct RunPlan {
     pub messages: u64,
     /// Size of each record's value in bytes.
     pub size: usize,
+    /// Records a second for each partition. `None` for as many as the cluster carries, up to a default.
+    pub rate: Option<u32>,
+    /// Shared by the clones of this plan.
+    pub known_defects: KnownDefects,
     pub seed: u64,
     /// Duration of the `chaos` scenario.
     pub lasting: Duration,
@@ -120,6 +127,8 @@ impl RunPlan {
             seed: u64::from(rand::random::<u32>()),
             lasting: defaults::CHAOS_LASTS,
             sync_p50: None,
+            rate: None,
+            known_defects: KnownDefects::default(),
             repeat: String::new(),
             keep: None,
         }
@@ -197,7 +206,9 @@ pub async fn run(
     current_recorder: &CurrentRecorder,
 ) -> Result<RunResult, ScenarioError> {
     let began = Instant::now();
-    let recorder = begin(plan, scenario).await?;
+    let scenario = scenario.for_engine(&plan.engine);
+    let recorder = header::begin_history(plan, scenario).await?;
+    let _delays = delays::start_recording(&recorder, plan.synced_directory());
     recorder.set_extra_timeout(plan.extra_timeout());
     let plan = &with_settings(plan, scenario);
     current_recorder.send_replace(Some(recorder.clone()));
@@ -215,10 +226,8 @@ pub async fn run(
     };
     let cluster = match opened {
         Some(Ok(cluster)) => cluster,
-        // Another engine that does not start is most likely installed or configured wrongly.
-        Some(Err(error)) if !plan.engine.is_built_in() => return Err(error),
         Some(Err(error)) => {
-            give_up(&recorder, error)?;
+            give_up(&recorder, error, "the cluster starts")?;
             return conclude(&recorder, began, EndReason::GaveUp);
         }
         None => return conclude(&recorder, began, EndReason::Interrupted),
@@ -234,7 +243,7 @@ pub async fn run(
     clean_up(run, (began, ended)).await
 }
 
-/// Runs the phases. If the scenario cannot go on, the nodes' metadata is still recorded.
+/// Runs the phases. If the scenario cannot go on, the replicas and the nodes' metadata are still read.
 async fn run_phases(scenario: Scenario, run: &mut ScenarioRun) -> Result<EndReason, ScenarioError> {
     let own = matches!(run.plan.target, Target::Fresh(_)) && !scenario.measures_start;
     let phases = async {
@@ -247,8 +256,12 @@ async fn run_phases(scenario: Scenario, run: &mut ScenarioRun) -> Result<EndReas
     let Err(error) = phases.await else {
         return Ok(EndReason::Complete);
     };
-    give_up(&run.context.recorder, error)?;
-    run.heal_and_record_metadata().await;
+    give_up(
+        &run.context.recorder,
+        error,
+        "nodes start and stop on request",
+    )?;
+    run.heal_and_read_cluster().await;
     Ok(EndReason::GaveUp)
 }
 
@@ -357,82 +370,17 @@ fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
     let replicas = keys
         .into_iter()
         .filter_map(|key| Some((key, replicas.as_deref()?)));
-    for (key, value) in scenario.settings.iter().copied().chain(replicas) {
+    let own = scenario
+        .settings
+        .iter()
+        .filter(|_| plan.engine.has(Capability::OwnSettings));
+    for (key, value) in own.copied().chain(replicas) {
         if plan.settings.iter().all(|(known, _)| known != key) {
             let set = plan.settings.set(key, value);
             set.expect("a scenario's own settings are valid");
         }
     }
     plan
-}
-
-/// Number of records that fill [`SEALED`] segments; 0 unless the user chose small segments.
-fn sealing(plan: &RunPlan, scenario: Scenario) -> u64 {
-    let segment = plan.settings.segment_bytes();
-    if scenario.measures_start || segment >= defaults::SEGMENT_BYTES {
-        return 0;
-    }
-    (SEALED * segment).div_ceil(plan.size as u64)
-}
-
-async fn begin(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioError> {
-    let nodes = target::nodes(plan).await?;
-    scenario.check(&RunPlan {
-        nodes: Some(nodes.len()),
-        ..plan.clone()
-    })?;
-    let settings = [
-        ("messages", plan.messages.to_string()),
-        ("size", plan.size.to_string()),
-        ("seed", plan.seed.to_string()),
-    ];
-    let engine = plan.engine.file().map(|file| ("engine", file.name.clone()));
-    let acks = (plan.acks == Acks::One).then(|| ("acks", String::from("1")));
-    let settings = settings
-        .into_iter()
-        .chain(engine)
-        .chain(acks)
-        .chain(machine(plan));
-    let settings = settings.map(|(key, value)| (key.to_owned(), value));
-    let whole = with_settings(plan, scenario);
-    let set = whole.settings.iter();
-    let set = set.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    let header = Header {
-        version: VERSION,
-        scenario: scenario.name.to_owned(),
-        seed: plan.seed,
-        // Only 53 bits, because JavaScript cannot represent larger integers exactly.
-        run: rand::random::<u64>() >> 11,
-        target: plan.target.to_string(),
-        repeat: plan.repeat.clone(),
-        minimum: MinimumEvidence {
-            each: sealing(plan, scenario),
-            ..scenario.minimum_evidence(nodes.len(), plan)
-        },
-        engine: plan.promises(),
-        limits: scenario.gap_limits(&plan.engine, plan.latency_allowance()),
-        skipped: scenario.inapplicable_invariants(&plan.target, nodes.len()),
-        nodes,
-        settings: settings.chain(set).collect(),
-    };
-    let sink: HistorySink = match &plan.keep {
-        Some(ArtifactTarget { directory, number }) => {
-            let file = report::create_history(directory, scenario.name, *number);
-            Box::new(file.map_err(RecordingError::Write)?)
-        }
-        None => Box::new(std::io::sink()),
-    };
-    Ok(Recorder::begin(sink, header).map_err(RecordingError::Write)?)
-}
-
-/// The time of a synced write, the load average and the round trip time, if known. They can explain slow results.
-fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
-    let sync = plan.sync_p50;
-    let sync = sync.map(|sync| ("sync_p50_ms", format!("{:.3}", millis(sync))));
-    let load = chronik_platform::load_average().map(|load| ("load_average", format!("{load:.2}")));
-    let round_trip = Some(plan.round_trip).filter(|time| !time.is_zero());
-    let round_trip = round_trip.map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));
-    sync.into_iter().chain(load).chain(round_trip)
 }
 
 fn context(
@@ -453,34 +401,66 @@ fn context(
         leaders: Leaders::default(),
         silent: SilentBrokers::default(),
         acks: plan.acks,
+        rate: plan.rate,
         group_kind: GroupKind::Eager,
         run: recorder.with_history(|history| history.header.run),
     })
 }
 
-/// Records a failure of the cluster as a failed expectation; returns any other error, which ends
-/// the run.
-fn give_up(recorder: &Recorder, error: ScenarioError) -> Result<(), ScenarioError> {
+/// Records why a run cannot go on as an expectation; returns an error that is not about the cluster. A node that exits
+/// or does not become ready breaks `node_expectation`.
+fn give_up(
+    recorder: &Recorder,
+    error: ScenarioError,
+    node_expectation: &str,
+) -> Result<(), ScenarioError> {
     let at = recorder.now();
+    let since = |began, what, why| Expectation {
+        began: Some(began),
+        ..Expectation::broken(at, what, why)
+    };
     let failed = match error {
         ScenarioError::TimedOut { what, within, last } => missed_deadline(at, &what, within, last),
         ScenarioError::Call(error) => {
-            Expectation::broken(at, "brokers accept every request", error.to_string())
+            let began = if error.is_retriable() {
+                at.preceding(SHORTEST_TIMEOUT).start
+            } else {
+                at
+            };
+            since(began, "brokers accept every request", error.to_string())
         }
-        ScenarioError::Control(error)
-            if matches!(
-                error.code,
-                ControlErrorCode::NotReady | ControlErrorCode::NodeDied
-            ) =>
-        {
-            let facts = error.facts.join("; ");
-            let why = format!("{}; {facts}", error.message);
-            Expectation::broken(at, "nodes start and stop on request", why)
+        ScenarioError::Control(error) if error.code == ControlErrorCode::NotReady => since(
+            recorder.with_history(last_start_or_fault),
+            node_expectation,
+            in_one_line(&error),
+        ),
+        ScenarioError::Control(error) if error.code == ControlErrorCode::NodeDied => {
+            since(at, node_expectation, in_one_line(&error))
         }
+        ScenarioError::Unsupported(why) => Expectation {
+            at,
+            began: Some(at),
+            what: "the cluster has what the scenario needs".into(),
+            found: ExpectationResult::NotObserved { why },
+        },
         other => return Err(other),
     };
     recorder.record(failed.into());
     Ok(())
+}
+
+fn last_start_or_fault(history: &History) -> Micros {
+    let start = history
+        .nodes
+        .iter()
+        .rfind(|event| matches!(event.change, NodeChange::Spawned { .. }));
+    let fault = history.faults.last().map(|fault| fault.began.at);
+    fault.max(start.map(|start| start.at)).unwrap_or_default()
+}
+
+fn in_one_line(error: &ControlError) -> String {
+    let lines = std::iter::once(&error.message).chain(&error.facts);
+    lines.map(|line| line.trim()).collect::<Vec<_>>().join("; ")
 }
 
 /// Closes the history, checks it and computes the metrics.

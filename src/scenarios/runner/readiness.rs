@@ -1,5 +1,9 @@
 //! The conditions of a cluster that has started: its nodes know each other and serve clients.
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
 use chronik_client::{Connection, http};
 use chronik_model::{Invariant, NodeId};
 
@@ -7,12 +11,22 @@ use super::agreement;
 use super::conditions::ANSWER_TIMEOUT;
 use super::scenario_run::ScenarioRun;
 use crate::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::history::TopicPartition;
+use crate::history::{History, REPLICATES, TopicPartition};
 use crate::workload::{Replica, write_probe};
 
 /// Partition 0 of the topic that [`ScenarioRun::wait_until_usable`] creates. A [`TopicPartition`] contains the
 /// topic's number in the history. This topic is not in the history, so `u32::MAX` stands for it.
 const NOT_RECORDED: TopicPartition = TopicPartition(u32::MAX, 0);
+
+/// The conditions that the last new cluster has not met, before any fault. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct KnownDefects(Arc<Mutex<BTreeSet<&'static str>>>);
+
+impl KnownDefects {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<&'static str>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl ScenarioRun {
     /// Waits until a new cluster is usable: its nodes list all brokers, agree on the metadata leader, serve metrics,
@@ -22,12 +36,62 @@ impl ScenarioRun {
     /// for example if the topic cannot be created.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
-        self.expect_in_time(self.wait_for_brokers().await)?;
-        self.expect_in_time(self.await_metadata_leader().await)?;
+        self.check_new_cluster("every broker lists all brokers", self.wait_for_brokers())
+            .await?;
+        self.check_new_cluster("the metadata has one leader", self.await_metadata_leader())
+            .await?;
         let topic = self.create("formation", 1, &[]).await?;
-        self.expect_in_time(self.serves(&topic).await)?;
-        self.expect_in_time(self.wait_for_metrics().await)?;
-        self.expect_in_time(self.delete_topic(&topic).await)
+        self.check_new_cluster(REPLICATES, self.serves(&topic))
+            .await?;
+        self.check_new_cluster("every metrics port answers", self.wait_for_metrics())
+            .await?;
+        self.check_new_cluster("a topic is deleted", self.delete_topic(&topic))
+            .await
+    }
+
+    /// Waits for a condition of a new cluster; only briefly if the last cluster has not met it.
+    async fn check_new_cluster(
+        &self,
+        condition: &'static str,
+        wait: impl Future<Output = Result<(), ScenarioError>>,
+    ) -> Result<(), ScenarioError> {
+        let defects = &self.plan.known_defects;
+        let began = self.now();
+        let limit = if defects.lock().contains(condition) {
+            self.timeout()
+        } else {
+            Duration::MAX
+        };
+        let Ok(result) = tokio::time::timeout(limit, wait).await else {
+            self.record_unchecked(
+                condition,
+                "it failed in an earlier run, so this one did not wait for it".into(),
+            );
+            return Ok(());
+        };
+        let excuse = self
+            .context
+            .recorder
+            .with_history(|history| history.excuse_for_deadline(&(began..self.now())));
+        if result.is_err() && excuse.is_none() {
+            defects.lock().insert(condition);
+        } else {
+            defects.lock().remove(condition);
+        }
+        self.expect_in_time(result)
+    }
+
+    /// How long a replica may return no records. It is short if this cluster and the last one did not replicate.
+    pub(super) fn replica_timeout(&self) -> Duration {
+        if self
+            .context
+            .recorder
+            .with_history(History::has_known_replication_defect)
+        {
+            self.timeout()
+        } else {
+            self.progress_timeout()
+        }
     }
 
     async fn serves(&self, topic: &str) -> Result<(), ScenarioError> {

@@ -27,9 +27,13 @@ pub struct Scenario {
     pub is_extended: bool,
     /// If true, the phases begin right at READY, and need not fill any segments.
     pub measures_start: bool,
+    /// Whether a leader fails while no other replica is in sync.
+    pub shrinks_isr: bool,
+    /// What runs in its place on an engine that is not our own.
+    pub on_other_engines: Option<&'static Scenario>,
     pub faults: &'static [FaultKind],
     pub needs: &'static [Need],
-    /// Settings for a new cluster. Those of the user take precedence.
+    /// Settings for a new cluster of our own nodes. Those of the user take precedence.
     pub settings: &'static [(&'static str, &'static str)],
     /// The clients that must be served beside the main producer, each with the number of its topic.
     pub clients: &'static [(ClientKind, u32)],
@@ -72,6 +76,8 @@ impl Scenario {
             summary,
             is_extended: true,
             measures_start: false,
+            shrinks_isr: false,
+            on_other_engines: None,
             faults: &[],
             needs: &[],
             settings: &[],
@@ -86,6 +92,14 @@ impl Scenario {
             evidence: |_, _| MinimumEvidence::acks_only(),
             phases,
         }
+    }
+
+    /// The form of this scenario that runs on `engine`.
+    #[must_use]
+    pub fn for_engine(self, engine: &Engine) -> Self {
+        self.on_other_engines
+            .filter(|_| !engine.is_built_in())
+            .map_or(self, |other| *other)
     }
 
     pub fn injects_faults(&self) -> bool {
@@ -110,6 +124,7 @@ impl Scenario {
             (
                 _,
                 FaultKind::DiskFull
+                | FaultKind::DiskSlow
                 | FaultKind::DiskLoss
                 | FaultKind::DiskDamage
                 | FaultKind::PowerLoss,
@@ -117,8 +132,9 @@ impl Scenario {
 
             (_, FaultKind::Kill | FaultKind::Stop | FaultKind::Pause) => None,
         };
-        let unmet = self.needs.iter().find_map(|need| need.obstacle(plan));
-        unmet.or_else(|| self.faults.iter().find_map(unavailable))
+        let Self { needs, faults, .. } = self.for_engine(&plan.engine);
+        let unmet = needs.iter().find_map(|need| need.obstacle(plan));
+        unmet.or_else(|| faults.iter().find_map(unavailable))
     }
 
     /// Checks that this scenario can run with the cluster and options in `plan`. If not, returns

@@ -9,9 +9,10 @@ use chronik_client::admin::{self, ClusterView};
 use chronik_model::NodeId;
 use tokio::task::JoinSet;
 
+use super::RunPlan;
 use super::expectations::ActiveException;
+use super::load_control::{LoadControl, MAX_DIVISOR};
 use super::target::{Target, TargetCluster};
-use super::{RunPlan, delays};
 use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
 use crate::history::{
     Event, FaultNumber, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
@@ -50,13 +51,12 @@ pub struct ScenarioRun {
     pub searchers: JoinSet<()>,
     /// The exception for the clients that an open transaction holds up.
     pub blocked: Option<ActiveException>,
-    /// Tasks that record the delays of this machine.
-    delays: JoinSet<()>,
+    load_control: JoinSet<()>,
 }
 
 impl ScenarioRun {
-    /// Creates the state for one run of a scenario, and starts background tasks that monitor the cluster and the test
-    /// machine. The names of the run's topics start with `topic_prefix`.
+    /// Creates the state for one run of a scenario, and starts background tasks that monitor the cluster and its
+    /// load. The names of the run's topics start with `topic_prefix`.
     pub fn new(
         plan: &RunPlan,
         topic_prefix: String,
@@ -64,7 +64,7 @@ impl ScenarioRun {
         cluster: TargetCluster,
     ) -> Self {
         let handle = cluster.handle.clone();
-        let disk = handle.as_ref().map(|handle| handle.dir().path().to_owned());
+
         // A cluster that was started for the scenario is removed at the end, so its faults need no
         // time limit.
         let lasting = matches!(plan.target, Target::Named(_)).then_some(MAX_FAULT_DURATION);
@@ -81,7 +81,9 @@ impl ScenarioRun {
             nemesis: injector.map(|injector| Nemesis::new(injector, &context, lasting)),
             observers: start_metadata_observers(&context),
             searchers: JoinSet::new(),
-            delays: delays::start_recording(&context.recorder, disk),
+            load_control: JoinSet::from_iter(
+                [LoadControl::new(plan).run(context.recorder.clone())],
+            ),
             context,
             cluster,
             topics: Vec::new(),
@@ -218,7 +220,8 @@ impl ScenarioRun {
     /// times out, records a scenario failure but returns `Ok`, so that the later phases still run.
     pub async fn begin_initial_phase(&self) -> Result<(), ScenarioError> {
         self.enter_phase(Phase::Before, true);
-        self.expect_in_time(self.wait_for_acks("load before the fault").await)
+        self.expect_in_time(self.wait_for_acks("load before the fault").await)?;
+        self.expect_in_time(self.wait_until_load_is_carried().await)
     }
 
     /// Ends a scenario by checking that the cluster works again. Call it after all faults are healed.
@@ -255,9 +258,10 @@ impl ScenarioRun {
             .flat_map(LoadTopic::all_partitions)
             .collect();
         let each = wanted / (2 * partitions.len().max(1) as u64);
+        // The load may be reduced during the wait, and then the records become due later.
         let within = self
             .progress_timeout()
-            .max(3 * self.time_to_send(wanted, partitions.len()));
+            .max(2 * u32::from(MAX_DIVISOR) * self.time_to_send(wanted, partitions.len()));
         until_sync("records are acked", within, || {
             let acked = partitions
                 .iter()
@@ -279,7 +283,7 @@ impl ScenarioRun {
     fn time_to_send(&self, records: u64, partitions: usize) -> Duration {
         let rates = self.workloads.iter().map(|load| load.per_second);
         let per_second = rates.fold(1.0, f64::max) * partitions.max(1) as f64;
-        Duration::from_secs((records as f64 / per_second) as u64)
+        Duration::from_secs_f64(records as f64 / per_second)
     }
 
     fn acked(&self, partition: TopicPartition, since: Micros) -> u64 {
@@ -297,10 +301,9 @@ impl ScenarioRun {
     }
 
     /// Waits until the scenario's producers have received acks for `record_count` records in total. Fails on a timeout,
-    /// which is [`Self::progress_timeout`] plus 1 ms per record.
+    /// which is [`Self::progress_timeout`] plus the time in which one partition would get them.
     pub async fn wait_for_ack_count(&self, record_count: u64) -> Result<(), ScenarioError> {
-        // The deadline assumes a rate of at least 1,000 acked records a second.
-        let within = self.progress_timeout() + Duration::from_millis(record_count);
+        let within = self.progress_timeout() + self.time_to_send(record_count, 1);
         until_sync("every record is acked", within, || {
             match self.context.recorder.acked_count() {
                 acked if acked >= record_count => Ok(()),
@@ -466,7 +469,7 @@ impl ScenarioRun {
         }
         self.blocked = None;
         self.cluster.stop_events().await;
-        abort(&mut self.delays).await;
+        abort(&mut self.load_control).await;
     }
 }
 

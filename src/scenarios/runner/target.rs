@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,10 +11,11 @@ use chronik_client::admin::Admin;
 use chronik_client::bootstrap;
 use chronik_client::profiles::BrokerProfile;
 use chronik_model::defaults::ADAPTED_ROUND_TRIPS;
-use chronik_model::{Capability, ClusterSpec, NodeId};
+use chronik_model::{Capability, ClusterSpec, NodeId, SyncMode};
 use chronik_supervisor::{
     ClusterEvent, ClusterEvents, ClusterHandle, ClusterName, ControlError, ControlErrorCode,
-    FaultGuard, LaunchRequest, Spawner, SupervisorProcess, launch, load_spec, register_profiles,
+    FaultGuard, LaunchRequest, Spawner, SupervisorProcess, find, launch, load_spec,
+    register_profiles,
 };
 use tokio::task::JoinSet;
 
@@ -86,6 +88,27 @@ pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
 }
 
 impl RunPlan {
+    /// A directory on the disk to which the nodes sync. `None` if their syncs are simulated, or their disk is unknown.
+    pub fn synced_directory(&self) -> Option<PathBuf> {
+        let directory = match &self.target {
+            Target::Fresh(_) => self.user_dirs.temp.clone(),
+            Target::Named(name) => find(&self.user_dirs, name)?.path().to_owned(),
+            Target::Foreign(..) => return None,
+        };
+        (self.sync_mode() != Some(SyncMode::Simulated)).then_some(directory)
+    }
+
+    /// `None` unless the nodes are known to be our own.
+    pub(super) fn sync_mode(&self) -> Option<SyncMode> {
+        let mut settings = self.settings.clone();
+        match &self.target {
+            Target::Fresh(_) => settings.add_temporary_defaults(&self.engine),
+            Target::Named(name) => settings = load_spec(&self.user_dirs, name).ok()?.settings,
+            Target::Foreign(..) => return None,
+        }
+        self.engine.is_built_in().then(|| settings.sync_mode())
+    }
+
     /// Measures the existing cluster that the scenario will run on, and updates this plan with its node count and the
     /// round trip time to its brokers. Does nothing if the scenario starts its own cluster. Fails if the cluster is
     /// unreachable, a node is not running, or a network link is cut.
@@ -199,6 +222,15 @@ impl TargetCluster {
     ) -> Result<Self, ScenarioError> {
         // A cluster that this process has started cannot lose its ports to another one.
         register_profiles(spec, launched.is_none().then_some(&handle));
+        let status = handle.quick_status().await?;
+        for pid in status
+            .nodes
+            .iter()
+            .filter_map(|node| node.pid)
+            .chain([status.supervisor_pid])
+        {
+            recorder.add_process(pid);
+        }
         let mut events = JoinSet::new();
         events.spawn(listen(handle.subscribe().await?, recorder.clone()));
         let plans = || spec.node_ids().zip(&spec.ports.0);
@@ -264,6 +296,7 @@ async fn listen(mut events: ClusterEvents, recorder: Recorder) {
 fn record(recorder: &Recorder, event: &ClusterEvent) {
     match event {
         ClusterEvent::NodeSpawned { node, pid } => {
+            recorder.add_process(*pid);
             note(recorder, *node, NodeChange::Spawned { pid: *pid });
         }
         ClusterEvent::NodeReady { node } => note(recorder, *node, NodeChange::Ready),

@@ -44,6 +44,25 @@ impl ScenarioRun {
         self.record_topic(name, partitions, Replicas::Move).await
     }
 
+    /// Creates a topic of one partition with this many replicas, and waits until they are in sync. Fails if the creation
+    /// fails or the wait times out.
+    pub async fn create_small_topic(
+        &mut self,
+        suffix: &str,
+        replicas: u16,
+    ) -> Result<LoadTopic, ScenarioError> {
+        self.step("creating a topic");
+        let name = format!("{}-{suffix}", self.prefix);
+        self.request_topic(NewTopic {
+            name: name.clone(),
+            partitions: Some(1),
+            replication_factor: Some(replicas),
+            configs: Vec::new(),
+        })
+        .await?;
+        self.record_topic(name, 1, Replicas::Stay).await
+    }
+
     async fn record_topic(
         &mut self,
         name: String,
@@ -95,10 +114,15 @@ impl ScenarioRun {
             replication_factor: Some(replicas),
             configs: configs.iter().map(own).collect(),
         };
+        self.request_topic(topic).await?;
+        Ok(name)
+    }
+
+    async fn request_topic(&self, topic: NewTopic) -> Result<(), ScenarioError> {
         let addrs: Vec<_> = self.context.brokers.values().copied().collect();
         let controller = bootstrap::connect_to_controller(&addrs, self.progress_timeout()).await?;
         controller.create_topic(topic).await?;
-        Ok(name)
+        Ok(())
     }
 
     /// Lengthens the metadata log by creating and deleting `topic_count` temporary topics. Fails if one cannot be

@@ -12,7 +12,7 @@ use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
 
 use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
-use super::route::{BrokerRotation, RETRY_PAUSE};
+use super::route::BrokerRotation;
 use super::{LoadTopic, RunContext};
 use crate::history::{AssignmentId, ClientId, Event, Read, ReadAnswer, TopicPartition};
 
@@ -81,6 +81,7 @@ impl Cursor {
         let reader = ReaderIdentity { client, assignment };
         loop {
             self.fetch_once(&reader, LARGE_FETCH).await;
+            self.context.recorder.pause_for_load().await;
         }
     }
 
@@ -105,6 +106,7 @@ impl Cursor {
             if is_last {
                 return;
             }
+            ticks.reset_after(POLL_EVERY + 2 * self.context.recorder.load_pause());
         }
     }
 
@@ -116,7 +118,7 @@ impl Cursor {
             Some(leader) => self.route.switch_to(leader),
             // Wait until a leader is known. Other replicas could return an older high watermark
             // than this client has seen.
-            None => return tokio::time::sleep(RETRY_PAUSE).await,
+            None => return tokio::time::sleep(self.context.recorder.retry_pause()).await,
         }
         let (offset, broker) = (self.position, self.route.broker());
         let position = Position {
@@ -125,7 +127,7 @@ impl Cursor {
         };
         let request = fetch_request(&self.topic, &[position], options);
         let Ok(line) = self.route.get_or_connect().await else {
-            return tokio::time::sleep(RETRY_PAUSE).await;
+            return tokio::time::sleep(self.context.recorder.retry_pause()).await;
         };
         let sent = self.context.recorder.now();
         let timeout = self.context.recorder.extend_timeout(options.wait + GRACE);
@@ -151,7 +153,7 @@ impl Cursor {
             broker,
             answer,
         }));
-        if let Some(pause) = pause.or(failed.then_some(RETRY_PAUSE)) {
+        if let Some(pause) = pause.or(failed.then_some(self.context.recorder.retry_pause())) {
             tokio::time::sleep(pause).await;
         }
     }

@@ -7,7 +7,6 @@ use chronik_client::admin::{Admin, CoordinatorOf};
 use chronik_client::{Api, CallError, Connection, ErrorCode};
 use chronik_model::NodeId;
 
-use super::route::RETRY_PAUSE;
 use super::{ANSWER_TIMEOUT, RunContext};
 
 /// An earlier transaction is ending: the same coordinator answers soon.
@@ -78,7 +77,7 @@ impl CoordinatorClient {
                     _ => (self.connected, is_repeated) = (None, true),
                 }
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(self.context.recorder.retry_pause()).await;
         }
     }
 
@@ -94,7 +93,7 @@ impl CoordinatorClient {
             if answer.code == 0 {
                 return answer;
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(self.context.recorder.retry_pause()).await;
         }
     }
 

@@ -27,6 +27,7 @@ pub async fn poll(context: RunContext, node: NodeId, topic: Arc<str>, partition:
     let (recorder, mut connected) = (&context.recorder, None);
     loop {
         ticks.tick().await;
+        recorder.pause_for_load().await;
         let Some(broker) = &connected else {
             connected = Admin::connect(
                 context.brokers[&node],

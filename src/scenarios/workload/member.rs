@@ -9,24 +9,21 @@
 //! A member that finds the same coordinator again goes on in its generation, as real clients do.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_client::admin::{Admin, CoordinatorOf};
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions};
 use chronik_client::group::{
     self, MemberKind, MemberTimeouts, Membership, MembershipError, offsets,
 };
-use chronik_client::{ClientError, Connection, ErrorCode};
+use chronik_client::{ClientError, ErrorCode};
 use chronik_model::NodeId;
 use kafka_protocol::messages::OffsetCommitResponse;
 use tokio::sync::watch;
 
 use super::consumer::{Cursor, ReaderIdentity};
-use super::route::{ATTEMPT_TIMEOUT, RETRY_PAUSE};
-use super::{LoadTopic, Recorder, RunContext};
-use crate::error::Unmet;
+use super::route::ATTEMPT_TIMEOUT;
+use super::{LoadTopic, RunContext};
 use crate::history::{
     AssignmentId, ClientId, Commit, CommitOutcome, CommittedOffset, Event, MemberLost, Micros,
     TopicPartition,
@@ -156,7 +153,7 @@ impl Member {
         };
         Self {
             client,
-            group: Arc::from(group_of(topic)),
+            group: Arc::from(super::group_of(topic)),
             context: context.clone(),
             topic: topic.clone(),
             stop,
@@ -188,7 +185,7 @@ impl Member {
 
     /// Asks the next broker for the group's coordinator, and connects to the coordinator.
     async fn find(&mut self) -> Option<group::Member> {
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(self.context.recorder.retry_pause()).await;
         self.attempts += 1;
         let brokers = &self.context.brokers;
         let (node, addr) = brokers.iter().nth(self.attempts % brokers.len().max(1))?;
@@ -196,13 +193,19 @@ impl Member {
             return None;
         }
         let membership = self.membership.clone();
-        let timeouts = MemberTimeouts {
-            answer: self.context.recorder.extend_timeout(TIMEOUTS.answer),
-            join: self.context.recorder.extend_timeout(TIMEOUTS.join),
-            ..TIMEOUTS
-        };
-        let found = group::Member::connect(*addr, &self.group, membership, timeouts).await;
+        let found = group::Member::connect(*addr, &self.group, membership, self.timeouts()).await;
         found.ok()
+    }
+
+    /// A commit that is given up too early still occupies the coordinator, and the next one waits behind it. So the
+    /// timeouts also grow when the load is reduced.
+    fn timeouts(&self) -> MemberTimeouts {
+        let recorder = &self.context.recorder;
+        MemberTimeouts {
+            answer: recorder.extend_timeout(TIMEOUTS.answer) + 3 * recorder.load_pause(),
+            join: recorder.extend_timeout(TIMEOUTS.join),
+            ..TIMEOUTS
+        }
     }
 
     /// Rejoins the group after each rebalance, until the coordinator is lost or the workload ends.
@@ -221,7 +224,7 @@ impl Member {
                 Err(error) => error.into(),
             };
             match next {
-                NextAction::Join => tokio::time::sleep(RETRY_PAUSE).await,
+                NextAction::Join => tokio::time::sleep(self.context.recorder.retry_pause()).await,
                 NextAction::Restart => {
                     self.former_id = Some(member.membership().id.clone());
                     member.restart();
@@ -282,6 +285,7 @@ impl Member {
             .instance_id()
             .map(|_| Instant::now() + RESTART_AFTER);
         while !*self.stop.borrow() {
+            member.timeouts = self.timeouts();
             for cursor in &mut *cursors {
                 cursor.fetch_once(reader, FETCH).await;
             }
@@ -302,6 +306,7 @@ impl Member {
                     (Ok(()), _) => {}
                 }
             }
+            self.context.recorder.pause_for_load().await;
         }
         NextAction::Leave
     }
@@ -450,46 +455,4 @@ fn commit_outcome(
             why: String::from("the response lacks the partition"),
         },
     }
-}
-
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The name of the consumer group that reads a topic.
-pub fn group_of(topic: &LoadTopic) -> String {
-    format!("{}-readers", topic.name)
-}
-
-/// Fetches the committed offsets of the scenario's consumer group for `topic`. `broker` is asked for the group's
-/// coordinator, and `recorder` timestamps the result. Fails if FindCoordinator or OffsetFetch fails.
-pub async fn committed_offsets(
-    recorder: &Recorder,
-    broker: SocketAddr,
-    topic: &LoadTopic,
-) -> Result<Vec<CommittedOffset>, Unmet> {
-    let group = group_of(topic);
-    let timeout = recorder.extend_timeout(ANSWER_TIMEOUT);
-    let admin = Admin::connect(broker, timeout).await?;
-    let found = admin.find_coordinator(CoordinatorOf::Group, &group).await?;
-    let coordinator = Connection::open(found.addr, timeout).await?;
-    let partitions: Vec<u32> = (0..topic.partitions).collect();
-    // The markers of a committed transaction follow later. Until then, its offsets are not returned.
-    let request =
-        offsets::fetch_request(&group, &topic.name, &partitions).with_require_stable(true);
-    let (client, sent) = (recorder.next_client(), recorder.now());
-    let answer = coordinator.call(request, timeout).await?;
-    let answered = recorder.now();
-    let offsets = offsets::committed_offsets(&answer, &topic.name)
-        .map_err(|code| Unmet::observed(ErrorCode(code)))?;
-    let committed = offsets
-        .into_iter()
-        .map(|(partition, offset)| CommittedOffset {
-            client,
-            group: Arc::from(group.as_str()),
-            partition: TopicPartition(topic.number, partition),
-            sent,
-            answered,
-            broker: found.node,
-            offset,
-        });
-    Ok(committed.collect())
 }

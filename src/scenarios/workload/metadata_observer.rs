@@ -12,7 +12,9 @@ use chronik_model::NodeId;
 use chronik_platform::IS_DEV_BUILD;
 
 use super::{Recorder, RunContext};
-use crate::history::{Event, MetadataSeen, PartitionSeen, TopicPartition, TopicSeen};
+use crate::history::{
+    Event, FaultKind, MetadataSeen, Micros, PartitionSeen, TopicPartition, TopicSeen,
+};
 
 /// Polling interval. Election times cannot be measured more precisely than this.
 const ASK_EVERY: Duration = Duration::from_millis(if IS_DEV_BUILD { 20 } else { 5 });
@@ -33,9 +35,15 @@ impl MetadataObserver {
         let mut ticks = tokio::time::interval(ASK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (mut admin, mut last) = (None, None);
+        let mut answered_at = Micros(0);
         loop {
             ticks.tick().await;
+            if !self.is_due(answered_at) {
+                continue;
+            }
+
             let asked = self.ask(admin.take()).await;
+            answered_at = self.context.recorder.now();
             if let Err(CallError::Client(error)) = &asked {
                 self.context.silent.note_failure(self.node, error);
             }
@@ -51,6 +59,18 @@ impl MetadataObserver {
                 last = Some(seen);
             }
         }
+    }
+
+    /// A reduced load spaces the polls, except while a node stops: a handover must be seen before the node exits.
+    fn is_due(&self, answered_at: Micros) -> bool {
+        let recorder = &self.context.recorder;
+        let is_stopping = recorder.with_history(|history| {
+            history
+                .faults
+                .last()
+                .is_some_and(|fault| fault.began.kind == FaultKind::Stop && fault.proven.is_none())
+        });
+        is_stopping || recorder.now().since(answered_at) >= recorder.load_pause()
     }
 
     async fn ask(&self, admin: Option<Admin>) -> Result<(Admin, MetadataSeen), CallError> {

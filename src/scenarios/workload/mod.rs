@@ -12,7 +12,9 @@
 mod attributes;
 mod consumer;
 mod contents;
+mod context;
 mod coordinator;
+mod group_offsets;
 mod identity;
 mod idle_consumers;
 mod list_offsets;
@@ -40,17 +42,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use chronik_client::producer::Acks;
+use chronik_client::transactions::TransactionProtocol;
 use chronik_model::NodeId;
 use consumer::Cursor;
 pub use contents::{AbortedBatches, partition_data};
+pub use context::{LoadTopic, RunContext};
 use futures::future::try_join_all;
+pub use group_offsets::{committed_offsets, group_of};
 use identity::new_producer_id;
 pub use identity::request_producer_id;
 pub use idle_consumers::IdleConsumers;
 pub use load_profile::LoadProfile;
+pub use member::GroupKind;
 use member::Member;
-pub use member::{GroupKind, committed_offsets, group_of};
 use metadata_observer::MetadataObserver;
 pub use metadata_observer::{Leaders, metadata_event};
 pub use new_group::NewGroup;
@@ -61,7 +65,6 @@ use processor::{KeepOpen, Processor};
 pub use protocol_check::check_responses;
 pub use recorder::{HistorySink, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
-use route::BrokerRotation;
 pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers, brokers};
 pub use searcher::Searcher;
 use session::ProcessorConfig;
@@ -91,47 +94,6 @@ const NEW_PRODUCER_RATE: f64 = 10.0;
 /// numbers start at another multiple of this, so that they do not overlap.
 const CONNECTIONS: u32 = 100_000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Shared by all clients of a scenario.
-#[derive(Debug, Clone)]
-pub struct RunContext {
-    pub recorder: Recorder,
-    pub brokers: Brokers,
-    /// The leaders of the partitions, according to the nodes' metadata responses.
-    pub leaders: Leaders,
-    pub silent: SilentBrokers,
-    /// The run's number. Every value contains it, so that readers recognize the records of other
-    /// runs.
-    pub run: u64,
-    pub acks: Acks,
-    /// The kind of the groups that start from now on.
-    pub group_kind: GroupKind,
-}
-
-impl RunContext {
-    fn route(&self, first: Option<NodeId>, base: u32) -> BrokerRotation {
-        let mut route =
-            BrokerRotation::new(Arc::clone(&self.brokers), self.silent.clone(), first, base);
-        route.connect_within = self.recorder.extend_timeout(ATTEMPT_TIMEOUT);
-        route
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoadTopic {
-    pub name: Arc<str>,
-    /// The topic's number in the history.
-    pub number: u32,
-    pub partitions: u32,
-}
-
-impl LoadTopic {
-    /// The topic's partitions.
-    pub fn all_partitions(&self) -> impl Iterator<Item = TopicPartition> + use<> {
-        let number = self.number;
-        (0..self.partitions).map(move |partition| TopicPartition(number, partition))
-    }
-}
 
 #[derive(Debug)]
 pub struct Workload {
@@ -174,9 +136,9 @@ impl Workload {
     /// output value in bytes.
     pub fn start_transactional(
         context: &RunContext,
-        input: &LoadTopic,
-        output: &LoadTopic,
+        [input, output]: [&LoadTopic; 2],
         value_bytes: usize,
+        protocols: &'static [TransactionProtocol],
     ) -> Self {
         let mut workload = Self::new(context, output);
         workload.spans.add_group(input);
@@ -187,6 +149,7 @@ impl Workload {
                 input: partition,
                 output: output.clone(),
                 size: value_bytes,
+                protocols,
             };
             let (load, keep_open) = (workload.load.subscribe(), workload.keep_open.clone());
             let processor = Processor::new(config, load, keep_open);
@@ -234,7 +197,10 @@ impl Workload {
             identity: new_producer_id(context, context.brokers.values()).await?,
             ..plain
         };
-        let rate = profile.rate(context.brokers.len(), record_size);
+        let rate = context.rate.map_or_else(
+            || profile.rate(context.brokers.len(), record_size),
+            f64::from,
+        );
         workload.per_second = rate;
         let endless = |share| move |_partition| pace(rate * share, u64::MAX);
         match profile {
@@ -259,7 +225,7 @@ impl Workload {
                 let parts = u64::from(topic.partitions);
                 let share = |partition: u32| {
                     let extra = u64::from(u64::from(partition) < total % parts);
-                    pace(pace::max_produce_rate(record_size), total / parts + extra)
+                    pace(rate, total / parts + extra)
                 };
                 workload.add_producer(context, topic, idempotent, share);
                 workload.add_consumers(context, topic);

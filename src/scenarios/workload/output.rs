@@ -13,7 +13,7 @@ use kafka_protocol::messages::ProduceRequest;
 use super::outcome::{self, AttemptDecision};
 use super::partition_producer::Producer;
 use super::recorder::PendingEntry;
-use super::route::{BrokerRotation, RETRY_PAUSE};
+use super::route::BrokerRotation;
 use super::session::ProcessorConfig;
 use super::{ANSWER_TIMEOUT, CONNECTIONS, attributes};
 use crate::history::{
@@ -80,7 +80,9 @@ impl Output {
         loop {
             let request = producer.produce_request(self.request(batch.clone()));
             match self.try_to_write(request, identity, values).await {
-                Some((AttemptDecision::Retry, _)) | None => tokio::time::sleep(RETRY_PAUSE).await,
+                Some((AttemptDecision::Retry, _)) | None => {
+                    tokio::time::sleep(self.config.context.recorder.retry_pause()).await;
+                }
                 Some((AttemptDecision::Appended, _)) => return 0,
                 Some((_, code)) => return code,
             }

@@ -1,4 +1,4 @@
-//! Determines when records are due. The load is open-loop: the cluster does not influence it.
+//! Determines when records are due. The load is open-loop: a late ack does not postpone the next record.
 
 use std::time::{Duration, Instant};
 

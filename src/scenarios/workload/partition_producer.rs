@@ -4,7 +4,7 @@
 //! due records into that batch. The history contains each send as one attempt. 5 ms after a
 //! failure, the batch is sent to a new leader or else to the next broker, as another attempt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,12 +26,12 @@ use super::metadata_observer::Leaders;
 use super::outcome::AttemptDecision;
 use super::pace::{LoadRate, LoadState};
 use super::recorder::Recorder;
-use super::route::{ATTEMPT_TIMEOUT, BrokerRotation, RETRY_PAUSE};
+use super::route::{ATTEMPT_TIMEOUT, BrokerRotation};
 use super::window::{Batch, NextStep, Window};
 use super::{attributes, outcome};
 use crate::history::{
-    BatchIdentity, ClientId, Event, Micros, ProduceAttempt, ProduceOutcome, TopicPartition,
-    ValueHeader, ValueId, ValueRange,
+    BatchIdentity, ClientId, Event, LoadReduction, Micros, ProduceAttempt, ProduceOutcome,
+    TopicPartition, ValueHeader, ValueId, ValueRange,
 };
 
 /// Batches that an idempotent producer has in flight (KIP-98 allows five).
@@ -114,6 +114,10 @@ pub struct PartitionProducer {
     pending: BTreeMap<u64, ProduceAttempt>,
     sealed: u64,
     next_seal_at: Instant,
+    /// The records that were due, but were left out because the load is reduced.
+    skipped: u64,
+    /// For the first record of each pending batch: its number, and its place in the schedule.
+    due_numbers: VecDeque<(u64, u64)>,
     sequence: i32,
     again_at: Option<Instant>,
     /// How often in a row the oldest pending batch has timed out.
@@ -133,6 +137,8 @@ impl PartitionProducer {
             landings: PendingAttempts::new(),
             pending: BTreeMap::new(),
             sealed: 0,
+            skipped: 0,
+            due_numbers: VecDeque::new(),
             next_seal_at: Instant::now(),
             sequence: 0,
             again_at: None,
@@ -188,13 +194,29 @@ impl PartitionProducer {
             .pace
             .records_due(*self.config.load.borrow(), Instant::now());
         let most = (MAX_BATCH_BYTES / self.config.options.size).max(1) as u64;
-        let records = due.saturating_sub(self.sealed).min(most);
+        // A load of a fixed size ends by itself, and is not reduced.
+        let load = if self.config.pace.most == u64::MAX {
+            self.config.recorder.load()
+        } else {
+            LoadReduction::default()
+        };
+        let divisor = u64::from(load.divisor);
+        let records = due
+            .saturating_sub(self.sealed + self.skipped)
+            .div_ceil(divisor)
+            .min(most);
         if records == 0 || (records < most && Instant::now() < self.next_seal_at) {
             return None;
         }
-        self.next_seal_at = Instant::now() + self.config.options.linger;
+        self.next_seal_at = Instant::now() + self.config.options.linger + load.pause.duration();
         let bytes = self.fill(records as u32);
         let batch = Batch::new(bytes, self.sealed, records as u32, self.sequence);
+        self.due_numbers
+            .push_back((self.sealed, self.sealed + self.skipped));
+        if self.due_numbers.len() > IDEMPOTENT_IN_FLIGHT {
+            self.due_numbers.pop_front();
+        }
+        self.skipped += records * (divisor - 1);
         self.sealed += records;
         self.sequence += records as i32;
         Some(batch)
@@ -301,6 +323,8 @@ impl PartitionProducer {
     /// producer that sends only to one broker, this is the actual send time, so that latencies do
     /// not include the wait until that broker leads.
     fn intended(&self, number: u64, sent: Micros) -> Micros {
+        let due = self.due_numbers.iter().find(|(first, _)| *first == number);
+        let number = due.map_or(number, |(_, due)| *due);
         let moment = self
             .config
             .pace
@@ -353,11 +377,12 @@ impl PartitionProducer {
         }
         let stays = matches!(self.config.options.broker_choice, BrokerChoice::Fixed(_));
         if stays && matches!(*self.config.load.borrow(), LoadState::On(_)) {
-            self.again_at = Some(Instant::now() + STAYING_PAUSE);
+            self.again_at =
+                Some(Instant::now() + STAYING_PAUSE + 2 * self.config.recorder.load_pause());
         } else {
             self.route
                 .choose_broker(self.config.leaders.leader_of(self.config.partition));
-            self.again_at = Some(Instant::now() + RETRY_PAUSE);
+            self.again_at = Some(Instant::now() + self.config.recorder.retry_pause());
         }
     }
 

@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use chronik_client::transactions::TransactionProtocol;
 use tokio::sync::watch;
 
 use super::pace::LoadState;
@@ -102,6 +101,10 @@ impl Processor {
                 self.note_rejection(why.to_string());
                 session = self.begin_session().await;
             }
+            // After an abort the group is still waiting for its commit.
+            if ending == Ending::Commit {
+                self.config.context.recorder.pause_for_load().await;
+            }
         }
         haunt(zombie).await;
     }
@@ -109,7 +112,10 @@ impl Processor {
     /// Whether the first write of a transaction took longer than a request may. An open transaction that the
     /// scenario waits for is never slow.
     fn is_slow(&self, began: Instant) -> bool {
-        let limit = self.config.context.recorder.extend_timeout(ATTEMPT_TIMEOUT);
+        let recorder = &self.config.context.recorder;
+        let limit = recorder
+            .extend_timeout(ATTEMPT_TIMEOUT)
+            .saturating_sub(recorder.load_pause());
         began.elapsed() > limit && *self.keep_open.borrow() == KeepOpen::No
     }
 
@@ -131,10 +137,8 @@ impl Processor {
     /// had the same transactional id.
     async fn begin_session(&mut self) -> Session {
         self.sessions += 1;
-        let protocol = match self.sessions % 2 {
-            0 => TransactionProtocol::Classic,
-            _ => TransactionProtocol::NewEpochs,
-        };
+        let protocols = self.config.protocols;
+        let protocol = protocols[self.sessions as usize % protocols.len()];
         Session::begin(&self.config, protocol).await
     }
 

@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::route::RETRY_PAUSE;
 use crate::history::{
-    ClientId, Event, EventError, Expectation, FaultNumber, Header, History, Micros, Milestone,
-    ProduceAttempt, Recording, RecordingError, TopicPartition,
+    ClientId, Event, EventError, Expectation, FaultNumber, Header, History, LoadReduction, Micros,
+    Milestone, ProduceAttempt, Recording, RecordingError, TopicPartition,
 };
 use crate::metrics::OVERLAPPED;
 
@@ -41,6 +42,7 @@ struct RecorderState {
     /// What a slower engine, or the distance to the cluster, adds to them.
     extra_timeout: Duration,
     producer_ids: HashSet<i64>,
+    processes: HashSet<u32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +63,7 @@ impl Recorder {
             slowdown: Duration::ZERO,
             extra_timeout: Duration::ZERO,
             producer_ids: HashSet::new(),
+            processes: HashSet::from([std::process::id()]),
         };
         Ok(Self(Arc::new(SharedRecorder {
             began: Instant::now(),
@@ -87,6 +90,39 @@ impl Recorder {
     pub fn extend_timeout(&self, base_timeout: Duration) -> Duration {
         let state = self.state();
         base_timeout + state.extra_timeout + state.slowdown
+    }
+
+    /// The present load.
+    pub fn load(&self) -> LoadReduction {
+        self.with_history(|history| history.load_at(Micros::MAX))
+    }
+
+    /// What a client adds to the time between two of its requests; zero while the cluster carries the full load.
+    pub fn load_pause(&self) -> Duration {
+        self.load().pause.duration()
+    }
+
+    /// Waits for [`Self::load_pause`].
+    pub async fn pause_for_load(&self) {
+        let pause = self.load_pause();
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// The time between a failure and the next attempt. It stays short, because it is part of each gap.
+    pub fn retry_pause(&self) -> Duration {
+        RETRY_PAUSE + self.load_pause() / 4
+    }
+
+    /// Adds a process to those whose waits are measured.
+    pub fn add_process(&self, pid: u32) {
+        self.state().processes.insert(pid);
+    }
+
+    /// This process, the supervisor, and the present and former processes of the nodes.
+    pub fn processes(&self) -> HashSet<u32> {
+        self.state().processes.clone()
     }
 
     /// Records a failed check in the run's history. `expectation` is the condition that the scenario expected, and

@@ -20,7 +20,6 @@ use tokio::time::Instant;
 
 use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
 use super::outcome::partition_result;
-use super::route::RETRY_PAUSE;
 use super::{RunContext, holds};
 use crate::error::{Unmet, unmet};
 use crate::history::{
@@ -99,7 +98,7 @@ impl Replica<'_> {
                     records: std::mem::take(&mut reading.found.records),
                 }));
             }
-            tokio::time::sleep(STABLE_EVERY).await;
+            tokio::time::sleep(STABLE_EVERY + self.context.recorder.load_pause()).await;
         }
     }
 
@@ -199,7 +198,7 @@ impl ReplicaReadState {
                 Ok(()) => deadline = Instant::now() + patience,
                 Err(why) => {
                     self.last = why.to_string();
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(replica.context.recorder.retry_pause()).await;
                 }
             }
         }

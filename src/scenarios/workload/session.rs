@@ -44,6 +44,8 @@ pub struct ProcessorConfig {
     pub output: LoadTopic,
     /// Bytes of each value.
     pub size: usize,
+    /// The sessions use these in turn. There is at least one.
+    pub protocols: &'static [TransactionProtocol],
 }
 
 impl ProcessorConfig {

@@ -94,8 +94,8 @@ impl Supervisor {
         let node = &self.nodes[id.position()];
         match (fault, self.disk_fault(id)) {
             (_, Some(active)) => Err(FaultError::DiskInUse(id, active.id)),
-            (DiskFault::Full, _) if node.state() == NodeState::Ready => Ok(()),
-            (DiskFault::Full, _) => Err(FaultError::NotReady(id)),
+            (DiskFault::Full | DiskFault::Slow(_), _) if node.state() == NodeState::Ready => Ok(()),
+            (DiskFault::Full | DiskFault::Slow(_), _) => Err(FaultError::NotReady(id)),
             _ if node.has_process() => Err(FaultError::StillRuns(id)),
             _ => Ok(()),
         }
@@ -132,10 +132,10 @@ impl Supervisor {
                 self.remove_process_fault(node);
             }
             // The other disk faults take too long for the event loop.
-            Fault::Disk(node, DiskFault::Full) => {
+            Fault::Disk(node, fault @ (DiskFault::Full | DiskFault::Slow(_))) => {
                 self.claimed
                     .dir()
-                    .break_disk(node, DiskFault::Full)
+                    .break_disk(node, fault)
                     .map_err(|error| ControlError::from_disk_error(node, &error))?;
             }
             _ => {}
@@ -154,12 +154,12 @@ impl Supervisor {
     /// that fault then stays active.
     pub fn end_fault(&mut self, id: FaultId) -> Result<(), ControlError> {
         if let Some(active) = self.faults.iter_mut().find(|active| active.id == id)
-            && let Fault::Disk(node, DiskFault::Full) = active.fault
+            && let Fault::Disk(node, DiskFault::Full | DiskFault::Slow(_)) = active.fault
         {
             active.ends_at = None;
             self.claimed
                 .dir()
-                .free_disk(node)
+                .heal_disk(node)
                 .map_err(|error| ControlError::from_disk_error(node, &error))?;
         }
         self.remove_faults(|active| active.id == id);

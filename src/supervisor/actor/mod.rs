@@ -265,11 +265,19 @@ impl Supervisor {
     fn status(&self) -> ClusterStatus {
         let leader = self.leader.map(|(leader, _)| leader);
         let nodes: Vec<NodeView> = self.nodes.iter().map(|node| node.view(leader)).collect();
+        let is_own = self.spec.engine.is_built_in();
         let mut status = ClusterStatus {
             cluster: self.spec.name.clone(),
             state: self.state(&nodes),
             cluster_id: self.spec.id,
             engine: self.spec.engine.file().map(|file| file.name.clone()),
+            engine_version: self
+                .spec
+                .engine
+                .version()
+                .filter(|_| !is_own)
+                .map(String::from),
+            storage_sync: is_own.then(|| self.spec.settings.sync_mode().name().into()),
             leader: leader.map(|leader| leader.to_string()),
             term: self.leader.map(|(_, term)| term),
             took_ms: self.took.map(|took| took.as_secs_f64() * 1e3),

@@ -66,7 +66,7 @@ impl Supervisor {
         let ids: Vec<NodeId> = self.spec.node_ids().collect();
         for id in &ids {
             // No fault outlasts its supervisor. If the quota stays, the node reports its full disk.
-            drop(self.claimed.dir().free_disk(*id));
+            drop(self.claimed.dir().heal_disk(*id));
         }
         let written = ids.iter().try_for_each(|id| self.write_spec(*id));
         let started = written.and_then(|()| ids.iter().try_for_each(|id| self.spawn(*id)));

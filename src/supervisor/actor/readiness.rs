@@ -152,8 +152,10 @@ impl Supervisor {
         let can_answer = |node: &NodeEntry| node.state().can_answer();
         let running = self.nodes.iter().filter(|node| can_answer(node));
         let reported: Vec<_> = running.filter_map(|node| node.observed.leader).collect();
-        let newest = match self.spec.engine.file().map(|file| file.ready.leader) {
+        let newest = match self.spec.engine.file().map(|file| &file.ready.leader) {
             Some(LeaderSource::Metadata) => agreed(&reported, self.nodes.len()),
+            // Without terms, neither of two nodes that report themselves is known to be the newer leader.
+            Some(LeaderSource::Http { .. }) if reported.len() > 1 => None,
             _ => reported.into_iter().max_by_key(|(_, term)| *term),
         };
         let leader = newest.filter(|(leader, _)| can_answer(&self.nodes[leader.position()]));

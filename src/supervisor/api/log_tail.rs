@@ -19,16 +19,33 @@ pub fn last_errors(path: &Path, start_byte: u64) -> Vec<String> {
     let text = tail(path, start_byte).unwrap_or_default();
     let lines: Vec<&str> = text
         .lines()
-        .filter(|line| !line.trim().is_empty())
+        .filter(|line| !line.trim().is_empty() && !is_stack_frame(line))
         .collect();
     let errors: Vec<&str> = lines
         .iter()
         .copied()
-        .filter(|line| is_error(line))
+        .filter(|line| is_error(line) || is_exception(line))
         .collect();
     let chosen = if errors.is_empty() { &lines } else { &errors };
     let skipped = chosen.len().saturating_sub(LINES);
     chosen[skipped..].iter().map(|line| escape(line)).collect()
+}
+
+/// Whether a line is part of a stack trace of the JVM or of Rust.
+fn is_stack_frame(line: &str) -> bool {
+    line.starts_with(char::is_whitespace)
+        && ["at ", "... "]
+            .iter()
+            .any(|start| line.trim_start().starts_with(start))
+}
+
+/// Whether a line names an exception. A logger prints that below its own line, without a time or a level.
+fn is_exception(line: &str) -> bool {
+    let class = line.trim_start().split(':').next().unwrap_or_default();
+    class == "Caused by"
+        || class.starts_with("Exception in thread")
+        || class.ends_with("Exception")
+        || class.ends_with("Error")
 }
 
 /// Whether a log line contains `ERROR` or `panicked`.
@@ -76,6 +93,19 @@ fn tail(path: &Path, from: u64) -> std::io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_exception_of_a_jvm_is_shown_without_its_stack_trace() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let shown = [
+            "ERROR Exiting",
+            "a.ConfigException: Invalid value 1h",
+            "Caused by: b.Failure",
+        ];
+        let frames = "\n\tat a.B.c(B.java:1)".repeat(9) + "\n\t... 3 more\n";
+        std::fs::write(&log, shown.join(&frames) + &frames + "INFO stopped").unwrap();
+        assert_eq!(last_errors(log.path(), 0), shown);
+    }
 
     #[test]
     fn error_lines_read_from_a_node_log_have_their_control_characters_escaped() {

@@ -84,6 +84,12 @@ pub struct ClusterStatus {
     /// The name of the engine; absent for our own node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine: Option<String>,
+    /// The version of another engine; absent if it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub engine_version: Option<String>,
+    /// The setting `storage.sync` of our own node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_sync: Option<String>,
     /// The leader of the metadata group, if known.
     pub leader: Option<String>,
     /// The term of the metadata leader.

@@ -25,6 +25,12 @@ pub struct Traffic {
     /// Fetches that returned records, and the first fetch at each new position.
     pub fetches: Vec<FetchedRange>,
     pub commits: Vec<CommittedOffset>,
+    /// In the order of their results.
+    #[serde(default)]
+    pub transaction_ends: Vec<TransactionEnd>,
+    /// The requests that were delivered after their retries, and that a node has answered.
+    #[serde(default)]
+    pub late_deliveries: u32,
     pub incidents: Vec<Incident>,
     pub faults: Vec<FaultPeriod>,
     /// When clients closed their connections, by the number of the connection.
@@ -63,6 +69,11 @@ pub struct SentBatch {
     pub acks: i16,
     pub idempotent: bool,
     pub transactional: bool,
+    /// `None` without idempotence.
+    pub producer: Option<ProducerEpoch>,
+    /// The [`digest`] of the first record. `None` once a client has asked to delete the topic, because no log has to keep
+    /// the batch then.
+    pub first_digest: Option<u64>,
     pub sent: Duration,
     pub ended: Duration,
     pub result: BatchResult,
@@ -80,6 +91,28 @@ pub enum BatchResult {
         /// build new batches for a retry.
         digests: Vec<u64>,
     },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ProducerEpoch {
+    pub id: i64,
+    pub epoch: i16,
+}
+
+/// An EndTxn request.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct TransactionEnd {
+    pub producer: ProducerEpoch,
+    /// False for an abort.
+    pub is_commit: bool,
+    /// Whether a successful response came.
+    pub is_acked: bool,
+    /// Whether a fault has delivered it after its retry.
+    pub is_late: bool,
+    pub connection: u64,
+    /// When the previous request of this connection arrived.
+    pub idle_since: Duration,
+    pub sent: Duration,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -144,6 +177,8 @@ pub struct Activity {
     pub used_faults: Vec<FaultId>,
     /// The client fault that has most recently hit a request.
     pub last_hit: Option<FaultId>,
+    /// See [`Traffic::late_deliveries`].
+    pub late_deliveries: u32,
     /// The fetched ones of `records`.
     pub fetched: u64,
     /// Connections so far. They are numbered from 1.

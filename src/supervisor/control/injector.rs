@@ -5,7 +5,7 @@
 //! | kill, stop | the process is reaped; with another engine, its port is closed too |
 //! | pause | the process is in state T; with another engine, its broker is silent too |
 //! | link | each relay reports that it holds a probe, and the probe gets no answer |
-//! | full disk | the node reports it |
+//! | full or slow disk | the node reports it |
 //! | lost or damaged disk | the files are changed |
 //! | client | none here: the recording has the fault from its first hit |
 
@@ -113,7 +113,7 @@ pub async fn heal(
         if let Fault::Disk(node, _) = active.fault {
             // The node may be down, or its real disk may be full.
             wait_for_report(context, node, |report| {
-                report.is_none_or(|report| !report.disk_full)
+                report.is_none_or(|report| !report.disk_full && report.sync_delay_us.is_none())
             })
             .await;
         }
@@ -202,7 +202,14 @@ impl Injection<'_> {
             Fault::Process(node, ProcessFault::Pause) => self.prove_pause(node).await,
             Fault::Process(node, _) => self.prove_exit(node).await,
             Fault::Link(fault) => self.prove_links(&fault).await.map(Some),
-            Fault::Disk(node, DiskFault::Full) => self.prove_full_disk(node).await.map(Some),
+            Fault::Disk(node, DiskFault::Full) => self
+                .prove_disk(node, "full", |report| report.disk_full)
+                .await
+                .map(Some),
+            Fault::Disk(node, DiskFault::Slow(_)) => self
+                .prove_disk(node, "slow", |report| report.sync_delay_us.is_some())
+                .await
+                .map(Some),
             Fault::Disk(node, fault) => {
                 let dir = self.context.dir.clone();
                 let changed =
@@ -292,17 +299,22 @@ impl Injection<'_> {
         ))
     }
 
-    async fn prove_full_disk(&self, node: NodeId) -> Result<String, ControlError> {
-        let is_full = wait_for_report(&self.context, node, |report| {
-            report.is_some_and(|report| report.disk_full)
+    async fn prove_disk(
+        &self,
+        node: NodeId,
+        state: &str,
+        is_reported: fn(&NodeStatus) -> bool,
+    ) -> Result<String, ControlError> {
+        if wait_for_report(&self.context, node, |report| {
+            report.is_some_and(is_reported)
         })
-        .await;
-        if !is_full {
-            return Err(self
-                .no_effect()
-                .with_detail(format!("{node} reports no full disk")));
+        .await
+        {
+            return Ok(format!("{node} reports a {state} disk"));
         }
-        Ok(format!("{node} reports a full disk"))
+        Err(self
+            .no_effect()
+            .with_detail(format!("{node} reports no {state} disk")))
     }
 
     fn no_effect(&self) -> ControlError {

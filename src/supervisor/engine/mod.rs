@@ -7,5 +7,6 @@
 //! | replicas | `/status` | Kafka requests (`client::status`) |
 //! | probe of a link | HTTP/2 | the protocol of the engine file (`relay::peers::link_probe`) |
 
+pub mod installation;
 pub mod launch;
 pub mod poll;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_client::admin::{Admin, ClusterView};
 use chronik_client::{CallError, http};
 use chronik_model::engine::{ExternalEngine, LeaderSource};
-use chronik_model::{NodeId, NodePorts};
+use chronik_model::{NodeId, NodePorts, Service};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -34,11 +34,16 @@ impl NodePoller {
         loop {
             polls.tick().await;
             let view = self.metadata(&mut broker).await.ok();
-            let leader = match self.engine.file.ready.leader {
+            let leader = match &self.engine.file.ready.leader {
                 LeaderSource::Metadata => {
                     view.as_ref().and_then(|view| Some((view.controller?, 0)))
                 }
                 LeaderSource::DescribeQuorum => self.quorum(&mut controller).await.ok().flatten(),
+                LeaderSource::Http { port, path, field } => {
+                    let page = self.json_page(*port.get_ref(), path).await;
+                    page.is_some_and(|page| page[field] == true)
+                        .then_some((self.process.node, 0))
+                }
             };
             let state = PolledState {
                 not_ready: self.waits_for(view.as_ref()).await,
@@ -70,6 +75,12 @@ impl NodePoller {
         let leader = admin.quorum_leader().await?;
         *open = Some(admin);
         Ok(leader)
+    }
+
+    async fn json_page(&self, service: Service, path: &str) -> Option<serde_json::Value> {
+        let address = loopback(self.ports.of(service)?);
+        let (_, body) = http::get(address, path, self.timeout()).await.ok()?;
+        serde_json::from_slice(&body).ok()
     }
 
     async fn waits_for(&self, view: Option<&ClusterView>) -> Option<String> {

@@ -246,6 +246,20 @@ fn shell(script: &str) -> Command {
     command
 }
 
+/// Runs a program that ends by itself, and returns what it printed on stdout and then on stderr. Blocks. Fails if it
+/// cannot be executed, or with that text if it does not succeed.
+pub fn program_output(program: &Path, arguments: &[&OsStr]) -> io::Result<String> {
+    let output = std::process::Command::new(program)
+        .args(arguments)
+        .output()?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if output.status.success() {
+        Ok(text)
+    } else {
+        Err(io::Error::other(text))
+    }
+}
+
 /// Runs a user's shell command and waits for it to exit. Fails if the shell cannot be spawned.
 ///
 /// Dropping the future kills the command's process group. If the command exits by itself, its background processes keep

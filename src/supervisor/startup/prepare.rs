@@ -213,6 +213,9 @@ async fn prepare_spec(
         spec.engine = engine.clone();
     }
 
+    if spec.ephemeral {
+        spec.settings.add_temporary_defaults(&spec.engine);
+    }
     notices.extend(request.settings.notes(&spec.engine));
     let many = spec.node_count() > MAX_RELAYED_NODES;
     if many && request.links == LinkMode::Relayed {

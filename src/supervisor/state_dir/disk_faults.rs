@@ -1,4 +1,4 @@
-//! Disk faults: lost data directories, damaged files, power loss and full disks.
+//! Disk faults: lost data directories, damaged files, power loss, and full and slow disks.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -21,6 +21,8 @@ const LEDGER: &str = "ledger";
 const POWER_CUT: &str = "power-cut";
 /// A file with this name holds the maximum size of a running node's data directory, in bytes.
 const QUOTA: &str = "quota";
+/// A file with this name holds the microseconds that each sync of a node waits.
+const SYNC_DELAY: &str = "sync-delay";
 /// A copy of the user's quota while the disk is full.
 const SAVED_QUOTA: &str = "quota.saved";
 /// The quota of a full disk, in bytes: below the space that a node needs, and no number that a user would choose.
@@ -28,7 +30,7 @@ const FULL_QUOTA: u64 = (1 << 20) - 1;
 
 impl ClusterDir {
     /// Injects a disk fault into the data directory of `node`. If the fault damages or deletes files, returns a
-    /// description of that change. For a full disk or a power loss, writes a file that makes the node simulate the
+    /// description of that change. For a full or slow disk or a power loss, writes a file that makes the node simulate the
     /// fault, and returns `None`.
     ///
     /// Does blocking I/O. Fails on an I/O error, or if the node has no file of the kind to damage.
@@ -41,6 +43,7 @@ impl ClusterDir {
                 }
                 write(&dir.join(QUOTA), &FULL_QUOTA.to_string())?;
             }
+            DiskFault::Slow(delay) => write(&dir.join(SYNC_DELAY), &delay.as_micros().to_string())?,
             DiskFault::PowerLoss { seed } => write(&dir.join(POWER_CUT), &seed.to_string())?,
             DiskFault::Damage { class, seed } => return damage(&dir, class, seed).map(Some),
             DiskFault::Loss => {
@@ -51,9 +54,13 @@ impl ClusterDir {
         Ok(None)
     }
 
-    /// Ends [`DiskFault::Full`] and restores the previous disk quota, if any. Keeps a quota that the user set during
-    /// the fault. Fails if a quota file cannot be renamed or removed.
-    pub fn free_disk(&self, node: NodeId) -> io::Result<()> {
+    /// Ends a slow or full disk, and restores the previous disk quota, if any. Keeps a quota that the user set during
+    /// the fault. Fails if a file cannot be renamed or removed.
+    pub fn heal_disk(&self, node: NodeId) -> io::Result<()> {
+        let delay = self.node_data(node).join(SYNC_DELAY);
+        if delay.exists() {
+            fs::remove_file(delay)?;
+        }
         let quota = self.node_data(node).join(QUOTA);
         let saved = quota.with_file_name(SAVED_QUOTA);
         let is_full = fs::read_to_string(&quota).is_ok_and(|text| text == FULL_QUOTA.to_string());

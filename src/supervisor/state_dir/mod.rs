@@ -30,7 +30,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 pub use catalog::{ClusterEntry, entry_at, find, list, lock_abandoned, register, remove_abandoned};
-use chronik_model::{Capability, ClusterSpec, NodeId, SealError, seal, unseal};
+use chronik_model::{Capability, ClusterSpec, NodeId, SealError, SyncMode, seal, unseal};
 use chronik_platform::{DiskSpace, disk_space};
 pub use claim::{ClaimResult, ClaimedDir, claim, claim_existing};
 pub use identity::read_identity;
@@ -301,9 +301,9 @@ impl ClusterDir {
     pub fn save_spec(&self, spec: &ClusterSpec) -> Result<(), DirectoryError> {
         let path = self.spec_file();
         let text = sealed(&path, spec)?;
-        write_atomic(&path, text.as_bytes()).map_err(io_error("write", &path))?;
+        write_atomic(&path, text.as_bytes(), sync_mode(spec)).map_err(io_error("write", &path))?;
         let copy = self.spec_copy();
-        write_atomic(&copy, text.as_bytes()).map_err(io_error("write", &copy))
+        write_atomic(&copy, text.as_bytes(), sync_mode(spec)).map_err(io_error("write", &copy))
     }
 
     /// Creates a node's data directory and writes `spec`, the configuration that the node reads at startup. Fails on a
@@ -431,12 +431,21 @@ pub fn open_log(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
+/// How the supervisor syncs its own files. Those of a temporary cluster are of no use after a crash of the machine.
+fn sync_mode(spec: &ClusterSpec) -> SyncMode {
+    if spec.ephemeral {
+        SyncMode::Simulated
+    } else {
+        SyncMode::Always
+    }
+}
+
+fn write_atomic(path: &Path, content: &[u8], sync: SyncMode) -> io::Result<()> {
     let beside = path.with_added_extension("new");
     let mut file = create_file(&beside)?;
     file.write_all(content)?;
-    file.sync_all()?;
+    sync.perform(|| file.sync_all())?;
     std::fs::rename(&beside, path)?;
     let parent = path.parent().expect("a state file lies in a directory");
-    File::open(parent)?.sync_all()
+    sync.perform(|| File::open(parent)?.sync_all())
 }

@@ -5,10 +5,12 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::PathBuf;
 
-use chronik_model::TopicId;
+use chronik_model::{SyncMode, TopicId};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterDir, DirectoryError, PROJECT, create_private, io_error, write_atomic};
+use super::{
+    ClusterDir, DirectoryError, PROJECT, create_private, io_error, sync_mode, write_atomic,
+};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProjectState {
@@ -65,9 +67,13 @@ impl ClusterDir {
             return Ok(());
         }
         let path = self.project_state_file();
+        let sync = self
+            .load_spec()?
+            .as_ref()
+            .map_or(SyncMode::Always, sync_mode);
         serde_json::to_vec(state)
             .map_err(io::Error::from)
-            .and_then(|bytes| write_atomic(&path, &bytes))
+            .and_then(|bytes| write_atomic(&path, &bytes, sync))
             .map_err(io_error("write", &path))
     }
 

@@ -43,6 +43,11 @@ impl UserDirs {
         self.data_home.join("chronik-dev/clusters")
     }
 
+    /// The directory in which archives of engines are unpacked.
+    pub fn engines_dir(&self) -> PathBuf {
+        self.data_home.join("chronik-dev/engines")
+    }
+
     /// The log of a detached supervisor: its stderr.
     pub fn supervisor_log(&self, name: &ClusterName) -> PathBuf {
         self.supervisor_logs().join(format!("{name}.log"))

@@ -77,6 +77,7 @@ impl<'a> Loaded<'a> {
                 leaders: Leaders::default(),
                 silent: SilentBrokers::default(),
                 run: RUN,
+                rate: None,
             },
             topic: LoadTopic {
                 name: Arc::from(name),
@@ -316,6 +317,7 @@ fn header() -> Header {
         ),
     };
     Header {
+        untested: Vec::new(),
         engine: Some(EnginePromises {
             excepted: vec![progress],
             allowed_loss: None,

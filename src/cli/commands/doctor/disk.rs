@@ -83,7 +83,7 @@ fn sync(place: &Path) -> Finding {
     finding.with_problem(
         Severity::Poor,
         "put the data on a faster disk with --data-dir, or, where power loss does not matter, \
-         --set storage.sync=os",
+         --set storage.sync=simulated; temporary clusters do not wait for syncs",
     )
 }
 

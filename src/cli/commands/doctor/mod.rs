@@ -2,6 +2,7 @@
 
 mod checks;
 mod disk;
+mod java;
 
 use checks::{Finding, PortPlanOwner, Severity, check_machine, outages};
 use chronik_supervisor::find;
@@ -44,6 +45,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let plan = cluster.spec().map(|spec| spec.ports);
     let plan = plan.or_else(|_none| default_plan())?;
     let mut findings = check_machine(&user_dirs(), &plan, plan_of);
+    findings.push(java::check());
     findings.extend(block_on(async { Ok(outages(&user_dirs()).await) })?);
     let data: Value = findings.iter().map(json).collect();
     let lines: Vec<String> = findings

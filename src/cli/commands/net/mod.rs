@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_model::{DurationError, NodeId, parse_duration};
-use chronik_supervisor::{ClientEffect, Fault, HealScope, LinkFault};
+use chronik_supervisor::{ClientEffect, Fault, HealScope, LinkFault, RequestFilter};
 use clients::{ClientEnds, RequestArgs};
 use serde_json::json;
 
@@ -110,6 +110,14 @@ enum NetCommand {
         #[command(flatten)]
         common: Common,
     },
+    /// Deliver a request after its retry and the client's next write; once by default
+    #[command(after_help = "Example:\n  chronik-dev net deliver-late end-txn", after_long_help = long!("net deliver-late end-txn"))]
+    DeliverLate {
+        #[command(flatten)]
+        requests: RequestArgs,
+        #[command(flatten)]
+        common: Common,
+    },
     /// Answer requests with an error
     #[command(after_help = "Example:\n  chronik-dev net fail produce NOT_ENOUGH_REPLICAS --count 5", after_long_help = long!("net fail produce NOT_ENOUGH_REPLICAS --count 5"))]
     Fail {
@@ -198,13 +206,14 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
                 common,
             )
         }
-        NetCommand::LoseResponse { requests, common } => {
-            let (ends, mut filter) = requests.parse()?;
-            // Otherwise each retry would be lost, too.
-            filter.count = filter.count.or(common.lasting.is_none().then_some(1));
-            let effect = ClientEffect::LoseResponse(filter);
-            (Ok(RequestedFault::Clients(ends, effect)), common)
-        }
+        NetCommand::LoseResponse { requests, common } => (
+            Ok(once(requests, common, ClientEffect::LoseResponse)?),
+            common,
+        ),
+        NetCommand::DeliverLate { requests, common } => (
+            Ok(once(requests, common, ClientEffect::DeliverLate)?),
+            common,
+        ),
         NetCommand::Fail {
             requests,
             error,
@@ -220,6 +229,17 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         Failure::usage(error.to_string()).hint("chronik-dev net --help shows examples")
     })?;
     block_on(inject(printer, fault, common))
+}
+
+/// A fault for one request, unless a count or a time is given. Otherwise it would hit each retry, too.
+fn once(
+    requests: &RequestArgs,
+    common: &Common,
+    effect: fn(RequestFilter) -> ClientEffect,
+) -> Result<RequestedFault, Failure> {
+    let (ends, mut filter) = requests.parse()?;
+    filter.count = filter.count.or(common.lasting.is_none().then_some(1));
+    Ok(RequestedFault::Clients(ends, effect(filter)))
 }
 
 /// The fault for clients if one end names them, or else the fault between two nodes.

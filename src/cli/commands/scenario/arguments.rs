@@ -63,7 +63,7 @@ Exit codes (the first that applies):
   130  interrupted
   70   bug in chronik-dev
   1    a scenario failed, an invariant was violated, or records were lost as the settings allow
-  7    inconclusive: too little data to decide
+  7    inconclusive: too little data to decide, or the machine was too slow
   0    all passed
 Before the first scenario:
   2    usage error
@@ -102,6 +102,9 @@ pub struct Args {
     #[arg(long, default_value_t = defaults::SCENARIO_MESSAGES, value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub messages: u64,
+    /// Records a second of the main producers, for each partition [default: what the cluster carries, at most 1000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=100_000))]
+    pub rate: Option<u32>,
     /// Value size of each record in bytes
     #[arg(long, default_value_t = defaults::SCENARIO_SIZE, value_name = "BYTES",
           value_parser = clap::value_parser!(u32).range(40..=100_000))]
@@ -298,6 +301,9 @@ impl Args {
         }
         if self.messages != defaults::SCENARIO_MESSAGES {
             add("--messages", &self.messages);
+        }
+        if let Some(rate) = self.rate {
+            add("--rate", &rate);
         }
         if sizes == SizeChoice::Small {
             add("--size", &SMALL_SIZE);

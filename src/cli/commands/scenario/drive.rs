@@ -81,7 +81,11 @@ pub async fn run_scenarios(
         let start_others = || start_up_to(jobs - 1, &mut started);
         let ran = thread
             .finish(&title, &mut bar, &mut signals, start_others)
-            .await?;
+            .await;
+        let ran = match ran {
+            Ok(ran) => ran,
+            Err(failure) => return results.end_with(printer, failure),
+        };
         if scenario == catalog::chaos::SCENARIO {
             bar.print_above(&timeline(&ran.report));
         }

@@ -41,6 +41,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     plan.ports = args.options.ports(plan.ports);
     plan.settings = settings(args, &plan)?;
     plan.messages = args.messages;
+    plan.rate = args.rate;
     plan.size = args.size as usize;
     plan.seed = args.seed.unwrap_or(plan.seed);
     // Mistakes in the arguments are reported before a cluster that does not answer.
@@ -57,10 +58,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     plan.lasting = args.chaos_duration(&chosen)?;
     // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
     drop(remove_abandoned(&user_dirs()));
-    // With `--bootstrap`, the disks of the brokers cannot be measured.
-    if plan.target.is_supervised() {
-        plan.sync_p50 = sync_time::sync_p50(&user_dirs().temp).ok();
-    }
+    plan.sync_p50 = plan
+        .synced_directory()
+        .and_then(|disk| sync_time::sync_p50(&disk).ok());
     block_on(drive::run_scenarios(printer, args, plan, chosen))
 }
 

@@ -92,6 +92,26 @@ impl ResultCollector {
         self.write(args)
     }
 
+    /// Ends the command with an error, after the summary of the runs that have ended. Fails if there are none.
+    pub fn end_with(mut self, printer: &Printer, failure: Failure) -> Result<Outcome, Failure> {
+        if self.report.scenarios.is_empty() {
+            return Err(failure);
+        }
+        self.warnings.push(failure.message.clone());
+        self.warnings
+            .extend(failure.facts.iter().chain(&failure.hints).cloned());
+        let has_failed = self.report.number_of(Conclusion::Fail) > 0;
+        let exit = if has_failed && failure.exit != Exit::Bug {
+            Exit::Failed
+        } else {
+            failure.exit
+        };
+        Ok(self
+            .into_outcome(printer)
+            .with_error(failure)
+            .with_exit(exit))
+    }
+
     /// Returns the outcome of the `scenario` command: the summary of all runs, the warnings and any failure. Prints
     /// nothing; `printer` only supplies the text style.
     pub fn into_outcome(self, printer: &Printer) -> Outcome {

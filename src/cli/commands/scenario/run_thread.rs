@@ -38,7 +38,7 @@ impl RunThread {
             .stack_size(STACK_BYTES)
             .spawn(move || {
                 let running = async {
-                    run(&plan, scenario, stopped, &shared)
+                    Box::pin(run(&plan, scenario, stopped, &shared))
                         .await
                         .map_err(|error| to_failure(&plan.target, error))
                 };

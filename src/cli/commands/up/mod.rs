@@ -407,6 +407,8 @@ mod tests {
             losses: Vec::new(),
             direct: false,
             ephemeral: false,
+            engine_version: None,
+            storage_sync: None,
             supervisor_pid: 1,
             directory: "/d".into(),
         };

@@ -18,8 +18,16 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
         .engine
         .as_ref()
         .map_or_else(String::new, |name| format!(", engine {name}"));
+    let version = status
+        .engine_version
+        .as_deref()
+        .map_or_else(String::new, |version| format!(" {}", escape(version)));
+    let sync = status
+        .storage_sync
+        .as_ref()
+        .map_or_else(String::new, |mode| format!(", storage.sync={mode}"));
     let mut parts = vec![format!(
-        "{} cluster {}, {leader}, {}/{} nodes ready{engine}{links}{kind}\nbootstrap {}",
+        "{} cluster {}, {leader}, {}/{} nodes ready{engine}{version}{links}{kind}{sync}\nbootstrap {}",
         style.tone(cluster_state(status.state)),
         status.cluster,
         status.ready_nodes(),

@@ -111,7 +111,7 @@ pub struct Member {
     expelled: bool,
     coordinator: NodeId,
     connection: Connection,
-    timeouts: MemberTimeouts,
+    pub timeouts: MemberTimeouts,
 }
 
 const ILLEGAL_GENERATION: i16 = 22;

@@ -66,6 +66,7 @@ impl DirectFile {
         self.disk
             .faults
             .inject_before(DiskOperation::Sync, &self.path)?;
+        self.disk.sync_delay.wait();
         for slice in slices {
             self.fill_buffer(slice)?;
         }
@@ -146,7 +147,12 @@ mod tests {
     /// one.
     fn append_all(sizes: &[usize], header: usize) {
         let dir = tempfile::tempdir_in(".").unwrap();
-        let disk = Disk::open(dir.path(), Faults::default()).unwrap();
+        let disk = Disk::open(
+            dir.path(),
+            chronik_model::SyncMode::Always,
+            Faults::default(),
+        )
+        .unwrap();
         let file = disk.create("wal.log").unwrap();
         file.write_at(&vec![7; 4 << 20], 0).unwrap();
         let mut expected = vec![7; header];

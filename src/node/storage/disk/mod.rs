@@ -15,6 +15,7 @@ mod direct;
 mod faults;
 mod ledger;
 mod power_loss;
+mod sync_delay;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -24,6 +25,7 @@ use std::sync::Arc;
 
 use capacity::Capacity;
 pub use capacity::SpaceLevel;
+use chronik_model::SyncMode;
 pub use direct::DirectFile;
 pub use faults::{DiskOperation, Faults};
 #[cfg(test)]
@@ -37,6 +39,7 @@ pub use power_loss::simulate_power_loss;
 pub use power_loss::simulate_requested_power_loss;
 use rustix::buffer::spare_capacity;
 use rustix::io::{pread, retry_on_intr};
+use sync_delay::SyncDelay;
 
 /// A storage directory.
 ///
@@ -44,6 +47,8 @@ use rustix::io::{pread, retry_on_intr};
 pub struct Disk {
     root: PathBuf,
     pub capacity: Capacity,
+    pub sync_delay: SyncDelay,
+    sync: SyncMode,
     ledger: Option<Ledger>,
     faults: Faults,
 }
@@ -60,10 +65,12 @@ pub struct DiskFile {
 impl Disk {
     /// Opens the existing storage directory `root`. `faults` holds the disk faults that a test injects. Fails if the
     /// directory has a control file for simulating a full disk or a power loss, and that file cannot be loaded.
-    pub fn open(root: &Path, faults: Faults) -> io::Result<Arc<Self>> {
+    pub fn open(root: &Path, sync: SyncMode, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),
             capacity: Capacity::of(root)?,
+            sync_delay: SyncDelay::of(root),
+            sync,
             ledger: Ledger::open_if_exists(root)?,
             faults,
         }))
@@ -193,7 +200,11 @@ impl Disk {
         if self.faults.skips_directory_syncs() {
             return Ok(());
         }
-        self.named("sync directory", path, |full| File::open(full)?.sync_all())?;
+        self.sync_delay.wait();
+        self.named("sync directory", path, |full| {
+            let directory = File::open(full)?;
+            self.sync.perform(|| directory.sync_all())
+        })?;
         self.update_ledger(|ledger| ledger.record_directory_sync(path))
     }
 
@@ -321,7 +332,8 @@ impl DiskFile {
         if self.disk.faults.skips_sync(&self.path) {
             return Ok(());
         }
-        self.failed("sync", self.file.sync_data())?;
+        self.disk.sync_delay.wait();
+        self.failed("sync", self.disk.sync.perform(|| self.file.sync_data()))?;
         self.disk
             .update_ledger(|ledger| ledger.record_sync(&self.path, self.file.metadata()?.len()))
     }

@@ -1,6 +1,6 @@
 //! `chaos`: overlapping faults in rounds, under load, all drawn from the seed.
 //!
-//! A round has kills, pauses, one-way cuts and slow links. At its start one node may lose its disk
+//! A round has kills, pauses, one-way cuts, slow links and a slow disk. At its start one node may lose its disk
 //! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions, a
 //! static, a cooperative and a KIP-848 group run beside many idle consumers,
 //! [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
@@ -11,6 +11,7 @@
 //! may damage another disk.
 
 mod moves;
+mod other_engines;
 mod round;
 mod schemas;
 
@@ -31,12 +32,16 @@ use crate::history::{ClientKind, FaultKind, FaultNumber, MinimumEvidence, Phase,
 use crate::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::workload::{GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal};
 
+const NAME: &str = "chaos";
+const SUMMARY: &str = "random faults and lost disks during moves and other operations";
+
 pub const SCENARIO: Scenario = Scenario {
     faults: &[
         FaultKind::Kill,
         FaultKind::Pause,
         FaultKind::Cut,
         FaultKind::Slow,
+        FaultKind::DiskSlow,
         FaultKind::DiskLoss,
         FaultKind::DiskDamage,
     ],
@@ -61,12 +66,9 @@ pub const SCENARIO: Scenario = Scenario {
         (ClientKind::GroupReads, 3),
         (ClientKind::GroupCommits, 3),
     ],
+    on_other_engines: Some(&other_engines::SCENARIO),
     evidence: |_, _| MinimumEvidence::with_faults(2),
-    ..Scenario::new(
-        "chaos",
-        "random faults and lost disks during moves and other operations",
-        |run| Box::pin(execute(run)),
-    )
+    ..Scenario::new(NAME, SUMMARY, |run| Box::pin(execute(run)))
 };
 
 /// Bytes of a value. It is large, so that the load seals a segment every few seconds.
@@ -168,11 +170,12 @@ async fn start_load(
     payments: &LoadTopic,
     invoices: &LoadTopic,
 ) -> Result<(), ScenarioError> {
+    let protocols = run.transaction_protocols().await?;
     // Transactions need acks=all, whatever the other producers use.
     let acks = std::mem::replace(&mut run.context.acks, Acks::All);
     run.start_load(payments, LoadProfile::ReducedIdempotent)
         .await?;
-    run.start_processors(payments, invoices);
+    run.start_processors(payments, invoices, protocols);
     run.context.acks = acks;
     // Only now, so that a transaction holds enough records to catch up after a round.
     run.enlarge_records(SIZE);
@@ -278,7 +281,8 @@ async fn run_round(
 ) -> Result<bool, ScenarioError> {
     run.enter_phase(Phase::During, false);
     let overlapping = run.allow_stalls(OVERLAPPING_FAULTS);
-    // First, because the disk of a partition's only replica must not be lost.
+    let slow_disk = run.nemesis()?.inject(round.slow_disk.clone()).await?;
+    // Before the moves, because the disk of a partition's only replica must not be lost.
     if let Some((node, act)) = round.disk {
         break_disk(run, node, act).await?;
     }
@@ -288,6 +292,7 @@ async fn run_round(
         _never = operations => unreachable!("operators run until they are dropped"),
     };
     injected?;
+    run.nemesis()?.end(slow_disk).await?;
     drop(overlapping);
     run.enter_phase(Phase::During, true);
     Ok(has_moved)

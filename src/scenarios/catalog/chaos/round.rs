@@ -16,6 +16,8 @@ const BEGINS: std::ops::Range<u64> = 0..1500;
 const LASTS: std::ops::Range<u64> = 100..2000;
 /// Delay on a slow link, in ms. Uneven delays decide which of two possible elections comes first.
 const SLOW_BY: std::ops::Range<u64> = 20..300;
+/// Time of a sync on a slow disk, in ms.
+const SYNC_TAKES: std::ops::Range<u64> = 5..50;
 /// See [`ChaosRound::copies_from`]. A move without faults has ended by then.
 pub const MOVES_BACK_AT: Duration = Duration::from_secs(1);
 /// From the request for a move until its source fails, in ms.
@@ -33,6 +35,8 @@ pub struct TimedFault {
 pub struct ChaosRound {
     /// Sorted by start time.
     pub acts: Vec<TimedFault>,
+    /// It lasts for the whole round, because a sync that takes no time hides races.
+    pub slow_disk: Fault,
     /// At most one node loses data in a round.
     pub disk: Option<(NodeId, DiskFault)>,
     /// The node that is down while a topic is deleted. `None` if this round deletes no topic.
@@ -47,6 +51,8 @@ impl ChaosRound {
     pub fn random(rng: &mut StdRng, nodes: &[NodeId]) -> Self {
         let mut free = nodes.to_vec();
         free.shuffle(rng);
+        // The node that loses data is the last one, so it is another.
+        let slow_node = free[0];
         let disk = rng.random_bool(0.5).then(|| free.pop()).flatten();
         let disk = disk.map(|node| (node, disk_act(rng)));
         let copies_from = rng.random_bool(0.4).then(|| free.pop()).flatten();
@@ -59,8 +65,10 @@ impl ChaosRound {
         acts.sort_by_key(|timed| timed.begins);
         let deletes = rng.random_bool(0.3);
         let without = nodes.choose(rng).copied();
+        let delay = Duration::from_millis(rng.random_range(SYNC_TAKES));
         Self {
             acts,
+            slow_disk: Fault::Disk(slow_node, DiskFault::Slow(delay)),
             disk,
             copies_from,
             deletes_without: without.filter(|_| deletes),

@@ -109,8 +109,10 @@ fn identity(attempt: &ProduceAttempt, value: ValueId) -> Option<(i64, i16, i64)>
 /// Whether the replicas have an acked value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PresenceOnReplicas {
-    /// All replicas that were read up to the value's offset have the value.
+    /// All replicas have the value, as far as it has not expired.
     Everywhere,
+    /// The replicas that were read up to the value's offset have the value, but not all were.
+    OnReadReplicas,
     /// A replica that was read up to the value's offset does not have the value.
     Missing,
     /// No replica was read up to the value's offset.
@@ -143,11 +145,16 @@ pub fn acked_values(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
         let partition = sent.partition as usize;
         let expected = replicas[partition].iter();
         let expected = expected.filter(|replica| must_have(facts, replica, offset));
+        let read = replicas[partition]
+            .iter()
+            .filter(|replica| was_read(replica, offset));
+        let all = facts.history.replicas_of(facts.partitions[partition]);
         let presence = match expected.count() {
             0 => PresenceOnReplicas::Unread,
             expected if usize::from(copies[index as usize]) < expected => {
                 PresenceOnReplicas::Missing
             }
+            _ if read.count() < all.len() => PresenceOnReplicas::OnReadReplicas,
             _ => PresenceOnReplicas::Everywhere,
         };
         Some(AckedValue {
@@ -165,12 +172,13 @@ pub fn acked_values(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
 /// of them is missing, it was lost and did not expire. A record without a known offset must be in
 /// each complete replica.
 fn must_have(facts: &HistoryIndex<'_>, replica: &ReplicaRead, offset: Option<i64>) -> bool {
-    let Some(offset) = offset else {
-        return replica.is_complete();
-    };
-    let is_read = replica.is_complete() || replica.end > offset;
     let may_expire = facts.history.header.minimum.retention_bound(replica.end);
-    is_read && offset >= replica.log_start.min(may_expire)
+    was_read(replica, offset)
+        && offset.is_none_or(|offset| offset >= replica.log_start.min(may_expire))
+}
+
+fn was_read(replica: &ReplicaRead, offset: Option<i64>) -> bool {
+    replica.is_complete() || offset.is_some_and(|offset| replica.end > offset)
 }
 
 /// Counts, for each produced record value, how many of the replica `logs` contain it. The counts are in the order of

@@ -17,7 +17,7 @@ use crate::metrics::stops_node;
 /// completely.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for copy in facts.finals.values().filter(|copy| !copy.is_complete()) {
-        unread(copy, findings);
+        unread(facts.history, copy, findings);
     }
     let mut acked_in = vec![false; facts.partitions.len()];
     for acked in &facts.acked {
@@ -25,7 +25,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         match acked.presence {
             PresenceOnReplicas::Unread => continue,
             PresenceOnReplicas::Missing => lost(facts, acked, findings),
-            PresenceOnReplicas::Everywhere => {}
+            PresenceOnReplicas::Everywhere | PresenceOnReplicas::OnReadReplicas => {}
         }
         findings.examined += 1;
     }
@@ -60,7 +60,9 @@ fn acks_without_majority(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'
         };
         let replicas = history.replicas_of(ack.partition);
         let (all, down) = (replicas.len(), replicas.iter().filter(is_down).count());
-        if down > 0 && down * 2 >= all {
+        // A partition with two replicas has an extra voter, if the cluster has a node for it.
+        let voters = all + usize::from(all == 2 && history.header.nodes.len() > 2);
+        if down > 0 && down * 2 >= voters {
             let (node, value, at) = (ack.broker, ack.values.0, ack.answered);
             let place = ViolationLocation::partition(ack.partition).with_value(value);
             findings.record_violation(place, |name| {
@@ -70,16 +72,40 @@ fn acks_without_majority(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'
     }
 }
 
-fn unread(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
-    findings.record_violation(ViolationLocation::partition(copy.partition), |name| {
+fn unread(history: &History, copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
+    let why = copy.unread.as_deref().unwrap_or("the log ends there");
+    let describe = |name: &str| {
         format!(
-            "{}'s replica of {name} was read up to offset {}, but not to {}: {}",
-            copy.node,
-            copy.end,
-            copy.goal,
-            copy.unread.as_deref().unwrap_or("the log ends there"),
+            "{}'s replica of {name} was read up to offset {}, but not to {}: {why}",
+            copy.node, copy.end, copy.goal
         )
-    });
+    };
+    if is_leader_with_short_log(history, copy) {
+        findings.record_violation(ViolationLocation::partition(copy.partition), describe);
+    } else {
+        findings.record_incomplete_replica(copy, describe);
+    }
+}
+
+/// More time would not help such a replica, unless the engine lets a leader's high watermark lag (KIP-207).
+fn is_leader_with_short_log(history: &History, copy: &ReplicaRead) -> bool {
+    let mut ends = history
+        .log_ends
+        .iter()
+        .filter(|end| (end.node, end.partition) == (copy.node, copy.partition));
+    let Some(last) = ends.next_back().filter(|last| last.sent >= copy.began) else {
+        return false;
+    };
+    let known = history
+        .metadata_of(copy.partition)
+        .filter(|(response, _)| response.at <= last.sent);
+    let newest = known.map(|(_, seen)| (seen.epoch, seen.leader)).max();
+    last.end < copy.goal
+        && newest.is_some_and(|(_, leader)| leader == Some(copy.node))
+        && history
+            .header
+            .exemption_reason(chronik_model::Invariant::HighWatermark)
+            .is_none()
 }
 
 /// Reports each replica that lacks a record that a running client has read.

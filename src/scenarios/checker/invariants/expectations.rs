@@ -1,31 +1,21 @@
 //! Checks the scenario's own expectations, such as an exit code or a deadline, and that no node exits
 //! unexpectedly.
 
-use chronik_model::defaults::LONGEST_EXTENDED_LIMIT;
-
 use crate::checker::facts::HistoryIndex;
 use crate::checker::findings::{ViolationLocation, ViolationLog};
-use crate::history::{
-    Expectation, ExpectationResult, History, NodeChange, NodeEvent, time_limit_extension,
-};
+use crate::history::{EndReason, Expectation, ExpectationResult, History, NodeChange, NodeEvent};
 
 /// Adds a violation to `findings` for each failed assertion of the scenario. An assertion that was not evaluated, or
 /// that timed out on a slow machine, counts as inconclusive.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
-    for expectation in &history.expectations {
+    for expectation in by_importance(history) {
         findings.examined += 1;
         let what = &expectation.what;
         match &expectation.found {
             ExpectationResult::Satisfied => {}
-            ExpectationResult::Broken { why } if delays_explain_deadline(history, expectation) => {
-                findings.record_missing_evidence(|| {
-                    format!("the machine was too slow to judge whether {what}: {why}")
-                });
-            }
             ExpectationResult::Broken { why } => {
-                findings
-                    .record_violation(ViolationLocation::default(), |_| format!("{what}: {why}"));
+                findings.record_broken_expectation(expectation, why);
             }
             ExpectationResult::NotObserved { why } => {
                 findings.record_missing_evidence(|| format!("{what}: {why}"));
@@ -43,10 +33,16 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     }
 }
 
-/// Whether very long delays of the machine may be the reason for a missed deadline.
-fn delays_explain_deadline(history: &History, expectation: &Expectation) -> bool {
-    let wait = expectation.began.map(|began| began..expectation.at);
-    wait.is_some_and(|wait| time_limit_extension(&history.delays, &wait) > LONGEST_EXTENDED_LIMIT)
+/// First the expectation that has ended the run, and last those from before the fault.
+fn by_importance(history: &History) -> Vec<&Expectation> {
+    let gave_up = history.end.is_some_and(|end| end.how == EndReason::GaveUp);
+    let last_wait = history
+        .expectations
+        .iter()
+        .rfind(|one| gave_up && one.began.is_some());
+    let mut all: Vec<_> = history.expectations.iter().collect();
+    all.sort_by_key(|one| (Some(*one) != last_wait, history.is_before_faults(one.at)));
+    all
 }
 
 /// Reports each unexpected exit of a node process.

@@ -1,21 +1,18 @@
 //! Checks that the cluster served its clients: no gap is longer than its limit, and each consumer
 //! and group got every acked record.
 //!
-//! `metrics` measures the gaps. Delays of the machine extend a limit. If they extend it very far, a gap
-//! that is longer than the plain limit gives the result "unknown".
+//! `metrics` measures the gaps. A gap that the delays of the machine explain gives the result "unknown".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use chronik_model::defaults::LONGEST_EXTENDED_LIMIT;
-
 use super::ranges;
 use crate::checker::facts::HistoryIndex;
 use crate::checker::findings::{ViolationLocation, ViolationLog};
 use crate::history::{
-    ClientKind, ClientSpan, EndReason, GapLimits, History, LoadClient, Micros, TopicPartition,
-    millis, time_limit_extension,
+    ClientKind, ClientSpan, EndReason, GapLimits, History, LoadClient, Micros, Timeliness,
+    TopicPartition, millis,
 };
 use crate::metrics::{
     ClientProgress, Gap, Interval, allowed_stall_times, measure_waits, reached_offsets,
@@ -114,7 +111,8 @@ fn check_client(
         return findings.record_missing_evidence(|| format!("{}: no request is recorded", name()));
     }
     for gap in &client.gaps {
-        let limit = limit(history, limits, span, &gap.during);
+        let limit = limit(history, limits, span, &gap.during)
+            + history.load_at(gap.during.end).pause.duration();
         if gap.length > limit {
             check_long_gap(history, client, (gap, limit), findings);
         }
@@ -182,7 +180,9 @@ fn has_requests(history: &History, span: &ClientSpan) -> bool {
 /// The limit of a gap on a machine without delays.
 fn limit(history: &History, limits: GapLimits, span: &ClientSpan, gap: &Range<Micros>) -> Duration {
     match span.client {
-        LoadClient::Producer { every, .. } => limits.producers.duration() + every.duration(),
+        LoadClient::Producer { every, .. } => {
+            limits.producers.duration() + every.duration() * history.load_at(gap.end).divisor.into()
+        }
         LoadClient::Consumer(_) | LoadClient::ReadCommitted(_) => limits.consumers.duration(),
         LoadClient::GroupReads | LoadClient::GroupCommits => {
             limits.consumers.duration() + wait_for_lost_member(history, span, gap)
@@ -218,37 +218,27 @@ fn check_long_gap(
     (gap, limit): (&Gap, Duration),
     findings: &mut ViolationLog<'_>,
 ) {
-    let (span, extension) = (
-        client.span,
-        time_limit_extension(&history.delays, &gap.during),
-    );
-    let (length, start, interval) = (gap.length, gap.during.start, client.interval(history, gap));
-    let describe = || {
-        let until_the_end = client.is_unserved && gap.during.end >= span.ended;
-        format!(
-            "{}: not served for {:.0} ms from {start}{}; the limit is {:.0} ms, and {:.0} ms more for the \
-             delays of this machine",
-            interval.what,
-            millis(length),
-            if until_the_end {
-                " until it was stopped"
-            } else {
-                ""
-            },
-            millis(limit),
-            millis(extension),
-        )
+    let span = client.span;
+    let start = gap.during.start;
+    let interval = client.interval(history, gap);
+    let ending = if client.is_unserved && gap.during.end >= span.ended {
+        " until it was stopped"
+    } else {
+        ""
     };
-    let extended = limit + extension;
-    // The limit of another engine, or for a lost member, may be that long without any delay.
-    let is_in_doubt = limit <= LONGEST_EXTENDED_LIMIT || length <= extended;
-    if extended > LONGEST_EXTENDED_LIMIT && is_in_doubt {
-        findings.record_missing_evidence(|| {
-            format!("the machine was too slow to judge {}", describe())
-        });
-    } else if length > extended {
-        let place = ViolationLocation::partition(span.partition).at(start);
-        findings.record_violation(place, |_| describe());
+    let missed = format!(
+        "{}: not served for {:.0} ms from {start}{ending}; the limit is {:.0} ms",
+        interval.what,
+        millis(gap.length),
+        millis(limit)
+    );
+    match history.timeliness(&(interval.from..interval.to), limit) {
+        Timeliness::InTime => {}
+        Timeliness::Explained(lost) => findings.record_missing_evidence(|| lost.explain(&missed)),
+        Timeliness::Late(lost) => {
+            let place = ViolationLocation::partition(span.partition).at(start);
+            findings.record_violation(place, |_| format!("{missed}, and there were only {lost}"));
+        }
     }
 }
 

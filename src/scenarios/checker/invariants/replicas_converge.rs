@@ -40,7 +40,7 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 }
 
 fn behind(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
-    findings.record_violation(ViolationLocation::partition(copy.partition), |name| {
+    findings.record_incomplete_replica(copy, |name| {
         format!(
             "{}'s replica of {name} ends at offset {}, expected {}: {}",
             copy.node,
@@ -64,7 +64,8 @@ fn compare(
             format!("the replicas of {name} on {nodes} differ at offset {offset}")
         });
     } else if first.end != other.end {
-        findings.record_violation(ViolationLocation::partition(partition), |name| {
+        let shorter = if first.end < other.end { first } else { other };
+        findings.record_incomplete_replica(shorter, |name| {
             format!(
                 "the replicas of {name} on {nodes} end at {} and {}",
                 first.end, other.end

@@ -115,9 +115,11 @@ fn once(read: &SearchRead, findings: &mut ViolationLog<'_>) -> HashSet<i64> {
 fn everything(log: &Log, found: &HashSet<i64>, read: &SearchRead, findings: &mut ViolationLog<'_>) {
     let node = read.node;
     if let Some(why) = &read.unread {
-        findings.record_violation(ViolationLocation::partition(read.partition), |name| {
-            format!("{node}'s search did not find all of {name} in time: {why}")
-        });
+        findings.record_after_wait(
+            &(read.sent..read.answered),
+            ViolationLocation::partition(read.partition),
+            |name| format!("{node}'s search did not find all of {name} in time: {why}"),
+        );
     }
     for (offset, value) in log {
         findings.examined += 1;

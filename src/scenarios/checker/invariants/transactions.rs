@@ -67,12 +67,16 @@ pub fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>
             findings.record_missing_evidence(|| String::from(STOPPED));
             continue;
         }
-        findings.record_violation(ViolationLocation::partition(read.partition), |name| {
-            format!(
-                "{} does not return all of {name} with read_committed: {why}",
-                read.node
-            )
-        });
+        findings.record_after_wait(
+            &(read.sent..read.answered),
+            ViolationLocation::partition(read.partition),
+            |name| {
+                format!(
+                    "{} does not return all of {name} with read_committed: {why}",
+                    read.node
+                )
+            },
+        );
     }
     final_reads(facts.history, findings);
     for (transaction, visibility) in facts.transactions.all(facts.history) {

@@ -24,6 +24,7 @@ pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub fn header(minimum: MinimumEvidence) -> Header {
     Header {
         engine: None,
+        untested: Vec::new(),
         limits: crate::history::GapLimits::default(),
         version: VERSION,
         scenario: String::from("story"),

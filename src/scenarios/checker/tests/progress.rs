@@ -234,15 +234,23 @@ fn a_scenario_can_exempt_selected_clients_from_the_progress_check() {
 }
 
 #[test]
-fn the_progress_check_excuses_an_outage_explained_by_a_stall_of_the_test_machine() {
+fn an_outage_that_the_machine_explains_is_inconclusive() {
     let delayed = |of, at, length| {
         let (at, length) = (ms(at), ms(length));
         result(outage().event(Event::MachineDelay(MachineDelay { at, of, length })))
     };
-    assert_eq!(delayed(DelaySource::Timer, 2_000, 400), Failed);
-    assert_eq!(delayed(DelaySource::Timer, 2_000, 500), Passed);
+    assert_eq!(delayed(DelaySource::Timer, 2_000, 300), Failed);
+    assert_eq!(delayed(DelaySource::Timer, 2_000, 500), Unknown);
     assert_eq!(delayed(DelaySource::Timer, 2_000, 1_000), Unknown);
-    assert_eq!(delayed(DelaySource::Sync, 2_000, 1_300), Passed);
+    assert_eq!(delayed(DelaySource::Sync, 2_000, 1_300), Unknown);
+    for source in [
+        DelaySource::RunQueue,
+        DelaySource::Throttling,
+        DelaySource::Disk,
+    ] {
+        assert_eq!(delayed(source, 3_000, 2_800), Unknown);
+        assert_eq!(delayed(source, 3_000, 1_500), Failed);
+    }
     assert_eq!(
         delayed(DelaySource::Timer, 9_000, 1_000),
         Failed,

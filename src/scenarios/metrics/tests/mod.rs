@@ -25,6 +25,7 @@ impl TestHistory {
         let nodes: Vec<NodeId> = (1..=3).map(NodeId).collect();
         let header = Header {
             engine: None,
+            untested: Vec::new(),
             limits: crate::history::GapLimits::default(),
             version: VERSION,
             scenario: String::from("test"),
@@ -109,6 +110,11 @@ impl TestHistory {
                 partitions: vec![partition],
             }],
         }))
+    }
+
+    /// The new leader names itself in a Metadata response, in an epoch that is later than any before.
+    fn elected(self, at: u64, leader: u64) -> Self {
+        self.reported(at, leader, leader, at as i32, &[leader])
     }
 
     fn fault(self, at: u64, kind: FaultKind, nodes: &[u64], edges: &[(u64, u64)]) -> Self {
@@ -267,7 +273,7 @@ fn no_election_time_is_reported_if_the_run_recorded_no_election() {
 
 #[test]
 fn the_measured_failover_time_ends_with_the_new_leaders_first_ack() {
-    let history = failover().acks(&[160, 165, 1150, 9000], 2);
+    let history = failover().elected(150, 2).acks(&[160, 165, 1150, 9000], 2);
     // The longer gaps after the failover have other causes.
     assert_eq!(
         span(history.measure().measured_interval(Metric::Failover)),
@@ -283,10 +289,16 @@ fn the_measured_failover_time_ends_with_the_new_leaders_first_ack() {
 }
 
 #[test]
+fn an_ack_from_another_node_is_no_failover_while_metadata_names_the_old_leader() {
+    let forwarded = failover().reported(150, 2, 1, 4, &[1, 2, 3]).ack(160, 2);
+    assert_eq!(forwarded.measure().value(Metric::Failover), None);
+}
+
+#[test]
 fn the_failover_metric_ignores_an_ack_from_the_old_partition_leader() {
     let history = failover().ack(105, 1);
     assert_eq!(history.measure().measured_interval(Metric::Failover), None);
-    let history = history.ack(150, 3);
+    let history = history.elected(140, 3).ack(150, 3);
     assert_eq!(
         span(history.measure().measured_interval(Metric::Failover)),
         Some((105, 150))
@@ -325,6 +337,7 @@ fn the_failover_metric_treats_the_node_that_acked_last_before_a_kill_as_the_lead
         .acks(&[10], 1)
         .acks(&[50, 90], 3)
         .fault(100, FaultKind::Kill, &[3], &[])
+        .elected(120, 1)
         .acks(&[130], 1);
     assert_eq!(
         span(history.measure().measured_interval(Metric::Failover)),
@@ -339,6 +352,7 @@ fn failover_time_is_measured_when_the_leader_is_cut_off_from_the_majority() {
         TestHistory::new()
             .acks(&[10, 90], 1)
             .fault(100, FaultKind::Cut, &[], edges)
+            .elected(170, 2)
             .acks(&[180], 2)
             .measure()
             .measured_interval(Metric::Failover)
@@ -358,6 +372,7 @@ fn quorum_loss_is_not_measured_as_a_failover() {
     let history = failover()
         .fault(101, FaultKind::Kill, &[2], &[])
         .fault(102, FaultKind::Kill, &[3], &[])
+        .elected(890, 2)
         .acks(&[900], 2);
     assert_eq!(history.measure().measured_interval(Metric::Failover), None);
 }
@@ -366,8 +381,10 @@ fn quorum_loss_is_not_measured_as_a_failover() {
 fn the_failover_metric_ignores_a_kill_while_another_node_is_down() {
     let second: Vec<u64> = (3..24).map(|step| step * 50).collect();
     let history = failover()
+        .elected(140, 2)
         .acks(&second, 2)
         .fault(5000, FaultKind::Kill, &[2], &[])
+        .elected(5090, 3)
         .acks(&[5100], 3);
     let first = history
         .measure()
@@ -375,6 +392,7 @@ fn the_failover_metric_ignores_a_kill_while_another_node_is_down() {
         .cloned();
     assert_eq!(span(first.as_ref()), Some((100, 150)), "then two are down");
     let healed = self::failover()
+        .elected(140, 2)
         .acks(&second, 2)
         .with(Event::FaultEnded(FaultEnded {
             at: ms(1000),
@@ -382,6 +400,7 @@ fn the_failover_metric_ignores_a_kill_while_another_node_is_down() {
         }))
         .acks(&[4970, 4990], 2)
         .fault(5000, FaultKind::Kill, &[2], &[])
+        .elected(5090, 3)
         .acks(&[5100], 3);
     assert_eq!(
         span(healed.measure().measured_interval(Metric::Failover)),
@@ -394,6 +413,7 @@ fn the_metrics_of_a_graceful_stop_include_handover_and_shutdown_times() {
     let history = TestHistory::new()
         .acks(&[10, 90], 1)
         .fault(100, FaultKind::Stop, &[1], &[])
+        .elected(110, 2)
         .acks(&[115], 2);
     assert_eq!(
         history.measure().measured_interval(Metric::Shutdown),
@@ -414,7 +434,7 @@ fn the_metrics_of_a_graceful_stop_include_handover_and_shutdown_times() {
 
 #[test]
 fn the_failover_time_is_reported_in_milliseconds() {
-    let metrics = failover().acks(&[160], 2).measure();
+    let metrics = failover().elected(150, 2).acks(&[160], 2).measure();
     assert_eq!(metrics.value(Metric::Failover), Some(60.0));
     assert_eq!(metrics.value(Metric::Formation), None);
 }

@@ -259,6 +259,7 @@ fn environment(run: &RunReport) -> Markup {
                 @let (label, unit) = label(name);
                 dt { (label) } dd { (value) (unit) }
             }
+            @for untested in &run.header.untested { dt { "Not tested" } dd { (untested.setting) ": " (untested.why) } }
             @if let Some(kept) = &run.kept { dt { "Saved in" } dd { code { (kept.display()) } } }
         }
     }

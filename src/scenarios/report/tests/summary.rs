@@ -1,7 +1,12 @@
 //! Tests that the printed summary has the lines of the report that this project comes from.
 
+use std::time::Duration;
+
 use super::*;
-use crate::checker::Conclusion;
+use crate::checker::tests::history_builder::HistoryBuilder;
+use crate::checker::{Conclusion, check_history};
+use crate::history::{EndReason, Expectation, Micros};
+use crate::metrics::measure;
 
 fn lines(scenarios: &[&'static str]) -> Vec<String> {
     let run = |scenario| {
@@ -113,4 +118,41 @@ fn the_most_severe_scenario_result_decides_the_report() {
         report.interrupted = false;
     }
     assert_eq!(report.conclusion(), Conclusion::Pass);
+}
+
+#[test]
+fn a_defect_that_needs_no_fault_is_described_once_and_after_what_ended_a_run() {
+    let missed = |at, what| Expectation {
+        began: Some(Micros(0)),
+        ..Expectation::broken(Micros(at), what, format!("status {at}"))
+    };
+    let run = |ending| {
+        let history = HistoryBuilder::new()
+            .event(missed(1, "replicas serve").into())
+            .event(missed(2, ending).into())
+            .ended(EndReason::GaveUp);
+        let report = RunReport::new(
+            &history,
+            check_history(&history),
+            measure(&history),
+            Duration::ZERO,
+        );
+        ScenarioReport::new("sample", vec![report])
+    };
+    let report = samples::report(vec![run("a leader is elected"), run("a node catches up")]);
+    let text: String = summary(&report)
+        .into_iter()
+        .flat_map(|line| line.0)
+        .map(|span| span.text)
+        .collect();
+    assert_eq!(
+        text.matches("replicas serve: status 1").count(),
+        1,
+        "{text}"
+    );
+    assert!(
+        text.contains("(expected that a leader is elected"),
+        "{text}"
+    );
+    assert!(text.contains("(expected that a node catches up"), "{text}");
 }

@@ -134,7 +134,8 @@ impl Operator {
         self.timeout = TIMEOUT_IN_FAULTS;
         loop {
             let _any_result = self.operate().await;
-            tokio::time::sleep(PAUSE).await;
+            // An operation takes several connections and requests.
+            tokio::time::sleep(PAUSE + 2 * self.context.recorder.load_pause()).await;
         }
     }
 

@@ -29,6 +29,9 @@ pub enum ClientEffect {
     Reset,
     /// The node executes a request, and the connection is reset instead of its successful response.
     LoseResponse(RequestFilter),
+    /// The connection is reset in place of a request. The node gets the request after its retry, and after the
+    /// client's next write (KAFKA-17754).
+    DeliverLate(RequestFilter),
     /// A request has no effect, and gets this error code.
     Fail(RequestFilter, i16),
     /// Requests, and those behind them, wait until the fault ends. They are dropped if their client disconnects.
@@ -79,6 +82,15 @@ impl ClientFault {
             count: Some(count),
         };
         Self::for_all(ClientEffect::LoseResponse(filter))
+    }
+
+    /// Delivers the next `count` EndTxn requests of any client late, or all of them.
+    pub fn deliver_end_txn_late(count: Option<u32>) -> Self {
+        Self::for_all(ClientEffect::DeliverLate(RequestFilter {
+            api: FaultApi::EndTxn,
+            topic: None,
+            count,
+        }))
     }
 
     /// A fault for all clients, at all nodes.
@@ -138,7 +150,9 @@ impl ClientEffect {
     /// The filter that selects the requests that this effect applies to. `None` if it applies to whole connections.
     pub fn filter(&self) -> Option<&RequestFilter> {
         match self {
-            Self::LoseResponse(filter) | Self::Fail(filter, _) => Some(filter),
+            Self::LoseResponse(filter) | Self::DeliverLate(filter) | Self::Fail(filter, _) => {
+                Some(filter)
+            }
             _ => None,
         }
     }
@@ -176,6 +190,7 @@ impl fmt::Display for ClientFault {
             ClientEffect::HoldResponses(api) => write!(f, "hold {api} responses"),
             ClientEffect::HoldWrites(topic) => write!(f, "hold produce requests for {topic}"),
             ClientEffect::LoseResponse(filter) => write!(f, "lose-response {}", filter.api),
+            ClientEffect::DeliverLate(filter) => write!(f, "deliver-late {}", filter.api),
             ClientEffect::Fail(filter, code) => {
                 write!(f, "fail {} {}", filter.api, ErrorCode(*code).name())
             }

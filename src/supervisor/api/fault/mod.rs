@@ -57,12 +57,14 @@ pub enum ServiceFault {
     Resume,
 }
 
-/// A full disk needs a running node, and lasts until it is healed. The others change the files of a node
+/// A full or slow disk needs a running node, and lasts until it is healed. The others change the files of a node
 /// that is down, and cannot be undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskFault {
     Full,
+    /// Each sync takes this much longer, also a simulated one.
+    Slow(Duration),
     /// Removes the data directory.
     Loss,
     /// Flips a bit and zeroes a page in one file. The seed chooses the positions.
@@ -112,7 +114,7 @@ impl Fault {
                 DiskFault::Loss | DiskFault::Damage { .. } | DiskFault::PowerLoss { .. },
             )
             | Self::Application(_) => true,
-            Self::Disk(_, DiskFault::Full)
+            Self::Disk(_, DiskFault::Full | DiskFault::Slow(_))
             | Self::Process(..)
             | Self::Link(_)
             | Self::Client(_) => false,
@@ -131,7 +133,8 @@ impl Fault {
             Self::Client(ClientFault {
                 effect: ClientEffect::Slow(delay),
                 ..
-            }) => link::check_delay(*delay),
+            })
+            | Self::Disk(_, DiskFault::Slow(delay)) => link::check_delay(*delay),
             _ => Ok(()),
         }
     }
@@ -179,6 +182,9 @@ impl fmt::Display for Fault {
             Self::Link(fault) => fault.fmt(f),
             Self::Client(fault) => fault.fmt(f),
             Self::Disk(node, DiskFault::Full) => write!(f, "disk-full {node}"),
+            Self::Disk(node, DiskFault::Slow(delay)) => {
+                write!(f, "disk-slow {node} {}", show_duration(*delay))
+            }
             Self::Disk(node, DiskFault::Loss) => write!(f, "disk-loss {node}"),
             Self::Disk(node, DiskFault::Damage { class, .. }) => {
                 write!(f, "disk-damage {node} ({class})")
@@ -226,7 +232,7 @@ pub enum FaultError {
     NoRelays,
     #[error("the disk of {0} already has the fault {1}")]
     DiskInUse(NodeId, FaultId),
-    #[error("{0} is not ready, so its disk cannot fill up")]
+    #[error("{0} is not ready, and this fault needs a node that is")]
     NotReady(NodeId),
     #[error("{0} is running, and this fault needs a node that is down")]
     StillRuns(NodeId),

@@ -19,7 +19,7 @@ use std::io;
 use chronik_client::tls::Transport;
 use chronik_model::{ClientListener, ClusterSpec, NodeId};
 use chronik_ports::{BindError, accept, bind_address};
-use connection::ClientRoute;
+use connection::{ClientRoute, LateRequests};
 use recorder::SharedRecorder;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -35,6 +35,7 @@ pub struct ClientRelays {
     transport: Transport,
     max_connections: usize,
     faults: watch::Sender<Vec<ActiveClientFault>>,
+    late_requests: LateRequests,
     recorder: SharedRecorder,
     /// The relays of the nodes that have a process.
     open: BTreeMap<NodeId, JoinSet<()>>,
@@ -67,6 +68,7 @@ impl ClientRelays {
             transport: Transport::of(&spec.security),
             max_connections: spec.settings.max_connections(),
             faults: watch::Sender::default(),
+            late_requests: LateRequests::default(),
             recorder: spec
                 .client_links
                 .as_ref()
@@ -89,6 +91,7 @@ impl ClientRelays {
                 listener: listener.clone(),
                 transport: self.transport.clone(),
                 faults: self.faults.clone(),
+                late_requests: self.late_requests.clone(),
                 recorder: self.recorder(),
             };
             tasks.spawn(serve([socket], route, self.max_connections));

@@ -1,19 +1,22 @@
 //! Turns the requests and responses of one connection into the events of the traffic.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_protocol::records::{BatchHeader, Batches, Records};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    FetchRequest, FetchResponse, ProduceRequest, RequestKind, ResponseKind, TopicName,
+    EndTxnRequest, FetchRequest, FetchResponse, ProduceRequest, RequestKind, ResponseKind,
+    TopicName,
 };
 
 use super::recorder::SharedRecorder;
 use crate::FaultApi;
 use crate::api::traffic::{
-    BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, SentBatch, digest,
+    BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, ProducerEpoch,
+    SentBatch, TransactionEnd, digest,
 };
 
 /// Errors that are a normal part of joining a group.
@@ -31,6 +34,8 @@ pub struct ConnectionObserver {
     client_id: String,
     client: usize,
     connection: u64,
+    /// When the last request arrived, in microseconds of the recording.
+    last_frame_us: AtomicU64,
 }
 
 /// A request without a response yet. If it is dropped, its batches are recorded as not acked.
@@ -39,6 +44,7 @@ pub struct ObservedRequest<'a> {
     /// `None` once it is recorded.
     body: Option<RequestKind>,
     sent: Duration,
+    idle_since: Duration,
 }
 
 /// The result for one partition of a response, or for the whole response.
@@ -140,7 +146,12 @@ impl ConnectionObserver {
             client_id,
             client,
             connection,
+            last_frame_us: AtomicU64::new(0),
         }
+    }
+
+    pub fn connection(&self) -> u64 {
+        self.connection
     }
 
     pub fn client_id(&self) -> &str {
@@ -199,8 +210,16 @@ impl ConnectionObserver {
         ObservedRequest {
             observer: self,
             body: Some(body),
+            idle_since: Duration::from_micros(self.last_frame_us.load(Ordering::Relaxed)),
             sent,
         }
+    }
+
+    /// Notes that a request has arrived, whether it was decoded or not.
+    pub fn note_frame(&self) {
+        let now = self.recorder.lock().now();
+        self.last_frame_us
+            .store(now.as_micros() as u64, Ordering::Relaxed);
     }
 
     /// Adds to the traffic recording that the client has just closed this connection.
@@ -290,6 +309,7 @@ impl ObservedRequest<'_> {
             (Some(RequestKind::Fetch(request)), ResponseKind::Fetch(response)) => {
                 self.observer.fetched(&request, response, positions);
             }
+            (Some(RequestKind::EndTxn(request)), _) => self.ended_transaction(&request, &results),
             (Some(RequestKind::JoinGroup(_)), _) if error.is_none() => {
                 self.observer.note_incident(IncidentKind::Rebalance);
             }
@@ -306,14 +326,11 @@ impl ObservedRequest<'_> {
                 }
             }
             (_, ResponseKind::DeleteTopics(response)) => {
-                let deleted = response
-                    .responses
-                    .iter()
-                    .filter(|topic| topic.error_code == 0);
+                let deleted = response.responses.iter().filter(|topic| {
+                    [0, ResponseError::RequestTimedOut.code()].contains(&topic.error_code)
+                });
                 for name in deleted.filter_map(|topic| topic.name.as_ref()) {
-                    self.observer.recorder.lock().record(name.len(), |traffic| {
-                        traffic.deleted_topics.insert(name.to_string());
-                    });
+                    self.observer.recorder.lock().record_deletion(name);
                 }
             }
             (Some(request), _) => self.committed(&request, &results),
@@ -336,10 +353,29 @@ impl ObservedRequest<'_> {
                             }
                         }
                     };
-                    self.note_batch(partition.clone(), (header, request.acks), result);
+                    self.note_batch(partition.clone(), (header, request.acks), &bytes, result);
                 }
             }
         }
+    }
+
+    fn ended_transaction(&self, request: &EndTxnRequest, results: &[ResultCode<'_>]) {
+        let end = TransactionEnd {
+            producer: ProducerEpoch {
+                id: request.producer_id.0,
+                epoch: request.producer_epoch,
+            },
+            is_commit: request.committed,
+            is_late: false,
+            is_acked: results.iter().any(|result| result.code == 0),
+            connection: self.observer.connection,
+            idle_since: self.idle_since,
+            sent: self.sent,
+        };
+        self.observer
+            .recorder
+            .lock()
+            .record(0, |traffic| traffic.transaction_ends.push(end));
     }
 
     fn note_heartbeat(&self) {
@@ -351,19 +387,29 @@ impl ObservedRequest<'_> {
         &self,
         partition: Partition,
         (header, acks): (BatchHeader, i16),
+        bytes: &Bytes,
         result: BatchResult,
     ) {
+        let first = Records::of(bytes).into_iter().flatten().flatten().next();
         let mut recorder = self.observer.recorder.lock();
         let batch = SentBatch {
             client: self.observer.client,
             connection: self.observer.connection,
-            partition,
             crc: header.crc,
             timestamp_ms: header.base_timestamp,
             records: header.count.max(0) as u32,
             acks,
             idempotent: header.is_idempotent(),
             transactional: header.is_transactional(),
+            producer: header.is_idempotent().then_some(ProducerEpoch {
+                id: header.producer_id,
+                epoch: header.producer_epoch,
+            }),
+            first_digest: first
+                .as_ref()
+                .map(digest)
+                .filter(|_| !recorder.was_deleted_since(&partition.topic, self.sent)),
+            partition,
             sent: self.sent,
             ended: recorder.now(),
             result,
@@ -415,6 +461,16 @@ impl ObservedRequest<'_> {
 
 impl Drop for ObservedRequest<'_> {
     fn drop(&mut self) {
+        if let Some(RequestKind::EndTxn(request)) = &self.body {
+            self.ended_transaction(request, &[]);
+        }
+        if let Some(RequestKind::DeleteTopics(request)) = &self.body {
+            // Without a response, the topics may be deleted all the same.
+            let named = request.topics.iter().flat_map(|topic| &topic.name);
+            for name in named.chain(&request.topic_names) {
+                self.observer.recorder.lock().record_deletion(name);
+            }
+        }
         if let Some(RequestKind::Produce(request)) = &self.body {
             self.produced(request, &[]);
             if request.acks != 0 {

@@ -10,7 +10,7 @@ use chronik_model::NodeId;
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
-    Partition, Traffic,
+    Partition, Traffic, TransactionEnd,
 };
 use crate::api::{Fault, FaultId};
 
@@ -32,7 +32,8 @@ pub struct TrafficRecorder {
     /// By group and partition: the last committed offset.
     committed: HashMap<(Arc<str>, Partition), i64>,
     client_numbers: HashMap<String, usize>,
-
+    /// By topic: the time of its last deletion.
+    deleted_at: HashMap<String, Duration>,
     bytes: usize,
 }
 
@@ -47,6 +48,7 @@ impl SharedRecorder {
             },
             activity: Activity::default(),
             client_numbers: HashMap::new(),
+            deleted_at: HashMap::new(),
             fetched: HashMap::new(),
             committed: HashMap::new(),
             bytes: 0,
@@ -108,6 +110,7 @@ impl TrafficRecorder {
     pub fn activity(&self) -> Activity {
         Activity {
             open_connections: self.traffic.open_connections,
+            late_deliveries: self.traffic.late_deliveries,
             ..self.activity.clone()
         }
     }
@@ -193,6 +196,46 @@ impl TrafficRecorder {
             self.activity.commits += 1;
             self.record(commit.group.len(), |traffic| traffic.commits.push(commit));
         }
+    }
+
+    /// Records that the last EndTxn request of a connection has now been delivered, and has succeeded.
+    pub fn record_late_end(&mut self, connection: u64) {
+        let sent = self.now();
+        self.record(0, |traffic| {
+            let kept = traffic
+                .transaction_ends
+                .iter()
+                .rfind(|end| end.connection == connection);
+            let late = kept.map(|kept| TransactionEnd {
+                sent,
+                is_acked: true,
+                is_late: true,
+                ..*kept
+            });
+            traffic.transaction_ends.extend(late);
+        });
+    }
+
+    /// Records that a client has deleted a topic. Its batches so far need not be in any log.
+    pub fn record_deletion(&mut self, topic: &str) {
+        self.record(2 * topic.len(), |traffic| {
+            traffic.deleted_topics.insert(topic.to_owned());
+        });
+        if self.traffic.full_at.is_none() {
+            self.deleted_at.insert(topic.to_owned(), self.now());
+        }
+        for batch in &mut self.traffic.batches {
+            batch
+                .first_digest
+                .take_if(|_| *batch.partition.topic == *topic);
+        }
+    }
+
+    /// Whether a batch that was sent at this time may have gone to a topic that is now deleted.
+    pub fn was_deleted_since(&self, topic: &str, sent: Duration) -> bool {
+        self.deleted_at
+            .get(topic)
+            .is_some_and(|deleted| *deleted >= sent)
     }
 
     /// Counts one use of `id`, a client's transactional id or group instance id. The counts show the crash test whether

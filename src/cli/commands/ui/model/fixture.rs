@@ -43,6 +43,7 @@ pub fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
         retries: Vec::new(),
         losses: Vec::new(),
         disk_full: false,
+        sync_delay_us: None,
         leaving: false,
         metadata: MetadataStatus {
             leader: Some(NodeId(1)),
@@ -88,6 +89,8 @@ pub fn cluster() -> ClusterStatus {
         losses: Vec::new(),
         direct: false,
         engine: None,
+        engine_version: None,
+        storage_sync: None,
         container_bootstrap: None,
         ephemeral: false,
         supervisor_pid: 4_000,

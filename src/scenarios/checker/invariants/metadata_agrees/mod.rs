@@ -4,10 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::NodeId;
+use chronik_model::defaults::PROGRESS_TIMEOUT;
 
 use crate::checker::facts::HistoryIndex;
 use crate::checker::findings::{ViolationLocation, ViolationLog};
-use crate::history::{EndReason, History, MetadataSeen, NO_EPOCH, PartitionSeen, TopicSeen};
+use crate::history::{
+    EndReason, History, MetadataSeen, Micros, NO_EPOCH, PartitionSeen, TopicSeen,
+};
 
 /// Checks that all nodes return complete and matching Metadata responses at the end of the scenario. Also reports
 /// responses from any time in the scenario that cannot be right, such as one that lists a partition twice.
@@ -47,6 +50,11 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     }
 }
 
+/// The runner waits at least this long before it records a response that differs from the others.
+fn final_wait(response: &MetadataSeen) -> std::ops::Range<Micros> {
+    response.at.preceding(PROGRESS_TIMEOUT)
+}
+
 /// Metadata has no leader epochs before version 7, and the nodes may offer different versions.
 fn has_epochs(response: &MetadataSeen) -> bool {
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
@@ -70,15 +78,22 @@ fn without_epochs(response: &MetadataSeen) -> MetadataSeen {
 fn impossible_states(history: &History, findings: &mut ViolationLog<'_>) {
     for partition in history.partitions() {
         let replicas = sorted(history.replicas_of(partition));
+        // On our nodes, two replicas have an extra voter, which leads while neither of them can.
+        let has_extra_voter = replicas.len() == 2 && history.header.engine.is_none();
+        let leaders = if has_extra_voter {
+            &history.header.nodes
+        } else {
+            &replicas
+        };
         let is_possible = |seen: &PartitionSeen| {
-            let mut named = seen.isr.iter().chain(&seen.leader);
             let is_moved = history.topics[partition.0 as usize].moves
                 && !seen.replicas.is_empty()
                 && !has_repetition(&seen.replicas)
                 && seen.replicas.iter().all(|node| replicas.contains(node));
             (is_moved || sorted(&seen.replicas) == replicas)
                 && !has_repetition(&seen.isr)
-                && named.all(|node| replicas.contains(node))
+                && seen.isr.iter().all(|node| replicas.contains(node))
+                && seen.leader.is_none_or(|leader| leaders.contains(&leader))
         };
         let mut responses = history.metadata_of(partition);
         if let Some((response, seen)) = responses.find(|(_, seen)| !is_possible(seen)) {
@@ -133,7 +148,7 @@ fn complete(facts: &HistoryIndex<'_>, seen: &MetadataSeen, findings: &mut Violat
             .iter()
             .find(|reported| reported.name == topic.name);
         let Some(reported) = reported.filter(|reported| reported.error == 0) else {
-            findings.record_violation(ViolationLocation::default(), |_| {
+            findings.record_after_wait(&final_wait(seen), ViolationLocation::default(), |_| {
                 format!(
                     "{} does not know the topic {} at the end",
                     seen.node, topic.name
@@ -142,7 +157,7 @@ fn complete(facts: &HistoryIndex<'_>, seen: &MetadataSeen, findings: &mut Violat
             continue;
         };
         if reported.partitions.len() != topic.partitions.len() {
-            findings.record_violation(ViolationLocation::default(), |_| {
+            findings.record_after_wait(&final_wait(seen), ViolationLocation::default(), |_| {
                 format!(
                     "{} lists {} partitions of {}, which has {}",
                     seen.node,
@@ -156,7 +171,7 @@ fn complete(facts: &HistoryIndex<'_>, seen: &MetadataSeen, findings: &mut Violat
     let listed: BTreeSet<NodeId> = seen.brokers.iter().copied().collect();
     let nodes = facts.history.header.nodes.iter();
     for node in nodes.filter(|node| !listed.contains(node)) {
-        findings.record_violation(ViolationLocation::default(), |_| {
+        findings.record_after_wait(&final_wait(seen), ViolationLocation::default(), |_| {
             format!("{} does not list {node} as a broker at the end", seen.node)
         });
     }
@@ -192,10 +207,14 @@ fn usable(history: &History, response: &MetadataSeen, findings: &mut ViolationLo
             None if is_healthy => continue,
             None => String::from("it needs a leader, and all replicas in sync"),
         };
-        findings.record_violation(ViolationLocation::partition(partition), |name| {
-            let (node, state) = (response.node, of_partition(seen));
-            format!("at the end, {node} describes {name} as {state}, but {but}")
-        });
+        findings.record_after_wait(
+            &final_wait(response),
+            ViolationLocation::partition(partition),
+            |name| {
+                let (node, state) = (response.node, of_partition(seen));
+                format!("at the end, {node} describes {name} as {state}, but {but}")
+            },
+        );
     }
 }
 
@@ -250,8 +269,9 @@ fn has_repetition<T: Ord>(all: impl IntoIterator<Item = T>) -> bool {
 }
 
 fn compare(first: &MetadataSeen, other: &MetadataSeen, findings: &mut ViolationLog<'_>) {
+    let wait = final_wait(other);
     if sorted(&first.brokers) != sorted(&other.brokers) {
-        findings.record_violation(ViolationLocation::default(), |_| {
+        findings.record_after_wait(&wait, ViolationLocation::default(), |_| {
             format!(
                 "{} and {} list different brokers at the end",
                 first.node, other.node
@@ -275,7 +295,7 @@ fn compare(first: &MetadataSeen, other: &MetadataSeen, findings: &mut ViolationL
             let [one, two] = values;
             if one != two {
                 let (first, other) = (first.node, other.node);
-                findings.record_violation(ViolationLocation::default(), |_| {
+                findings.record_after_wait(&wait, ViolationLocation::default(), |_| {
                     format!(
                         "the metadata of {key} differs: {first} returned {one}, {other} returned \
                          {two}"

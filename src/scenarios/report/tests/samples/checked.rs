@@ -75,6 +75,8 @@ fn violation() -> Violation {
         what: String::from("v0.17 was acked at offset 17 of orders-0 and is on no replica"),
         partition: Some(String::from("orders-0")),
         offset: Some(17),
+        expectation: None,
+        needs_no_fault: false,
         value: Some(String::from("v0.17")),
         evidence: vec![
             evidence(

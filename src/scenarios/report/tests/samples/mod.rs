@@ -117,6 +117,7 @@ impl SampleRun {
         });
         Header {
             engine: None,
+            untested: Vec::new(),
             limits: catalog::leader_failover::SCENARIO
                 .gap_limits(&Engine::Own, std::time::Duration::ZERO),
             version: VERSION,

@@ -3,30 +3,33 @@
 //! One loop forwards requests, another one responses. A queue between them has an entry for each
 //! request that needs a response, so the relay's own responses keep their place in the order.
 
+mod faults;
 mod frame_reader;
+mod late_request;
 
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::tls::{Stream, Transport};
 use chronik_model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
 use chronik_model::{ClientListener, NodeId};
 use chronik_protocol::frame::{self, RequestHead};
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind, ResponseKind};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind};
 use tokio::io::{AsyncWriteExt, WriteHalf, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use self::frame_reader::FrameReader;
+pub use self::late_request::LateRequests;
+use self::late_request::{LateDelivery, LateRequest};
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
 use super::recorder::SharedRecorder;
 use super::rewrite::{self, Rejection};
 use crate::FaultApi;
-use crate::api::{ClientEffect, ClientFault, Fault, FaultId};
+use crate::api::{ClientEffect, ClientFault, FaultId};
 
 /// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -42,6 +45,7 @@ pub struct ClientRoute {
     pub transport: Transport,
     pub listener: ClientListener,
     pub faults: watch::Sender<Vec<ActiveClientFault>>,
+    pub late_requests: LateRequests,
     pub recorder: SharedRecorder,
 }
 
@@ -65,6 +69,8 @@ struct ClientConnection {
 struct PendingRequest<'a> {
     api: ApiKey,
     step: Option<FaultApi>,
+    /// See [`late_request::sender_of`].
+    sender: String,
     head: RequestHead,
     observed: ObservedRequest<'a>,
     rejection: Option<Rejection>,
@@ -76,13 +82,20 @@ type QueuedRequest<'a> = Option<PendingRequest<'a>>;
 /// Forwards Kafka requests and responses between `client` and the broker of `route`, until the connection ends. On an
 /// error, resets the client's connection.
 pub async fn relay(mut client: TcpStream, route: ClientRoute) {
-    if exchange(&mut client, route).await.is_err() {
+    let recorder = route.recorder.clone();
+    let ended = exchange(&mut client, route).await;
+    if !matches!(ended, Ok(None)) {
         // Resets the connection. This fails only if it has ended already.
         drop(client.set_zero_linger());
     }
+    drop(client);
+    if let Ok(Some(delivery)) = ended {
+        // After an error, the recording has no delivery.
+        drop(delivery.run(&recorder).await);
+    }
 }
 
-async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<()> {
+async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<Option<LateDelivery>> {
     let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, route.kafka_port)).await?;
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
@@ -90,18 +103,18 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<()> 
     tokio::select! {
         peeked = client.peek(&mut first) => peeked?,
         // The node has exited, or has closed the idle connection.
-        closed = node.peek(&mut from_node) => return closed.map(drop),
+        closed = node.peek(&mut from_node) => return closed.map(|_| None),
     };
     if first == [TLS_HANDSHAKE] && matches!(route.transport, Transport::Plain) {
         route.note_unread();
-        return copy_bidirectional(client, &mut node).await.map(drop);
+        return copy_bidirectional(client, &mut node).await.map(|_| None);
     }
     // A reset could destroy the alert that tells the client why its handshake has failed.
     let Ok(client) = timeout(FIRST_FRAME_DEADLINE, route.transport.accept(client)).await? else {
-        return Ok(());
+        return Ok(None);
     };
     let (from_client, to_client) = tokio::io::split(client);
-    let (from_node, to_node) = tokio::io::split(route.transport.connect(node).await?);
+    let (from_node, mut to_node) = tokio::io::split(route.transport.connect(node).await?);
     let mut requests = FrameReader::new(from_client);
     // A client may stay quiet after its TLS handshake.
     let first_frame = match route.transport {
@@ -120,12 +133,19 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<()> 
         has_unread: AtomicBool::new(false),
     };
     let (queue, queued) = mpsc::channel(QUEUE);
-    tokio::select! {
+    let mut responses = FrameReader::new(from_node);
+    let late = tokio::select! {
         biased;
         () = connection.reset_is_due() => Err(reset()),
-        ended = connection.forward_responses(FrameReader::new(from_node), to_client, queued) => ended,
-        ended = connection.forward_requests(requests, to_node, queue) => ended,
-    }
+        ended = connection.forward_responses(&mut responses, to_client, queued) => ended.map(|()| None),
+        ended = connection.forward_requests(requests, &mut to_node, queue) => ended,
+    };
+    Ok(late?.map(|request| LateDelivery {
+        request,
+        to_node,
+        responses,
+        connection: connection.observer.connection(),
+    }))
 }
 
 /// The client id follows the API key, the version and the correlation id in every request.
@@ -151,9 +171,9 @@ impl ClientConnection {
     async fn forward_requests<'a>(
         &'a self,
         mut requests: FrameReader<'_>,
-        mut node: WriteHalf<Stream<'_>>,
+        node: &mut WriteHalf<Stream<'_>>,
         queue: mpsc::Sender<QueuedRequest<'a>>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<LateRequest>> {
         let mut is_cut = false;
         while let Some(mut bytes) = requests.next(self).await {
             is_cut |= self.drops(&ClientEffect::CutRequests);
@@ -166,6 +186,11 @@ impl ClientConnection {
                 if !requests.stays_open_during(self.hold(step, &body)).await {
                     drop(self.observer.record_request(body));
                     break;
+                }
+                let sender = late_request::sender_of(&body, self.observer.client_id());
+                if !is_cut && let Some(late) = self.keep_for_later(step, &body, &bytes) {
+                    drop(self.observer.record_request(body));
+                    return Ok(Some(late));
                 }
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
@@ -185,11 +210,13 @@ impl ClientConnection {
                 pending = Some(PendingRequest {
                     api,
                     step,
+                    sender,
                     head,
                     observed,
                     rejection,
                 });
             }
+            self.observer.note_frame();
             // The request may have shown that the client belongs to a group.
             if self.has(&ClientEffect::Reset) {
                 return Err(reset());
@@ -204,7 +231,7 @@ impl ClientConnection {
             node.flush().await?;
         }
         self.observer.record_client_close();
-        Ok(())
+        Ok(None)
     }
 
     fn encode(&self, api: ApiKey, head: RequestHead, body: &RequestKind) -> io::Result<Bytes> {
@@ -222,6 +249,7 @@ impl ClientConnection {
         is_too_new.then(|| PendingRequest {
             api,
             step: None,
+            sender: String::new(),
             // The response has version 0 (KIP-511).
             head: RequestHead {
                 api_version: 0,
@@ -248,7 +276,7 @@ impl ClientConnection {
 
     async fn forward_responses(
         &self,
-        mut responses: FrameReader<'_>,
+        responses: &mut FrameReader<'_>,
         mut client: WriteHalf<Stream<'_>>,
         mut queue: mpsc::Receiver<QueuedRequest<'_>>,
     ) -> io::Result<()> {
@@ -290,6 +318,7 @@ impl ClientConnection {
         let PendingRequest {
             api,
             step,
+            sender,
             head,
             observed,
             rejection,
@@ -319,141 +348,14 @@ impl ClientConnection {
             .any(|result| result.code == 0);
         let step = step.filter(|_| is_success);
         self.route.recorder.lock().activity.steps.extend(step);
+        if let Some(step) = step {
+            self.route.late_requests.note_success(&sender, step).await;
+        }
         self.wait_for_end(step.map(ClientEffect::HoldResponses))
             .await;
         if changed {
             return frame::encode_response(&head, &response).map_err(io::Error::other);
         }
         Ok(bytes)
-    }
-
-    fn fails(&self, step: Option<FaultApi>, response: &mut ResponseKind) -> bool {
-        let failed = self.use_fault(step, |effect| match effect {
-            ClientEffect::Fail(filter, code) => {
-                rewrite::fail_response(response, filter, *code).then_some(())
-            }
-            _ => None,
-        });
-        failed.is_some()
-    }
-
-    fn loses(&self, step: Option<FaultApi>, response: &ResponseKind) -> bool {
-        let lost = self.use_fault(step, |effect| match effect {
-            ClientEffect::LoseResponse(filter) => result_codes(response)
-                .into_iter()
-                .find(|result| result.code == 0 && filter.selects(result.topic)),
-            _ => None,
-        });
-        lost.is_some()
-    }
-
-    /// Tries the faults for an API, and counts the first one for which `apply` returns a value.
-    fn use_fault<T>(
-        &self,
-        step: Option<FaultApi>,
-        mut apply: impl FnMut(&ClientEffect) -> Option<T>,
-    ) -> Option<T> {
-        let mut result = None;
-        self.route.faults.send_if_modified(|faults| {
-            let used_up = faults.extract_if(.., |ActiveClientFault { id, fault, used }| {
-                let Some(filter) = fault.effect.filter() else {
-                    return false;
-                };
-                if result.is_none() && Some(filter.api) == step && self.is_hit_by(fault) {
-                    result = apply(&fault.effect);
-                    if result.is_some() {
-                        *used = used.saturating_add(1);
-                        self.note_hit(*id, fault);
-                    }
-                }
-                filter.count == Some(*used)
-            });
-            used_up
-                .inspect(|used| self.route.recorder.lock().record_exhausted_fault(used.id))
-                .count()
-                > 0
-        });
-        result
-    }
-
-    /// The recording has a client fault from the first connection or request that it hits.
-    fn note_hit(&self, id: FaultId, fault: &ClientFault) {
-        let mut recorder = self.route.recorder.lock();
-        recorder.begin_fault(id, Fault::Client(fault.clone()));
-        recorder.activity.last_hit = Some(id);
-    }
-
-    fn is_hit_by(&self, fault: &ClientFault) -> bool {
-        let is_node = fault
-            .nodes
-            .as_ref()
-            .is_none_or(|nodes| nodes.contains(&self.route.node));
-        is_node
-            && fault
-                .client
-                .as_ref()
-                .is_none_or(|name| self.observer.matches_name(name))
-    }
-
-    fn has(&self, effect: &ClientEffect) -> bool {
-        let faults = self.route.faults.borrow();
-        let hits = faults
-            .iter()
-            .filter(|active| active.fault.effect == *effect && self.is_hit_by(&active.fault));
-        hits.inspect(|active| self.note_hit(active.id, &active.fault))
-            .count()
-            > 0
-    }
-
-    /// Waits while a fault holds this request.
-    async fn hold(&self, step: Option<FaultApi>, request: &RequestKind) {
-        self.wait_for_end(step.map(ClientEffect::HoldRequests))
-            .await;
-        if let RequestKind::Produce(produce) = request {
-            for topic in &produce.topic_data {
-                self.wait_for_end(Some(ClientEffect::HoldWrites(topic.name.to_string())))
-                    .await;
-            }
-        }
-    }
-
-    /// Waits until no fault with this effect applies to the connection.
-    async fn wait_for_end(&self, effect: Option<ClientEffect>) {
-        let Some(effect) = effect else { return };
-        let mut faults = self.route.faults.subscribe();
-        while self.has(&effect) && faults.changed().await.is_ok() {}
-    }
-
-    fn drops(&self, cut: &ClientEffect) -> bool {
-        let drops = self.has(cut);
-        self.has_dropped.fetch_or(drops, Ordering::Relaxed);
-        drops
-    }
-
-    fn delay(&self) -> Duration {
-        let faults = self.route.faults.borrow();
-        let delays = faults
-            .iter()
-            .filter_map(|active| match active.fault.effect {
-                ClientEffect::Slow(delay) if self.is_hit_by(&active.fault) => {
-                    self.note_hit(active.id, &active.fault);
-                    Some(delay)
-                }
-                _ => None,
-            });
-        delays.max().unwrap_or_default()
-    }
-
-    async fn reset_is_due(&self) {
-        let mut faults = self.route.faults.subscribe();
-        while faults.changed().await.is_ok() {
-            let is_cut =
-                self.has(&ClientEffect::CutRequests) || self.has(&ClientEffect::CutResponses);
-            if self.has(&ClientEffect::Reset)
-                || (self.has_dropped.load(Ordering::Relaxed) && !is_cut)
-            {
-                return;
-            }
-        }
     }
 }

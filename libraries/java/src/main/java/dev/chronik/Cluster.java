@@ -87,6 +87,16 @@ public final class Cluster implements AutoCloseable {
         return inject(List.of("net", "fail", api, error), requests.flags());
     }
 
+    /** Delivers requests such as "end-txn" after their retries; one by default. */
+    public long deliverLate(String api, Requests requests) {
+        return inject(List.of("net", "deliver-late", api), requests.flags());
+    }
+
+    /** Makes each sync of a running node take longer. */
+    public long slowDisk(String selector, Duration delay) {
+        return inject(List.of("disk", "slow", selector, delay.toMillis() + "ms"));
+    }
+
     /** Leaves a running node no space for records. */
     public long fillDisk(String selector) {
         return inject(List.of("disk", "fill", selector));

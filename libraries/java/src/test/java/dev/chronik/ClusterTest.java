@@ -70,6 +70,8 @@ class ClusterTest {
     @ExtendWith(ChronikExtension.class)
     void eachFaultHasAMethod(Cluster cluster) {
         cluster.heal(cluster.pause("1").get(0));
+        cluster.heal(cluster.slowDisk("1", Duration.ofMillis(5)));
+        cluster.heal(cluster.deliverLate("end-txn", Requests.ANY));
         cluster.fillDisk("1");
         cluster.stop("3");
         cluster.damageDisk("3");

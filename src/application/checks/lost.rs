@@ -1,0 +1,96 @@
+//! An acked batch must be at its offset, whatever its `acks`, unless retention, compaction or the user has removed it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use chronik_supervisor::traffic::{Partition, SentBatch, Traffic};
+
+use super::non_empty;
+use super::problem::{BatchPart, ClientProblem};
+use super::producer::Producer;
+use crate::outcome::PartitionLog;
+
+/// By partition and base offset: the batch that was last acked there. If a broker has assigned an offset twice, the
+/// earlier batch is lost, even if the log no longer shows that, or the two have equal records.
+pub struct LastAcks<'a>(HashMap<&'a Partition, BTreeMap<i64, &'a SentBatch>>);
+
+impl<'a> LastAcks<'a> {
+    pub fn new(traffic: &'a Traffic) -> Self {
+        let mut acks = HashMap::<_, BTreeMap<_, _>>::new();
+        for batch in &traffic.batches {
+            if let Some(offset) = required_offset(batch) {
+                acks.entry(&batch.partition)
+                    .or_default()
+                    .insert(offset, batch);
+            }
+        }
+        Self(acks)
+    }
+
+    fn is_overwritten(&self, batch: &SentBatch, offset: i64) -> bool {
+        let end = offset.saturating_add(batch.records.into());
+        let below_end = self.0[&batch.partition].range(..end).rev();
+        let mut overlapping = below_end
+            .take_while(|(start, other)| start.saturating_add(other.records.into()) > offset);
+        overlapping.any(|(_, other)| other.sent > batch.ended && !is_retry(other, batch))
+    }
+}
+
+/// An idempotent producer gets the same offset again if it did not wait for the first ack.
+fn is_retry(later: &SentBatch, batch: &SentBatch) -> bool {
+    batch.idempotent
+        && later.producer == batch.producer
+        && later.result == batch.result
+        && later.first_digest == batch.first_digest
+}
+
+/// The offset at which a log must have the batch. The ack of a duplicate may have none.
+pub fn required_offset(batch: &SentBatch) -> Option<i64> {
+    batch
+        .acked_offset()
+        .filter(|offset| *offset >= 0 && batch.first_digest.is_some())
+}
+
+/// Returns the batches that are lost, and those whose topic is gone although no client was seen to delete it.
+pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<ClientProblem<'a>>; 2] {
+    let mut lost = Vec::new();
+    let mut without_topic = Vec::new();
+    for batch in &producer.batches {
+        let Some(offset) = required_offset(batch) else {
+            continue;
+        };
+        match producer.topics.logs.get(&batch.partition) {
+            None => without_topic.push(BatchPart::whole(batch)),
+            Some(log) if lacks(log, batch, offset) || acks.is_overwritten(batch, offset) => {
+                lost.push(BatchPart::whole(batch));
+            }
+            Some(_) => {}
+        }
+    }
+    [
+        non_empty(lost).map(ClientProblem::LostAfterAck),
+        non_empty(without_topic).map(ClientProblem::TopicGone),
+    ]
+}
+
+/// The acked batches of deleted topics, if a fault may have lost them before.
+pub fn unchecked<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
+    let traffic = producer.traffic;
+    let deleted = producer.batches.iter().filter(|batch| {
+        batch.acked_offset().is_some()
+            && batch.first_digest.is_none()
+            && traffic.deleted_topics.contains(&*batch.partition.topic)
+    });
+    non_empty(deleted.copied().map(BatchPart::whole))
+        .filter(|_| !traffic.faults.is_empty())
+        .map(ClientProblem::TopicDeleted)
+}
+
+fn lacks(log: &PartitionLog, batch: &SentBatch, offset: i64) -> bool {
+    if offset.saturating_add(batch.records.into()) > log.end {
+        return true;
+    }
+    let stored = log
+        .batch_at(offset)
+        .map(|stored| stored.digests[(offset - stored.offset) as usize]);
+    offset >= log.removed_below && stored != batch.first_digest
+}

@@ -1,0 +1,103 @@
+//! What has become of the batches that the cluster has acked.
+
+use chronik_supervisor::traffic::{ProducerEpoch, TransactionEnd};
+
+use super::*;
+use crate::finding::FindingKind::TornTransaction;
+
+const AT_START: BatchResult = BatchResult::Acked { offset: 0 };
+
+#[test]
+fn a_batch_acked_by_all_replicas_must_be_at_its_offset() {
+    run().sent("a", AT_START).stored("out", "a").finds(&[]);
+    run().sent("a", AT_START).finds(&[Lost]);
+    run().sent("ab", AT_START).stored("out", "a").finds(&[Lost]);
+    run().sent("a", AT_START).stored("out", "b").finds(&[Lost]);
+}
+
+#[test]
+fn a_batch_that_was_removed_on_purpose_is_not_lost() {
+    let gap = || run().sent("a", AT_START).with(|run| run.log("out").end = 1);
+    gap().finds(&[Lost]);
+    gap()
+        .with(|run| run.log("out").removed_below = 1)
+        .finds(&[]);
+    gap().last(|batch| batch.first_digest = None).finds(&[]);
+}
+
+#[test]
+fn an_offset_that_is_acked_for_two_batches_shows_a_loss_even_after_compaction() {
+    let first = || {
+        run()
+            .sent("a", AT_START)
+            .with(|run| run.log("out").removed_below = 1)
+    };
+    first().acked("b").finds(&[Lost]);
+    first().acked("a").finds(&[]);
+}
+
+#[test]
+fn a_topic_that_is_gone_without_a_deletion_does_not_pass() {
+    run()
+        .acked("a")
+        .with(|run| run.topics.logs.clear())
+        .finds(&[Undecided]);
+}
+
+impl Recording {
+    fn ended(mut self, state: BatchState, connection: u64) -> Self {
+        self.traffic.transaction_ends.push(TransactionEnd {
+            producer: ProducerEpoch { id: 1, epoch: 0 },
+            is_commit: state == BatchState::Committed,
+            is_acked: true,
+            is_late: false,
+            connection,
+            idle_since: Duration::ZERO,
+            sent: self.traffic.now,
+        });
+        self.after(1)
+    }
+}
+
+#[test]
+fn a_batch_must_end_as_its_producer_has_asked() {
+    let states = [BatchState::Committed, BatchState::Aborted];
+    for (asked, other) in states.into_iter().zip(states.into_iter().rev()) {
+        let ended = || run().acked("a").ended(asked, 1);
+        ended().last_stored("out", asked).finds(&[]);
+        ended().last_stored("out", other).finds(&[TornTransaction]);
+    }
+}
+
+#[test]
+fn a_commit_that_arrives_after_its_retry_does_not_count_for_the_next_transaction() {
+    let with_second_commit_on = |connection| {
+        let first = run().acked("a").ended(BatchState::Committed, 2);
+        first
+            .acked("b")
+            .ended(BatchState::Committed, connection)
+            .ended(BatchState::Aborted, 2)
+    };
+    with_second_commit_on(2).finds(&[]);
+    with_second_commit_on(1).finds(&[TornTransaction]);
+}
+
+#[test]
+fn a_late_commit_tears_a_transaction_that_its_producer_never_ends() {
+    let open = || run().acked("a").ended(BatchState::Committed, 2).acked("b");
+    open().finds(&[]);
+    open()
+        .ended(BatchState::Committed, 1)
+        .finds(&[TornTransaction]);
+}
+
+#[test]
+fn a_batch_that_is_stored_after_its_retry_is_a_duplicate() {
+    let no_response = BatchResult::Unacked {
+        error: None,
+        digests: vec![b'a'.into()],
+    };
+    let retried = || run().sent("a", no_response.clone()).acked("a");
+    retried().finds(&[]);
+    retried().stored("out", "a").finds(&[Duplicate]);
+}

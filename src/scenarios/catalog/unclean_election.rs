@@ -1,0 +1,118 @@
+//! `unclean-election`: shrinks the ISR to the leader, kills the leader, and starts the replica that is behind.
+//!
+//! A safe cluster rejects the writes in between, or waits for the old leader. With `min.insync.replicas=1` and
+//! `unclean.leader.election.enable=true`, Apache Kafka does neither, and loses acked records. The partition has two
+//! replicas, so that the controllers keep their majority while the ISR shrinks.
+
+use std::time::Duration;
+
+use chronik_model::NodeId;
+
+use crate::error::{ScenarioError, unmet, until_sync};
+use crate::history::{FaultKind, MinimumEvidence, PartitionSeen, Phase, TopicPartition};
+use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::workload::LoadProfile;
+
+pub const SCENARIO: Scenario = Scenario {
+    shrinks_isr: true,
+    faults: &[FaultKind::Stop, FaultKind::Kill],
+    needs: &[Need::NewCluster],
+    evidence: |_, _| MinimumEvidence::with_faults(2),
+    ..Scenario::new(
+        "unclean-election",
+        "kill the last in-sync replica; no acked record is lost",
+        |run| Box::pin(execute(run)),
+    )
+};
+
+const UNAVAILABLE: &str =
+    "a partition with one of two replicas may reject writes, or have no leader";
+/// The leader must answer this many writes while it is alone in the ISR.
+const ANSWERS: usize = 50;
+/// The old leader stays down for this long after it has lost the partition, so that the other replica can be elected.
+const WITHOUT_LEADER: Duration = Duration::from_secs(2);
+
+async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
+    let orders = run.create_small_topic("orders", 2).await?;
+    run.start_load(&orders, LoadProfile::FullLoad).await?;
+    run.begin_initial_phase().await?;
+    let partition = TopicPartition(orders.number, 0);
+    let leader = run.wait_for_leader(partition).await?;
+    let follower = run.pick_follower(partition, &[leader])?;
+
+    run.step("shrinking the ISR to the leader");
+    run.enter_phase(Phase::During, false);
+    let unavailable = run.allow_stalls(UNAVAILABLE);
+    let stop = run.nemesis()?.stop(&[follower]).await?;
+    wait_for_metadata(run, "the ISR shrinks to the leader", leader, |seen| {
+        seen.isr == [leader]
+    })
+    .await?;
+    wait_for_answers(run, leader).await?;
+
+    run.step("killing the leader");
+    let kill = run.nemesis()?.kill(&[leader]).await?;
+    run.end_fault(stop).await?;
+    wait_for_metadata(
+        run,
+        "the killed node loses its partition",
+        follower,
+        |seen| seen.leader != Some(leader),
+    )
+    .await?;
+    run.wait_until_elapsed(run.now(), WITHOUT_LEADER).await?;
+
+    run.end_fault(kill).await?;
+    run.wait_until_synced(&orders.name, 1).await?;
+    drop(unavailable);
+    run.finish().await
+}
+
+/// Waits until the newest Metadata of `node` describes the scenario's only partition as expected.
+async fn wait_for_metadata(
+    run: &ScenarioRun,
+    what: &str,
+    node: NodeId,
+    is_expected: impl Fn(&PartitionSeen) -> bool,
+) -> Result<(), ScenarioError> {
+    until_sync(what, run.progress_timeout(), || {
+        let newest = run.context.recorder.with_history(|history| {
+            let own = history
+                .metadata_of(TopicPartition(0, 0))
+                .filter(|(response, _)| response.node == node);
+            own.last().map(|(_, seen)| seen.clone())
+        });
+        let seen = newest.ok_or("it is not listed")?;
+        let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+        is_expected(&seen).then_some(()).ok_or_else(|| {
+            unmet!(
+                "{node} reports leader {:?}, ISR {:?}",
+                ids(seen.leader.as_slice()),
+                ids(&seen.isr)
+            )
+        })
+    })
+    .await
+}
+
+async fn wait_for_answers(run: &ScenarioRun, leader: NodeId) -> Result<(), ScenarioError> {
+    let since = run.now();
+    until_sync(
+        "the leader acks or rejects writes",
+        run.progress_timeout(),
+        || {
+            let answered = run.context.recorder.with_history(|history| {
+                let late = history
+                    .attempts
+                    .iter()
+                    .filter(|attempt| attempt.sent >= since && attempt.broker == leader);
+                late.filter(|attempt| attempt.is_acked() || attempt.code().is_some())
+                    .count()
+            });
+            (answered >= ANSWERS)
+                .then_some(())
+                .ok_or_else(|| unmet!("it has answered {answered} of {ANSWERS}"))
+        },
+    )
+    .await
+}

@@ -1,0 +1,66 @@
+//! Chooses and orders the failures that the summary shows for each scenario.
+
+use std::collections::BTreeSet;
+
+use super::RunReport;
+use crate::checker::{Violation, by_importance};
+use crate::history::EndReason;
+
+/// The checks that earlier scenarios have failed without a fault. They say nothing about the fault of a later one.
+#[derive(Debug, Default)]
+pub struct ShownDefects(BTreeSet<String>);
+
+/// The failures of a run, one for each check.
+#[derive(Debug, Default)]
+pub struct Failures {
+    /// The most important first.
+    pub described: Vec<String>,
+    /// The names of the checks that also fail without a fault.
+    pub shown_earlier: Vec<String>,
+}
+
+impl ShownDefects {
+    /// Returns the failures of the next run of the summary, and remembers those that need no fault.
+    pub fn list(&mut self, run: &RunReport) -> Failures {
+        let reports = by_importance(&run.check.invariants, run.end);
+        let mut names = BTreeSet::new();
+        let violations = reports.into_iter().flat_map(|report| &report.anomalies);
+        let mut violations: Vec<_> = violations
+            .filter(|violation| names.insert(name(violation)))
+            .collect();
+        let after_ending = usize::from(run.end == Some(EndReason::GaveUp)).min(violations.len());
+        violations[after_ending..]
+            .sort_by_key(|violation| (self.0.contains(&name(violation)), violation.needs_no_fault));
+        let mut failures = Failures::default();
+        for violation in violations {
+            if self.0.contains(&name(violation)) && !failures.described.is_empty() {
+                failures.shown_earlier.push(name(violation));
+                continue;
+            }
+            failures.described.push(describe(violation, run));
+            if violation.needs_no_fault {
+                self.0.insert(name(violation));
+            }
+        }
+        failures
+    }
+}
+
+fn name(violation: &Violation) -> String {
+    violation
+        .expectation
+        .clone()
+        .unwrap_or_else(|| violation.invariant.to_string())
+}
+
+fn describe(violation: &Violation, run: &RunReport) -> String {
+    let when = if violation.needs_no_fault && !run.faults.is_empty() {
+        "before the fault, "
+    } else {
+        ""
+    };
+    match violation.expectation {
+        Some(_) => format!("{when}expected that {}", violation.what),
+        None => format!("{}: {}", violation.invariant, violation.what),
+    }
+}

@@ -1,0 +1,133 @@
+//! Begins the history of a run with what its verdict needs, and what it was run on.
+
+use chronik_client::producer::Acks;
+use chronik_model::{Settings, SyncMode, defaults};
+
+use super::{ArtifactTarget, RunPlan, Scenario, target, with_settings};
+use crate::error::ScenarioError;
+use crate::history::{Header, MinimumEvidence, RecordingError, UntestedSetting, VERSION, millis};
+use crate::report;
+use crate::workload::{HistorySink, Recorder};
+
+/// Minimum number of segments that each partition seals in a run with small segments.
+const SEALED: u64 = 5;
+
+/// Number of records that fill [`SEALED`] segments; 0 unless the user chose small segments.
+fn sealing(plan: &RunPlan, scenario: Scenario) -> u64 {
+    let segment = plan.settings.segment_bytes();
+    if scenario.measures_start || segment >= defaults::SEGMENT_BYTES {
+        return 0;
+    }
+    (SEALED * segment).div_ceil(plan.size as u64)
+}
+
+/// Fails if the scenario cannot run on the cluster, or the history cannot be written.
+pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioError> {
+    let nodes = target::nodes(plan).await?;
+    scenario.check(&RunPlan {
+        nodes: Some(nodes.len()),
+        ..plan.clone()
+    })?;
+    let settings = [
+        ("messages", plan.messages.to_string()),
+        ("size", plan.size.to_string()),
+        ("seed", plan.seed.to_string()),
+    ];
+    let rate = plan.rate.map(|rate| ("rate", rate.to_string()));
+    let acks = (plan.acks == Acks::One).then(|| ("acks", String::from("1")));
+    let settings = settings
+        .into_iter()
+        .chain(rate)
+        .chain(broker(plan))
+        .chain(acks)
+        .chain(machine(plan));
+    let settings = settings.map(|(key, value)| (key.to_owned(), value));
+    let whole = with_settings(plan, scenario);
+    let set = whole.settings.iter();
+    let set = set.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let header = Header {
+        version: VERSION,
+        scenario: scenario.name.to_owned(),
+        seed: plan.seed,
+        // Only 53 bits, because JavaScript cannot represent larger integers exactly.
+        run: rand::random::<u64>() >> 11,
+        target: plan.target.to_string(),
+        repeat: plan.repeat.clone(),
+        minimum: MinimumEvidence {
+            each: sealing(plan, scenario),
+            ..scenario.minimum_evidence(nodes.len(), plan)
+        },
+        engine: plan.promises(),
+        untested: untested(plan, scenario, nodes.len()),
+        limits: scenario.gap_limits(&plan.engine, plan.latency_allowance()),
+        skipped: scenario.inapplicable_invariants(&plan.target, nodes.len()),
+        nodes,
+        settings: settings.chain(set).collect(),
+    };
+    let sink: HistorySink = match &plan.keep {
+        Some(ArtifactTarget { directory, number }) => {
+            let file = report::create_history(directory, scenario.name, *number);
+            Box::new(file.map_err(RecordingError::Write)?)
+        }
+        None => Box::new(std::io::sink()),
+    };
+    Ok(Recorder::begin(sink, header).map_err(RecordingError::Write)?)
+}
+
+/// The time of a synced write, the load average and the round trip time, if known. They can explain slow results.
+fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
+    let sync = plan.sync_p50;
+    let sync = sync.map(|sync| ("sync_p50_ms", format!("{:.3}", millis(sync))));
+    let load = chronik_platform::load_average().map(|load| ("load_average", format!("{load:.2}")));
+    let round_trip = Some(plan.round_trip).filter(|time| !time.is_zero());
+    let round_trip = round_trip.map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));
+    sync.into_iter().chain(load).chain(round_trip)
+}
+
+/// The user's settings that the scenario overrides, or whose deciding fault it does not inject.
+fn untested(plan: &RunPlan, scenario: Scenario, nodes: usize) -> Vec<UntestedSetting> {
+    let reason = |key: &str, value: &str| {
+        Some(match key {
+            "default.replication.factor" if value != nodes.to_string() => {
+                "scenarios choose the replicas of their topics"
+            }
+            "num.partitions" | "auto.create.topics.enable" => {
+                "scenarios create their topics themselves"
+            }
+            "unclean.leader.election.enable" | "min.insync.replicas"
+                if ["true", "1"].contains(&value) && !scenario.shrinks_isr =>
+            {
+                "only the scenario unclean-election kills the last in-sync replica"
+            }
+            _ => return None,
+        })
+    };
+    let untested = plan.settings.iter().filter_map(|(key, value)| {
+        let setting = format!("{key}={value}");
+        let alone = Settings::parse_for(&plan.engine, [&*setting]).unwrap_or_default();
+        let why = alone
+            .notes(&plan.engine)
+            .next()
+            .or_else(|| reason(key, value).map(String::from))?;
+        Some(UntestedSetting { setting, why })
+    });
+    untested.collect()
+}
+
+/// The engine, its version and its syncs, if the run knows them.
+fn broker(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
+    let version = plan
+        .engine
+        .version()
+        .filter(|_| plan.target.is_supervised());
+    let sync = plan
+        .sync_mode()
+        .filter(|_| plan.settings.get(SyncMode::KEY).is_none());
+    let all = [
+        ("engine", plan.engine.file().map(|file| &*file.name)),
+        ("engine_version", version),
+        (SyncMode::KEY, sync.map(SyncMode::name)),
+    ];
+    all.into_iter()
+        .filter_map(|(name, value)| Some((name, value?.to_owned())))
+}

@@ -1,0 +1,110 @@
+//! Measures how long the threads of the nodes, the supervisor and the clients wait for a core or for the disk.
+//!
+//! A timer does not show that: the kernel promptly wakes a thread that mostly sleeps, even while busy ones get a
+//! fraction of the time that they need.
+
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
+
+use chronik_platform::{ThreadTimes, load_average, thread_times, throttled_time};
+
+use crate::history::DelaySource;
+
+/// The counters of the kernel at one time.
+pub struct WaitCounters {
+    at: Instant,
+    threads: HashMap<u32, ThreadTimes>,
+    throttled: Duration,
+}
+
+impl WaitCounters {
+    /// Blocks.
+    pub fn read(processes: HashSet<u32>) -> Self {
+        let threads = processes.into_iter().flat_map(thread_times);
+        Self {
+            threads: threads.map(|thread| (thread.id, thread)).collect(),
+            throttled: throttled_time().unwrap_or_default(),
+            at: Instant::now(),
+        }
+    }
+
+    /// The longest wait of each kind since `before`. Threads wait at the same time, so their waits are not added up.
+    pub fn waits_since(&self, before: &Self, cores: u32) -> [(DelaySource, Duration); 3] {
+        let elapsed = self.at - before.at;
+        let mut pairs = self
+            .threads
+            .values()
+            .filter_map(|now| Some((before.threads.get(&now.id)?, now)));
+        let run_queue = pairs
+            .clone()
+            .map(|(before, now)| now.run_queue.saturating_sub(before.run_queue))
+            .max();
+        // A thread that syncs often is often in state D, but it also runs in between.
+        let is_blocked = pairs.any(|(before, now)| {
+            before.waits_for_disk
+                && now.waits_for_disk
+                && now.running.saturating_sub(before.running) < elapsed / 200
+        });
+        [
+            (
+                DelaySource::RunQueue,
+                run_queue.unwrap_or_else(|| estimate_from_load(elapsed, cores)),
+            ),
+            (
+                DelaySource::Throttling,
+                (self.throttled.saturating_sub(before.throttled) / cores).min(elapsed),
+            ),
+            (
+                DelaySource::Disk,
+                if is_blocked { elapsed } else { Duration::ZERO },
+            ),
+        ]
+    }
+}
+
+/// For systems without counters, such as macOS: the part of `elapsed` that a busy thread waits if all get an equal share.
+fn estimate_from_load(elapsed: Duration, cores: u32) -> Duration {
+    let per_core = load_average().unwrap_or(0.0) / f64::from(cores);
+    elapsed.mul_f64(1.0 - 1.0 / per_core.max(1.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The waits in ms of two threads that are in state D, and have run and waited for these times in a second.
+    fn waits(running_ms: u64, queued_ms: [u64; 2]) -> [u128; 3] {
+        let start = Instant::now();
+        let after = |seconds: u32| {
+            let threads = (0..).zip(queued_ms).map(|(id, queued)| {
+                let times = ThreadTimes {
+                    id,
+                    running: Duration::from_millis(running_ms) * seconds,
+                    run_queue: Duration::from_millis(queued) * seconds,
+                    waits_for_disk: true,
+                };
+                (id, times)
+            });
+            WaitCounters {
+                at: start + SECOND * seconds,
+                threads: threads.collect(),
+                throttled: SECOND * seconds,
+            }
+        };
+        after(8)
+            .waits_since(&after(7), 2)
+            .map(|(_, length)| length.as_millis())
+    }
+
+    #[test]
+    fn only_the_longest_wait_for_a_core_counts() {
+        assert_eq!(waits(100, [300, 400]), [400, 500, 0]);
+    }
+
+    #[test]
+    fn a_thread_that_stays_in_state_d_waits_for_the_disk() {
+        assert_eq!(waits(0, [0, 0]), [0, 500, 1000]);
+    }
+}

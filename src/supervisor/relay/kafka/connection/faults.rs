@@ -1,0 +1,160 @@
+//! Decides which of the active faults hit a connection, its requests and its responses.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+
+use super::late_request::{self, LateRequest};
+use super::{ActiveClientFault, ClientConnection};
+use crate::api::{ClientEffect, ClientFault, Fault, FaultApi, FaultId};
+use crate::relay::kafka::observer::result_codes;
+use crate::relay::kafka::rewrite;
+
+impl ClientConnection {
+    pub(super) fn keep_for_later(
+        &self,
+        step: Option<FaultApi>,
+        request: &RequestKind,
+        frame: &Bytes,
+    ) -> Option<LateRequest> {
+        self.use_fault(step, |effect| match effect {
+            ClientEffect::DeliverLate(filter) if late_request::is_selected(request, filter) => {
+                let sender = late_request::sender_of(request, self.observer.client_id());
+                self.route.late_requests.keep(&sender, filter.api, frame)
+            }
+            _ => None,
+        })
+    }
+
+    pub(super) fn fails(&self, step: Option<FaultApi>, response: &mut ResponseKind) -> bool {
+        let failed = self.use_fault(step, |effect| match effect {
+            ClientEffect::Fail(filter, code) => {
+                rewrite::fail_response(response, filter, *code).then_some(())
+            }
+            _ => None,
+        });
+        failed.is_some()
+    }
+
+    pub(super) fn loses(&self, step: Option<FaultApi>, response: &ResponseKind) -> bool {
+        let lost = self.use_fault(step, |effect| match effect {
+            ClientEffect::LoseResponse(filter) => result_codes(response)
+                .into_iter()
+                .find(|result| result.code == 0 && filter.selects(result.topic)),
+            _ => None,
+        });
+        lost.is_some()
+    }
+
+    /// Tries the faults for an API, and counts the first one for which `apply` returns a value.
+    pub(super) fn use_fault<T>(
+        &self,
+        step: Option<FaultApi>,
+        mut apply: impl FnMut(&ClientEffect) -> Option<T>,
+    ) -> Option<T> {
+        let mut result = None;
+        self.route.faults.send_if_modified(|faults| {
+            let used_up = faults.extract_if(.., |ActiveClientFault { id, fault, used }| {
+                let Some(filter) = fault.effect.filter() else {
+                    return false;
+                };
+                if result.is_none() && Some(filter.api) == step && self.is_hit_by(fault) {
+                    result = apply(&fault.effect);
+                    if result.is_some() {
+                        *used = used.saturating_add(1);
+                        self.note_hit(*id, fault);
+                    }
+                }
+                filter.count == Some(*used)
+            });
+            used_up
+                .inspect(|used| self.route.recorder.lock().record_exhausted_fault(used.id))
+                .count()
+                > 0
+        });
+        result
+    }
+
+    /// The recording has a client fault from the first connection or request that it hits.
+    fn note_hit(&self, id: FaultId, fault: &ClientFault) {
+        let mut recorder = self.route.recorder.lock();
+        recorder.begin_fault(id, Fault::Client(fault.clone()));
+        recorder.activity.last_hit = Some(id);
+    }
+
+    fn is_hit_by(&self, fault: &ClientFault) -> bool {
+        let is_node = fault
+            .nodes
+            .as_ref()
+            .is_none_or(|nodes| nodes.contains(&self.route.node));
+        is_node
+            && fault
+                .client
+                .as_ref()
+                .is_none_or(|name| self.observer.matches_name(name))
+    }
+
+    pub(super) fn has(&self, effect: &ClientEffect) -> bool {
+        let faults = self.route.faults.borrow();
+        let hits = faults
+            .iter()
+            .filter(|active| active.fault.effect == *effect && self.is_hit_by(&active.fault));
+        hits.inspect(|active| self.note_hit(active.id, &active.fault))
+            .count()
+            > 0
+    }
+
+    /// Waits while a fault holds this request.
+    pub(super) async fn hold(&self, step: Option<FaultApi>, request: &RequestKind) {
+        self.wait_for_end(step.map(ClientEffect::HoldRequests))
+            .await;
+        if let RequestKind::Produce(produce) = request {
+            for topic in &produce.topic_data {
+                self.wait_for_end(Some(ClientEffect::HoldWrites(topic.name.to_string())))
+                    .await;
+            }
+        }
+    }
+
+    /// Waits until no fault with this effect applies to the connection.
+    pub(super) async fn wait_for_end(&self, effect: Option<ClientEffect>) {
+        let Some(effect) = effect else { return };
+        let mut faults = self.route.faults.subscribe();
+        while self.has(&effect) && faults.changed().await.is_ok() {}
+    }
+
+    pub(super) fn drops(&self, cut: &ClientEffect) -> bool {
+        let drops = self.has(cut);
+        self.has_dropped.fetch_or(drops, Ordering::Relaxed);
+        drops
+    }
+
+    pub(super) fn delay(&self) -> Duration {
+        let faults = self.route.faults.borrow();
+        let delays = faults
+            .iter()
+            .filter_map(|active| match active.fault.effect {
+                ClientEffect::Slow(delay) if self.is_hit_by(&active.fault) => {
+                    self.note_hit(active.id, &active.fault);
+                    Some(delay)
+                }
+                _ => None,
+            });
+        delays.max().unwrap_or_default()
+    }
+
+    pub(super) async fn reset_is_due(&self) {
+        let mut faults = self.route.faults.subscribe();
+        while faults.changed().await.is_ok() {
+            let is_cut =
+                self.has(&ClientEffect::CutRequests) || self.has(&ClientEffect::CutResponses);
+            if self.has(&ClientEffect::Reset)
+                || (self.has_dropped.load(Ordering::Relaxed) && !is_cut)
+            {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! `verdict` finds out what has become of each acked batch.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use chronik_client::admin::{Admin, CoordinatorOf, ProducerIdentity};
+use chronik_client::producer::{Acks, produce_request};
+use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
+use chronik_client::{Api, ClientError, Connection};
+use chronik_protocol::records::{BatchBuilder, TransactionResult};
+use kafka_protocol::messages::TransactionalId;
+
+use crate::support::cluster::SOON;
+use crate::support::user::User;
+use crate::support::wait::until;
+
+#[test]
+fn records_of_a_deleted_topic_are_no_loss_but_those_of_a_lost_disk_are() {
+    let user = User::new();
+    user.up(&["--ephemeral", "--client-links"]);
+    let fill = || {
+        user.ok(&[
+            "topic",
+            "create",
+            "orders",
+            "--partitions=3",
+            "--replication-factor=1",
+        ]);
+        user.ok(&["produce", "orders", "--count=10", "--partition=0"]);
+    };
+    fill();
+    user.ok(&["topic", "delete", "orders"]);
+    user.ok(&["verdict"]);
+    fill();
+    user.ok(&["verdict"]);
+
+    user.ok(&["kill", "leader:orders/0"]);
+    let status = user.data(&["status"]);
+    let down = status["nodes"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|node| node["pid"].is_null());
+    user.ok(&["disk", "lose", down.unwrap()["name"].as_str().unwrap()]);
+    user.ok(&["start", "all"]);
+    let (code, envelope) = user.json(&["verdict"]);
+    assert_eq!(code, 1, "{envelope}");
+    assert!(
+        envelope
+            .to_string()
+            .contains("10 records acknowledged with acks=all"),
+        "{envelope}"
+    );
+}
+
+/// Sends a request on a new connection, until its error code is 0.
+async fn succeed<R: Api + Clone>(
+    broker: SocketAddr,
+    request: R,
+    code: fn(&R::Answer) -> i16,
+) -> R::Answer {
+    until("the request succeeds", async || {
+        match send(broker, request.clone()).await {
+            Ok(answer) if code(&answer) == 0 => Ok(answer),
+            other => Err(format!("{:?}", other.as_ref().map(code))),
+        }
+    })
+    .await
+}
+
+async fn send<R: Api>(broker: SocketAddr, request: R) -> Result<R::Answer, ClientError> {
+    Connection::open(broker, SOON)
+        .await?
+        .call(request, SOON)
+        .await
+}
+
+async fn write(broker: SocketAddr, producer: &TransactionalProducer, sequence: i32) {
+    succeed(broker, producer.add_partitions("ledger", 1), |answer| {
+        answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+    })
+    .await;
+    let mut batch = BatchBuilder::new();
+    batch.push(0, None, Some(&sequence.to_be_bytes()), &[]);
+    let batch = batch
+        .producer(producer.identity.id, producer.identity.epoch, sequence)
+        .transactional()
+        .build();
+    let request =
+        producer.produce_request(produce_request("ledger", [(0, batch)], Acks::All, SOON));
+    succeed(broker, request, |answer| {
+        answer.responses[0].partition_responses[0].error_code
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_late_commit_tears_the_next_transaction_of_the_older_protocol() {
+    let user = User::new();
+    let status = user.up(&["--nodes=1", "--client-links"]);
+    let broker = status["bootstrap"].as_str().unwrap().parse().unwrap();
+    user.ok(&["topic", "create", "ledger"]);
+    let admin = Admin::connect(broker, SOON).await.unwrap();
+    until("a coordinator", async || {
+        admin
+            .find_coordinator(CoordinatorOf::TransactionalId, "bank")
+            .await
+            .map_err(|error| error.to_string())
+    })
+    .await;
+    let id = TransactionalId("bank".into());
+    let granted = succeed(
+        broker,
+        init_request(&id, Duration::from_mins(5)),
+        |answer| answer.error_code,
+    )
+    .await;
+    let producer = TransactionalProducer {
+        id,
+        protocol: TransactionProtocol::Classic,
+        identity: ProducerIdentity {
+            id: granted.producer_id.0,
+            epoch: granted.producer_epoch,
+        },
+    };
+
+    write(broker, &producer, 0).await;
+    user.ok(&["net", "deliver-late", "end-txn"]);
+    succeed(
+        broker,
+        producer.end_request(TransactionResult::Commit),
+        |answer| answer.error_code,
+    )
+    .await;
+    user.ok(&["verdict"]);
+    write(broker, &producer, 1).await;
+    send(broker, producer.end_request(TransactionResult::Abort))
+        .await
+        .unwrap();
+
+    until("the marker is written", async || {
+        let (code, envelope) = user.json(&["verdict"]);
+        let text = envelope.to_string();
+        (code == 1 && text.contains("torn-transaction"))
+            .then_some(())
+            .ok_or(text)
+    })
+    .await;
+}

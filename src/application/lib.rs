@@ -21,7 +21,7 @@ mod topics;
 
 use std::time::Duration;
 
-use chronik_model::ClusterSpec;
+use chronik_model::{ClusterSpec, SyncMode};
 use chronik_scenarios::ScenarioError;
 use chronik_supervisor::traffic::{Partition, Traffic};
 use chronik_supervisor::{ClusterHandle, register_profiles};
@@ -56,6 +56,9 @@ pub struct VerdictOptions {
 /// Everything that a verdict depends on.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Recording {
+    /// For people, such as `kafka 4.4.0`.
+    #[serde(default)]
+    pub broker: String,
     pub traffic: Traffic,
     pub topics: Topics,
     pub options: VerdictOptions,
@@ -114,6 +117,16 @@ impl Recording {
     }
 }
 
+/// The engine, its version if that is known, and the syncs of our own node.
+fn describe_broker(spec: &ClusterSpec) -> String {
+    let engine = &spec.engine;
+    let mut text = engine.name().to_owned();
+    text.extend(engine.version().map(|version| format!(" {version}")));
+    let sync = engine.is_built_in().then(|| spec.settings.sync_mode());
+    text.extend(sync.map(|sync| format!(", {}={}", SyncMode::KEY, sync.name())));
+    text
+}
+
 /// Compares an application's recorded Kafka traffic with the topics' contents, and returns a report of the problems
 /// found. Fails if the traffic or the topics cannot be read.
 ///
@@ -139,6 +152,7 @@ pub async fn verdict(
             topics.input_ends.clone_from(&first_ends);
         }
         let report = ApplicationReport::new(Recording {
+            broker: describe_broker(spec),
             traffic,
             topics,
             options: options.clone(),

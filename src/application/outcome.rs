@@ -45,6 +45,9 @@ pub struct PartitionLog {
     /// Retention, compaction or DeleteRecords may have removed records below this offset.
     #[serde(default)]
     pub removed_below: i64,
+    /// The end of the last batch that lacks records, or that follows a gap.
+    #[serde(skip)]
+    pub gaps_below: i64,
     /// By producer id: the indexes of the batches of its open transaction.
     open: BTreeMap<i64, Vec<usize>>,
 }
@@ -94,6 +97,7 @@ impl PartitionLog {
             end: 0,
             is_complete: true,
             removed_below: 0,
+            gaps_below: 0,
             open: BTreeMap::new(),
         }
     }
@@ -128,8 +132,12 @@ impl PartitionLog {
             }
             self.batches.push(stored);
         }
-        self.is_complete &= self.end + i64::from(header.count) == header.last_offset() + 1;
-        self.end = header.last_offset() + 1;
+        let end = header.last_offset() + 1;
+        if self.end + i64::from(header.count) != end {
+            self.is_complete = false;
+            self.gaps_below = end;
+        }
+        self.end = end;
         Ok(())
     }
 

@@ -13,7 +13,6 @@ use chronik_protocol::records::{Batches, records};
 use chronik_registry::client::{Decoder, RegistryClient};
 use chronik_scenarios::workload::partition_data;
 use chronik_scenarios::{ScenarioError, Unmet, poll_until, unmet};
-use chronik_supervisor::Fault;
 use chronik_supervisor::shell_output;
 use chronik_supervisor::traffic::{Partition, Traffic};
 use futures::future::join_all;
@@ -245,15 +244,12 @@ impl TopicReader {
                 log.is_complete &= !was_deleted;
                 let leader = self.connect_to_leader(&view, &partition).await?;
                 self.read_log(&leader, &partition, log).await?;
-                // Only compaction and damage leave gaps in a log, and a topic may have been compacted in the past.
-                let had_disk_fault = traffic
-                    .faults
-                    .iter()
-                    .any(|period| matches!(period.fault, Fault::Disk(..)));
-                if !log.is_complete
-                    && (!had_disk_fault || is_compacted(&leader, &partition.topic).await?)
+                // A gap is a loss unless the topic is compacted, or may have been.
+                if log.gaps_below > log.removed_below
+                    && (traffic.has_altered_configs
+                        || is_compacted(&leader, &partition.topic).await?)
                 {
-                    log.removed_below = log.end;
+                    log.removed_below = log.gaps_below;
                 }
             }
         }
@@ -306,7 +302,6 @@ impl TopicReader {
                 return Err(unmet!("{partition} returns no records at offset {offset}"));
             }
         }
-
         Ok(())
     }
 

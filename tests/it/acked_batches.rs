@@ -32,7 +32,11 @@ fn records_of_a_deleted_topic_are_no_loss_but_those_of_a_lost_disk_are() {
     user.ok(&["topic", "delete", "orders"]);
     user.ok(&["verdict"]);
     fill();
-    user.ok(&["verdict"]);
+    let broker = format!(
+        "chronik {}, storage.sync=simulated",
+        env!("CARGO_PKG_VERSION")
+    );
+    assert_eq!(user.data(&["verdict"])["broker"], broker);
 
     user.ok(&["kill", "leader:orders/0"]);
     let status = user.data(&["status"]);

@@ -73,7 +73,7 @@ pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<Client
 }
 
 /// The acked batches of deleted topics, if a fault may have lost them before.
-pub fn unchecked<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
+pub fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
     let traffic = producer.traffic;
     let deleted = producer.batches.iter().filter(|batch| {
         batch.acked_offset().is_some()

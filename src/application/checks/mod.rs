@@ -63,7 +63,7 @@ pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClien
             fetches.consumed_again(producer.client),
             fetches.skipped_offsets(producer.client),
             stuck::check(recording, producer.client),
-            lost::unchecked(&producer),
+            lost::check_deleted_topics(&producer),
         ];
         problems.extend(unacked::check(&producer, &stored, recording));
         problems.extend(lost::check(&producer, &acks));

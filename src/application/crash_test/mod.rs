@@ -372,6 +372,7 @@ impl<'a> CrashTest<'a> {
                 .update(&mut self.topics, &traffic, &options.rules)
                 .await?;
             let report = ApplicationReport::new(Recording {
+                broker: crate::describe_broker(self.spec),
                 traffic,
                 topics: self.topics.clone(),
                 options,

@@ -193,7 +193,7 @@ impl ClientFindings<'_> {
 /// Converts a problem of the test run as a whole, such as the absence of any client traffic, into an entry for the
 /// report.
 pub fn describe_run_problem(problem: RunProblem) -> Finding {
-    let finding = |kind, message: &str| Finding::new(kind, "this run", message);
+    let finding = |kind, message: &str| Finding::new(kind, super::THIS_RUN, message);
     match problem {
         RunProblem::UnreadConnections(count) => {
             let connections = format_count(count, "connection");

@@ -24,6 +24,8 @@ use super::round::CrashTestResult;
 
 /// Faults that begin within this time come from one command, such as `kill majority`.
 const AT_ONCE: Duration = Duration::from_millis(1);
+/// The subject of findings that are about no client and no rule.
+const THIS_RUN: &str = "this run";
 const STUCK_ADVICE: &str = "does the service retry one record for ever, \
     or has an error ended its poll loop? If it only waits, raise --settle";
 
@@ -290,6 +292,7 @@ impl ApplicationReport {
             ..Section::of_facts("also seen", Vec::new())
         });
         sections.push(all_rounds(test));
+        sections.push(Section::of_facts(THIS_RUN, Vec::from_iter(self.broker())));
         sections
     }
 
@@ -323,9 +326,11 @@ impl ApplicationReport {
         let faults = first
             .chain(more)
             .reduce(|all, next| format!("{all}; {next}"));
+        let mut facts = vec![("faults", faults.unwrap_or_else(|| "none".into()))];
+        facts.extend(self.broker());
         sections.push(Section {
-            title: String::from("this run"),
-            facts: vec![("faults", faults.unwrap_or_else(|| "none".into()))],
+            title: THIS_RUN.to_owned(),
+            facts,
             findings: left,
         });
         sections.sort_by_key(|section| {
@@ -336,8 +341,12 @@ impl ApplicationReport {
                     finding.severity.min(Severity::Warning)
                 })
         });
-
         sections
+    }
+
+    fn broker(&self) -> Option<(&'static str, String)> {
+        let broker = &self.recording.broker;
+        (!broker.is_empty()).then(|| ("broker", broker.clone()))
     }
 }
 

@@ -1,5 +1,7 @@
 //! What has become of the batches that the cluster has acked.
 
+use chronik_protocol::records::BatchBuilder;
+use chronik_registry::client::Decoder;
 use chronik_supervisor::traffic::{ProducerEpoch, TransactionEnd};
 
 use super::*;
@@ -23,6 +25,21 @@ fn a_batch_that_was_removed_on_purpose_is_not_lost() {
         .with(|run| run.log("out").removed_below = 1)
         .finds(&[]);
     gap().last(|batch| batch.first_digest = None).finds(&[]);
+}
+
+#[test]
+fn only_the_offsets_up_to_the_last_gap_of_a_log_may_be_compacted() {
+    let mut log = PartitionLog::new(std::iter::empty());
+    let gaps = [0_i64, 2, 3].map(|offset| {
+        let mut batch = BatchBuilder::new();
+        batch.push(0, None, Some(b"a"), &[]);
+        let mut batch = batch.build().to_vec();
+        batch[..8].copy_from_slice(&offset.to_be_bytes());
+        log.add_batch("out", &batch.into(), &Decoder::new(None))
+            .unwrap();
+        log.gaps_below
+    });
+    assert_eq!(gaps, [0, 3, 3]);
 }
 
 #[test]

@@ -197,6 +197,7 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
         });
     json!({
         "verdict": report.conclusion().name(),
+        "broker": report.recording.broker,
         "clients": report.clients.iter().filter(|client| client.is_active()).collect::<Vec<_>>(),
         "rules": report.rules,
         "rounds": rounds.collect::<Value>(),

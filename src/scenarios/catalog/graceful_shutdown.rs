@@ -49,14 +49,24 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.finish().await
 }
 
-/// Returns the time of SIGTERM, the time of the exit and the exit status.
-fn end_of(history: &History, stop: FaultNumber, node: NodeId) -> Option<(Micros, Micros, String)> {
+struct NodeExit {
+    signaled: Micros,
+    ended: Micros,
+    /// The exit status in words.
+    status: String,
+}
+
+fn end_of(history: &History, stop: FaultNumber, node: NodeId) -> Option<NodeExit> {
     let mut faults = history.faults.iter();
     let signaled = faults.find(|fault| fault.began.fault == stop)?.began.at;
     let mut events = history.nodes.iter();
     events.find_map(|event| match &event.change {
         NodeChange::Exited { status, .. } if event.node == node && event.at >= signaled => {
-            Some((signaled, event.at, status.clone()))
+            Some(NodeExit {
+                signaled,
+                ended: event.at,
+                status: status.clone(),
+            })
         }
         _ => None,
     })
@@ -75,8 +85,11 @@ fn expect_graceful_exit(
         limit.as_secs()
     );
     let recorder = &run.context.recorder;
-    let Some((signaled, ended, status)) =
-        recorder.with_history(|history| end_of(history, stop, node))
+    let Some(NodeExit {
+        signaled,
+        ended,
+        status,
+    }) = recorder.with_history(|history| end_of(history, stop, node))
     else {
         return run.expect(&what, Err(unmet!("its exit was not observed")));
     };

@@ -1,6 +1,6 @@
-//! `late-commit`: each EndTxn request reaches the broker a second time, in the middle of the next transaction.
+//! `late-commit`: EndTxn requests reach the broker after their retries, during the next transaction.
 //!
-//! It must not end that one (KAFKA-17754). The clients use the newest protocol that the brokers offer. Only KIP-890
+//! They must not end that one (KAFKA-17754). The clients use the newest protocol that the brokers offer. Only KIP-890
 //! prevents the tear, so Apache Kafka before 4.0 fails.
 
 use chronik_supervisor::{ClientFault, Fault};

@@ -33,7 +33,7 @@ const ANSWERS: usize = 50;
 const WITHOUT_LEADER: Duration = Duration::from_secs(2);
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let orders = run.create_small_topic("orders", 2).await?;
+    let orders = run.create_topic_with_replicas("orders", 2).await?;
     run.start_load(&orders, LoadProfile::FullLoad).await?;
     run.begin_initial_phase().await?;
     let partition = TopicPartition(orders.number, 0);

@@ -42,15 +42,16 @@ fn check_strictly(history: &History) -> CheckReport {
     let facts = HistoryIndex::new(history);
     let invariants = Invariant::ALL.map(|invariant| check(invariant, &facts));
     let ordered = by_importance(&invariants, history.end.map(|end| end.how));
-    let mut reasons = reasons(&ordered, InvariantResult::Failed);
-    let failed = !reasons.is_empty();
-    reasons.extend(minimum_evidence::missing_evidence(history));
-    let mut unknown = self::reasons(&ordered, InvariantResult::Unknown);
+    let violations = reasons(&ordered, InvariantResult::Failed);
+    let failed = !violations.is_empty();
+    let missing = minimum_evidence::missing_evidence(history);
+    let unknown = reasons(&ordered, InvariantResult::Unknown);
     // A run that the machine has stopped lacks evidence, but that is only the consequence.
-    if !failed && history.end.is_some_and(|end| end.how == EndReason::GaveUp) {
-        std::mem::swap(&mut reasons, &mut unknown);
-    }
-    reasons.extend(unknown);
+    let reasons = if !failed && history.end.is_some_and(|end| end.how == EndReason::GaveUp) {
+        [unknown, missing].concat()
+    } else {
+        [violations, missing, unknown].concat()
+    };
     CheckReport {
         verdict: match (failed, reasons.is_empty()) {
             (true, _) => Verdict::Failed,

@@ -54,6 +54,10 @@ pub enum Event {
     MemberLost(MemberLost),
     MachineDelay(MachineDelay),
     LoadReduction(LoadReduction),
+    /// An earlier cluster has not met this condition, and this one has not met it at once.
+    KnownDefect {
+        condition: StartCondition,
+    },
     Healed(Healed),
     End(ScenarioEnd),
 }
@@ -201,6 +205,29 @@ pub enum NodeChange {
         #[serde(rename = "asked")]
         expected: bool,
     },
+}
+
+/// A condition that each new cluster must meet before the first fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StartCondition {
+    Brokers,
+    MetadataLeader,
+    Replication,
+    Metrics,
+    TopicDeletion,
+}
+
+impl StartCondition {
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Brokers => "every broker lists all brokers",
+            Self::MetadataLeader => "the metadata has one leader",
+            Self::Replication => "a new cluster replicates a record",
+            Self::Metrics => "every metrics port answers",
+            Self::TopicDeletion => "a topic is deleted",
+        }
+    }
 }
 
 /// The start of a phase. The phase lasts until the next `PhaseMark`.

@@ -38,7 +38,7 @@ pub use delays::{
 pub use event::{
     ClientId, EndReason, Event, Expectation, ExpectationResult, Healed, LogEnd, MetadataSeen,
     Micros, Milestone, NO_EPOCH, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark,
-    ScenarioEnd, Topic, TopicDeleted, TopicPartition, TopicSeen, millis,
+    ScenarioEnd, StartCondition, Topic, TopicDeleted, TopicPartition, TopicSeen, millis,
 };
 pub use fault::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, RecordedFault};
 pub use file::{HistoryError, Recording, RecordingError, read_history};
@@ -55,9 +55,6 @@ pub use requests::{
 pub use transaction::{StableRead, Transaction, TransactionOutcome};
 pub use value::{MIN_VALUE_LEN, ParsedValue, ValueHeader, encode_value, parse_value, topic_hash};
 pub use value_id::{ValueId, ValueRange, ValueSet};
-
-/// An expectation that is recorded only if it failed in an earlier run, and was not met at once in this one.
-pub const REPLICATES: &str = "a new cluster replicates a record";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
@@ -97,6 +94,7 @@ pub struct History {
     pub lost_members: Vec<MemberLost>,
     pub delays: Vec<MachineDelay>,
     pub reductions: Vec<LoadReduction>,
+    pub known_defects: Vec<StartCondition>,
     /// The time of the last [`Healed`] event. `None` if the faults were never healed.
     pub healed: Option<Micros>,
     /// `None` in an incomplete history.
@@ -157,6 +155,7 @@ impl History {
             Event::MemberLost(lost) => self.lost_members.push(lost),
             Event::MachineDelay(delay) => self.delays.push(delay),
             Event::LoadReduction(reduction) => self.reductions.push(reduction),
+            Event::KnownDefect { condition } => self.known_defects.push(condition),
             Event::Healed(healed) => self.healed = Some(healed.at),
             Event::End(end) => self.end = Some(end),
         }
@@ -236,9 +235,9 @@ impl History {
         self.healed.is_some_and(|healed| time >= healed)
     }
 
-    /// If true, the run has waited only briefly for each replica. See [`REPLICATES`].
+    /// If true, the run has waited only briefly for each replica.
     pub fn has_known_replication_defect(&self) -> bool {
-        self.expectations.iter().any(|one| one.what == REPLICATES)
+        self.known_defects.contains(&StartCondition::Replication)
     }
 
     /// Whether no fault had begun at `time`.

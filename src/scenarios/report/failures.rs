@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::Invariant;
+
 use super::RunReport;
 use crate::checker::{Violation, by_importance};
 use crate::history::EndReason;
@@ -30,10 +32,10 @@ impl ShownDefects {
             .collect();
         let after_ending = usize::from(run.end == Some(EndReason::GaveUp)).min(violations.len());
         violations[after_ending..]
-            .sort_by_key(|violation| (self.0.contains(&name(violation)), violation.needs_no_fault));
+            .sort_by_key(|violation| (self.is_repetition(violation), violation.needs_no_fault));
         let mut failures = Failures::default();
         for violation in violations {
-            if self.0.contains(&name(violation)) && !failures.described.is_empty() {
+            if self.is_repetition(violation) && !failures.described.is_empty() {
                 failures.shown_earlier.push(name(violation));
                 continue;
             }
@@ -43,6 +45,12 @@ impl ShownDefects {
             }
         }
         failures
+    }
+
+    /// A lost record is described in each scenario.
+    fn is_repetition(&self, violation: &Violation) -> bool {
+        let is_loss = violation.invariant == Invariant::AckedIsDurable && violation.value.is_some();
+        !is_loss && self.0.contains(&name(violation))
     }
 }
 

@@ -53,10 +53,10 @@ impl ScenarioRun {
     pub async fn wait_for_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
-        until_sync(
+        self.wait_for_volume(
             "the node has files of every class",
-            self.limit_for_volume(COMPLETION_TIMEOUT),
-            || match has_all_kinds(&dir) {
+            COMPLETION_TIMEOUT,
+            async || match has_all_kinds(&dir) {
                 Ok(true) => Ok(()),
                 Ok(false) => Err(unmet!("{node} has not sealed a segment")),
                 Err(error) => Err(Unmet::observed(error)),
@@ -132,15 +132,11 @@ impl ScenarioRun {
             .await?;
         }
         let goal = self.acked_end(partition) + (SMALL_SEGMENT / self.plan.size) as i64;
-        until_sync(
-            "a segment is sealed",
-            self.limit_for_volume(self.progress_timeout()),
-            || {
-                let end = self.acked_end(partition);
-                let last = || unmet!("the last acked record has offset {}", end - 1);
-                (end > goal).then_some(()).ok_or_else(last)
-            },
-        )
+        self.wait_for_volume("a segment is sealed", self.progress_timeout(), async || {
+            let end = self.acked_end(partition);
+            let last = || unmet!("the last acked record has offset {}", end - 1);
+            (end > goal).then_some(()).ok_or_else(last)
+        })
         .await
     }
 
@@ -156,20 +152,16 @@ impl ScenarioRun {
     /// Waits until retention has advanced the log start offset of every replica of the topic. Fails on a timeout.
     pub async fn wait_for_retention(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until old records expire");
-        poll_until(
-            "old records expire",
-            self.limit_for_volume(EXPIRY_TIMEOUT),
-            async || {
-                let nodes = self.node_statuses().await?;
-                let partitions = nodes.iter().flat_map(|node| &node.partitions);
-                let mut own = partitions.filter(|partition| partition.topic == *topic.name);
-                let whole = own.find(|partition| partition.log_start == 0);
-                whole.map_or(Ok(()), |whole| {
-                    let (partition, end) = (whole.partition, whole.log_end);
-                    Err(unmet!("partition {partition} has offsets 0 to {end}"))
-                })
-            },
-        )
+        self.wait_for_volume("old records expire", EXPIRY_TIMEOUT, async || {
+            let nodes = self.node_statuses().await?;
+            let partitions = nodes.iter().flat_map(|node| &node.partitions);
+            let mut own = partitions.filter(|partition| partition.topic == *topic.name);
+            let whole = own.find(|partition| partition.log_start == 0);
+            whole.map_or(Ok(()), |whole| {
+                let (partition, end) = (whole.partition, whole.log_end);
+                Err(unmet!("partition {partition} has offsets 0 to {end}"))
+            })
+        })
         .await
     }
 

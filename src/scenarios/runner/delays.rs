@@ -71,11 +71,11 @@ async fn watch_threads(recorder: Recorder) {
         let Ok(now) = tokio::task::spawn_blocking(|| WaitCounters::read(processes)).await else {
             return;
         };
-        for (source, length) in before
+        for lost in before
             .iter()
             .flat_map(|before| now.waits_since(before, cores))
         {
-            record(&recorder, source, length);
+            record(&recorder, lost.source, lost.length);
         }
         before = Some(now);
         tokio::time::sleep(SAMPLE_EVERY).await;

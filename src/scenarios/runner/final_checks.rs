@@ -64,49 +64,45 @@ impl ScenarioRun {
     /// Reads the replicas of a partition that may have no leader, up to the highest offset that a client was given.
     async fn read_without_leader(&self, topic: &LoadTopic, partition: TopicPartition) {
         let recorder = &self.context.recorder;
-        let is_final = |history: &History| {
-            history
-                .replicas
-                .iter()
-                .any(|read| read.partition == partition && history.is_after_healing(read.began))
-        };
-        let original = Placement {
-            topic: topic.name.to_string(),
-            partition: partition.1,
-            replicas: recorder.with_history(|history| history.replicas_of(partition).to_vec()),
-        };
-        let moves = recorder.with_history(|history| history.topics[topic.number as usize].moves);
-        if recorder.with_history(is_final)
-            || (moves
-                && self
-                    .move_replicas(self.nodes()[0], std::slice::from_ref(&original))
-                    .await
-                    .is_err())
-        {
+        if recorder.with_history(|history| has_final_read(history, partition)) {
             return;
         }
-        let ends = original
-            .replicas
+        let mut nodes = recorder.with_history(|history| history.replicas_of(partition).to_vec());
+        let is_in_place = self.restore_placement(topic, partition, &nodes).await;
+        let ends = nodes
             .iter()
             .map(|node| self.high_watermark(*node, &topic.name, partition));
-        let served = join_all(ends)
-            .await
-            .into_iter()
-            .flatten()
-            .map(|end| end.end)
-            .max();
+        let served: Vec<_> = join_all(ends).await.into_iter().flatten().collect();
+        if !is_in_place {
+            // The others may rightly have no replica.
+            nodes = served.iter().map(|end| end.node).collect();
+        }
         let seen = recorder.with_history(|history| highest_watermark(history, partition));
-        let goal = served
-            .max(seen)
-            .unwrap_or(0)
-            .max(self.required_end_offset(partition));
-        join_all(
-            original
-                .replicas
-                .iter()
-                .map(|node| self.read_replica(topic, (partition, *node, goal))),
-        )
-        .await;
+        let ends = served.iter().map(|end| end.end).chain(seen);
+        let goal = ends.fold(self.required_end_offset(partition), i64::max);
+        let reads = nodes
+            .iter()
+            .map(|node| self.read_replica(topic, (partition, *node, goal)));
+        join_all(reads).await;
+    }
+
+    /// Moves the replicas back to `nodes` if the scenario moves this topic. Returns whether they are there.
+    async fn restore_placement(
+        &self,
+        topic: &LoadTopic,
+        partition: TopicPartition,
+        nodes: &[NodeId],
+    ) -> bool {
+        let recorder = &self.context.recorder;
+        if !recorder.with_history(|history| history.topics[topic.number as usize].moves) {
+            return true;
+        }
+        let original = [Placement {
+            topic: topic.name.to_string(),
+            partition: partition.1,
+            replicas: nodes.to_vec(),
+        }];
+        self.move_replicas(self.nodes()[0], &original).await.is_ok()
     }
 
     /// Waits until each node's Metadata for this topic matches its Metadata for all topics. The clients of
@@ -341,6 +337,11 @@ impl ScenarioRun {
         }
         Ok(())
     }
+}
+
+fn has_final_read(history: &History, partition: TopicPartition) -> bool {
+    let mut reads = history.replicas.iter();
+    reads.any(|read| read.partition == partition && history.is_after_healing(read.began))
 }
 
 fn highest_watermark(history: &History, partition: TopicPartition) -> Option<i64> {

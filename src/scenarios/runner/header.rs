@@ -11,9 +11,10 @@ use crate::workload::{HistorySink, Recorder};
 
 /// Minimum number of segments that each partition seals in a run with small segments.
 const SEALED: u64 = 5;
+const NEEDS_SHRUNK_ISR: &str = "only the scenario unclean-election kills the last in-sync replica";
 
 /// Number of records that fill [`SEALED`] segments; 0 unless the user chose small segments.
-fn sealing(plan: &RunPlan, scenario: Scenario) -> u64 {
+fn records_to_seal_segments(plan: &RunPlan, scenario: Scenario) -> u64 {
     let segment = plan.settings.segment_bytes();
     if scenario.measures_start || segment >= defaults::SEGMENT_BYTES {
         return 0;
@@ -38,7 +39,7 @@ pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorde
     let settings = settings
         .into_iter()
         .chain(rate)
-        .chain(broker(plan))
+        .chain(broker_settings(plan))
         .chain(acks)
         .chain(machine(plan));
     let settings = settings.map(|(key, value)| (key.to_owned(), value));
@@ -54,11 +55,11 @@ pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorde
         target: plan.target.to_string(),
         repeat: plan.repeat.clone(),
         minimum: MinimumEvidence {
-            each: sealing(plan, scenario),
+            each: records_to_seal_segments(plan, scenario),
             ..scenario.minimum_evidence(nodes.len(), plan)
         },
         engine: plan.promises(),
-        untested: untested(plan, scenario, nodes.len()),
+        untested: untested_settings(plan, scenario, nodes.len()),
         limits: scenario.gap_limits(&plan.engine, plan.latency_allowance()),
         skipped: scenario.inapplicable_invariants(&plan.target, nodes.len()),
         nodes,
@@ -85,7 +86,7 @@ fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
 }
 
 /// The user's settings that the scenario overrides, or whose deciding fault it does not inject.
-fn untested(plan: &RunPlan, scenario: Scenario, nodes: usize) -> Vec<UntestedSetting> {
+fn untested_settings(plan: &RunPlan, scenario: Scenario, nodes: usize) -> Vec<UntestedSetting> {
     let reason = |key: &str, value: &str| {
         Some(match key {
             "default.replication.factor" if value != nodes.to_string() => {
@@ -94,11 +95,10 @@ fn untested(plan: &RunPlan, scenario: Scenario, nodes: usize) -> Vec<UntestedSet
             "num.partitions" | "auto.create.topics.enable" => {
                 "scenarios create their topics themselves"
             }
-            "unclean.leader.election.enable" | "min.insync.replicas"
-                if ["true", "1"].contains(&value) && !scenario.shrinks_isr =>
-            {
-                "only the scenario unclean-election kills the last in-sync replica"
+            "unclean.leader.election.enable" if value == "true" && !scenario.shrinks_isr => {
+                NEEDS_SHRUNK_ISR
             }
+            "min.insync.replicas" if value == "1" && !scenario.shrinks_isr => NEEDS_SHRUNK_ISR,
             _ => return None,
         })
     };
@@ -115,7 +115,7 @@ fn untested(plan: &RunPlan, scenario: Scenario, nodes: usize) -> Vec<UntestedSet
 }
 
 /// The engine, its version and its syncs, if the run knows them.
-fn broker(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
+fn broker_settings(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
     let version = plan
         .engine
         .version()

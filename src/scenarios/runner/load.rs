@@ -144,14 +144,25 @@ impl ScenarioRun {
         .await
     }
 
-    /// Extends the limit of a wait for an amount of records, as far as the load is below the usual one.
-    pub(super) fn limit_for_volume(&self, limit: Duration) -> Duration {
-        let divisor = self.context.recorder.load().divisor.into();
-        limit
-            * self
-                .plan
-                .rate
-                .map_or(divisor, |rate| USUAL_RATE.div_ceil(rate))
+    /// Waits for a condition that needs an amount of records. `limit` holds for the usual load, and grows as far as the
+    /// load is lower. Fails on a timeout, unless the load was reduced during the wait.
+    pub(super) async fn wait_for_volume(
+        &self,
+        condition: &str,
+        limit: Duration,
+        mut check: impl AsyncFnMut() -> Result<(), Unmet>,
+    ) -> Result<(), ScenarioError> {
+        let divisor = || match self.plan.rate {
+            Some(rate) => USUAL_RATE.div_ceil(rate),
+            None => self.context.recorder.load().divisor.into(),
+        };
+        loop {
+            let at_start = divisor();
+            let result = poll_until(condition, limit * at_start, &mut check).await;
+            if result.is_ok() || divisor() == at_start {
+                return result;
+            }
+        }
     }
 
     /// The transaction protocols that all brokers offer, the oldest first. Fails if one does not respond in time, or with

@@ -7,9 +7,13 @@ use super::RunPlan;
 use crate::history::{Event, History, LoadReduction, Micros, ProduceOutcome};
 use crate::workload::{ATTEMPT_TIMEOUT, Recorder};
 
-/// The steps: a client's pause in ms, and the divisor of the records. A request costs far more than a record, so the
-/// pause comes first.
-const STEPS: [(u64, u8); 4] = [(25, 1), (50, 1), (100, 2), (200, MAX_DIVISOR)];
+/// A request costs far more than a record, so the pause comes first.
+const STEPS: [LoadStep; 4] = [
+    LoadStep::new(Duration::from_millis(25), 1),
+    LoadStep::new(Duration::from_millis(50), 1),
+    LoadStep::new(Duration::from_millis(100), 2),
+    LoadStep::new(Duration::from_millis(200), MAX_DIVISOR),
+];
 pub const MAX_DIVISOR: u8 = 4;
 /// Responses in this time decide.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -17,6 +21,18 @@ const WINDOW: Duration = Duration::from_secs(1);
 const MIN_OBSERVED: Duration = Duration::from_millis(300);
 const REQUEST_TIMED_OUT: i16 = 7;
 const CHECK_EVERY: Duration = Duration::from_millis(100);
+
+/// See [`LoadReduction`].
+struct LoadStep {
+    pause: Duration,
+    divisor: u8,
+}
+
+impl LoadStep {
+    const fn new(pause: Duration, divisor: u8) -> Self {
+        Self { pause, divisor }
+    }
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct LoadControl {
@@ -62,8 +78,7 @@ impl LoadControl {
         // From the first fault on, a slow cluster gets less load only if the machine is the reason.
         let may_reduce =
             history.faults.is_empty() || history.lost_time(&window).length > WINDOW / 2;
-        let Some((pause_ms, divisor)) = STEPS.get(history.reductions.len()).filter(|_| may_reduce)
-        else {
+        let Some(step) = STEPS.get(history.reductions.len()).filter(|_| may_reduce) else {
             return LoadDecision::Keep;
         };
         let first_sent = history.attempts.first().map_or(now, |first| first.sent);
@@ -75,14 +90,14 @@ impl LoadControl {
             None => LoadDecision::Keep,
             Some(_) => LoadDecision::Reduce(LoadReduction {
                 at: now,
-                pause: Micros(pause_ms * 1000),
-                divisor: if self.has_fixed_rate { 1 } else { *divisor },
+                pause: Micros::of(step.pause),
+                divisor: if self.has_fixed_rate { 1 } else { step.divisor },
             }),
         }
     }
 }
 
-/// Of the produce requests that have ended since a time. Rejected ones take no time, and do not count.
+/// The median latency of the produce requests that ended after `since`, without rejected ones, which take no time.
 fn median_latency(history: &History, since: Micros) -> Option<Duration> {
     let recent = history
         .attempts

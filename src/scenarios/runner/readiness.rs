@@ -1,6 +1,6 @@
 //! The conditions of a cluster that has started: its nodes know each other and serve clients.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::agreement;
 use super::conditions::ANSWER_TIMEOUT;
 use super::scenario_run::ScenarioRun;
 use crate::error::{ScenarioError, Unmet, poll_until, unmet};
-use crate::history::{History, REPLICATES, TopicPartition};
+use crate::history::{Event, History, StartCondition, TopicPartition};
 use crate::workload::{Replica, write_probe};
 
 /// Partition 0 of the topic that [`ScenarioRun::wait_until_usable`] creates. A [`TopicPartition`] contains the
@@ -20,10 +20,10 @@ const NOT_RECORDED: TopicPartition = TopicPartition(u32::MAX, 0);
 
 /// The conditions that the last new cluster has not met, before any fault. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct KnownDefects(Arc<Mutex<BTreeSet<&'static str>>>);
+pub struct KnownDefects(Arc<Mutex<HashSet<StartCondition>>>);
 
 impl KnownDefects {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<&'static str>> {
+    fn lock(&self) -> MutexGuard<'_, HashSet<StartCondition>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -36,35 +36,36 @@ impl ScenarioRun {
     /// for example if the topic cannot be created.
     pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
-        self.check_new_cluster("every broker lists all brokers", self.wait_for_brokers())
+        self.check_new_cluster(StartCondition::Brokers, self.wait_for_brokers())
             .await?;
-        self.check_new_cluster("the metadata has one leader", self.await_metadata_leader())
+        self.check_new_cluster(StartCondition::MetadataLeader, self.await_metadata_leader())
             .await?;
         let topic = self.create("formation", 1, &[]).await?;
-        self.check_new_cluster(REPLICATES, self.serves(&topic))
+        self.check_new_cluster(StartCondition::Replication, self.serves(&topic))
             .await?;
-        self.check_new_cluster("every metrics port answers", self.wait_for_metrics())
+        self.check_new_cluster(StartCondition::Metrics, self.wait_for_metrics())
             .await?;
-        self.check_new_cluster("a topic is deleted", self.delete_topic(&topic))
+        self.check_new_cluster(StartCondition::TopicDeletion, self.delete_topic(&topic))
             .await
     }
 
     /// Waits for a condition of a new cluster; only briefly if the last cluster has not met it.
     async fn check_new_cluster(
         &self,
-        condition: &'static str,
+        condition: StartCondition,
         wait: impl Future<Output = Result<(), ScenarioError>>,
     ) -> Result<(), ScenarioError> {
         let defects = &self.plan.known_defects;
         let began = self.now();
-        let limit = if defects.lock().contains(condition) {
+        let limit = if defects.lock().contains(&condition) {
             self.timeout()
         } else {
             Duration::MAX
         };
         let Ok(result) = tokio::time::timeout(limit, wait).await else {
+            self.record(Event::KnownDefect { condition });
             self.record_unchecked(
-                condition,
+                condition.description(),
                 "it failed in an earlier run, so this one did not wait for it".into(),
             );
             return Ok(());
@@ -76,7 +77,7 @@ impl ScenarioRun {
         if result.is_err() && excuse.is_none() {
             defects.lock().insert(condition);
         } else {
-            defects.lock().remove(condition);
+            defects.lock().remove(&condition);
         }
         self.expect_in_time(result)
     }

@@ -64,7 +64,6 @@ impl ScenarioRun {
         cluster: TargetCluster,
     ) -> Self {
         let handle = cluster.handle.clone();
-
         // A cluster that was started for the scenario is removed at the end, so its faults need no
         // time limit.
         let lasting = matches!(plan.target, Target::Named(_)).then_some(MAX_FAULT_DURATION);

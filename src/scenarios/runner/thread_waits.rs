@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use chronik_platform::{ThreadTimes, load_average, thread_times, throttled_time};
 
-use crate::history::DelaySource;
+use crate::history::{DelaySource, LostTime};
 
 /// The counters of the kernel at one time.
 pub struct WaitCounters {
@@ -29,7 +29,7 @@ impl WaitCounters {
     }
 
     /// The longest wait of each kind since `before`. Threads wait at the same time, so their waits are not added up.
-    pub fn waits_since(&self, before: &Self, cores: u32) -> [(DelaySource, Duration); 3] {
+    pub fn waits_since(&self, before: &Self, cores: u32) -> [LostTime; 3] {
         let elapsed = self.at - before.at;
         let mut pairs = self
             .threads
@@ -46,18 +46,18 @@ impl WaitCounters {
                 && now.running.saturating_sub(before.running) < elapsed / 200
         });
         [
-            (
-                DelaySource::RunQueue,
-                run_queue.unwrap_or_else(|| estimate_from_load(elapsed, cores)),
-            ),
-            (
-                DelaySource::Throttling,
-                (self.throttled.saturating_sub(before.throttled) / cores).min(elapsed),
-            ),
-            (
-                DelaySource::Disk,
-                if is_blocked { elapsed } else { Duration::ZERO },
-            ),
+            LostTime {
+                source: DelaySource::RunQueue,
+                length: run_queue.unwrap_or_else(|| estimate_from_load(elapsed, cores)),
+            },
+            LostTime {
+                source: DelaySource::Throttling,
+                length: (self.throttled.saturating_sub(before.throttled) / cores).min(elapsed),
+            },
+            LostTime {
+                source: DelaySource::Disk,
+                length: if is_blocked { elapsed } else { Duration::ZERO },
+            },
         ]
     }
 }
@@ -95,7 +95,7 @@ mod tests {
         };
         after(8)
             .waits_since(&after(7), 2)
-            .map(|(_, length)| length.as_millis())
+            .map(|lost| lost.length.as_millis())
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl ScenarioRun {
 
     /// Creates a topic of one partition with this many replicas, and waits until they are in sync. Fails if the creation
     /// fails or the wait times out.
-    pub async fn create_small_topic(
+    pub async fn create_topic_with_replicas(
         &mut self,
         suffix: &str,
         replicas: u16,

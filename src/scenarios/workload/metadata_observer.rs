@@ -41,7 +41,6 @@ impl MetadataObserver {
             if !self.is_due(answered_at) {
                 continue;
             }
-
             let asked = self.ask(admin.take()).await;
             answered_at = self.context.recorder.now();
             if let Err(CallError::Client(error)) = &asked {

@@ -104,6 +104,13 @@ struct AttemptResult {
 
 type PendingAttempts = FuturesUnordered<Pin<Box<dyn Future<Output = AttemptResult> + Send>>>;
 
+#[derive(Debug)]
+struct DueRecord {
+    number: u64,
+    /// It also counts the records that a reduced load has left out.
+    schedule_position: u64,
+}
+
 pub struct PartitionProducer {
     config: LoadConfig,
     identity: Option<ProducerIdentity>,
@@ -116,8 +123,8 @@ pub struct PartitionProducer {
     next_seal_at: Instant,
     /// The records that were due, but were left out because the load is reduced.
     skipped: u64,
-    /// For the first record of each pending batch: its number, and its place in the schedule.
-    due_numbers: VecDeque<(u64, u64)>,
+    /// The first record of each pending batch.
+    due_records: VecDeque<DueRecord>,
     sequence: i32,
     again_at: Option<Instant>,
     /// How often in a row the oldest pending batch has timed out.
@@ -138,7 +145,7 @@ impl PartitionProducer {
             pending: BTreeMap::new(),
             sealed: 0,
             skipped: 0,
-            due_numbers: VecDeque::new(),
+            due_records: VecDeque::new(),
             next_seal_at: Instant::now(),
             sequence: 0,
             again_at: None,
@@ -211,10 +218,12 @@ impl PartitionProducer {
         self.next_seal_at = Instant::now() + self.config.options.linger + load.pause.duration();
         let bytes = self.fill(records as u32);
         let batch = Batch::new(bytes, self.sealed, records as u32, self.sequence);
-        self.due_numbers
-            .push_back((self.sealed, self.sealed + self.skipped));
-        if self.due_numbers.len() > IDEMPOTENT_IN_FLIGHT {
-            self.due_numbers.pop_front();
+        self.due_records.push_back(DueRecord {
+            number: self.sealed,
+            schedule_position: self.sealed + self.skipped,
+        });
+        if self.due_records.len() > IDEMPOTENT_IN_FLIGHT {
+            self.due_records.pop_front();
         }
         self.skipped += records * (divisor - 1);
         self.sealed += records;
@@ -323,8 +332,8 @@ impl PartitionProducer {
     /// producer that sends only to one broker, this is the actual send time, so that latencies do
     /// not include the wait until that broker leads.
     fn intended(&self, number: u64, sent: Micros) -> Micros {
-        let due = self.due_numbers.iter().find(|(first, _)| *first == number);
-        let number = due.map_or(number, |(_, due)| *due);
+        let due = self.due_records.iter().find(|due| due.number == number);
+        let number = due.map_or(number, |due| due.schedule_position);
         let moment = self
             .config
             .pace

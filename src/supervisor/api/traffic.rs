@@ -36,6 +36,9 @@ pub struct Traffic {
     /// When clients closed their connections, by the number of the connection.
     pub closed: BTreeMap<u64, Duration>,
     pub deleted_topics: BTreeSet<String>,
+    /// Whether a client has asked to change configs. Any topic may then have been compacted for a while.
+    #[serde(default)]
+    pub has_altered_configs: bool,
     /// Connections with TLS, or with requests that could not be decoded.
     pub unread_connections: u64,
     /// When the recording reached its size limit and stopped.
@@ -71,8 +74,8 @@ pub struct SentBatch {
     pub transactional: bool,
     /// `None` without idempotence.
     pub producer: Option<ProducerEpoch>,
-    /// The [`digest`] of the first record. `None` once a client has asked to delete the topic, because no log has to keep
-    /// the batch then.
+    /// The [`digest`] of the first record. `None` if no log has to keep the batch: it has no record that can be decoded,
+    /// or a client has asked to delete the topic.
     pub first_digest: Option<u64>,
     pub sent: Duration,
     pub ended: Duration,

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use chronik_model::engine::{EngineFile, EngineSource, ProgramLookup};
@@ -9,6 +10,10 @@ use chronik_model::engine::{EngineFile, EngineSource, ProgramLookup};
 use crate::process::spawn::program_output;
 use crate::state_dir::create_private;
 use crate::state_dir::user_dirs::UserDirs;
+
+const UNPACK_TIMEOUT: Duration = Duration::from_mins(10);
+/// A wrapper script may ignore the option that asks for the version, and start the broker.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the folder with the content of an archive, or `path` itself if it is a folder. An archive is unpacked once,
 /// and stays, because stored clusters start from there. Fails if `tar` does, or on an I/O error.
@@ -37,6 +42,7 @@ pub fn unpack(path: PathBuf, user_dirs: &UserDirs) -> io::Result<PathBuf> {
                 "-C".as_ref(),
                 unfinished.as_ref(),
             ],
+            UNPACK_TIMEOUT,
         )?;
         fs::rename(unfinished, &folder)?;
     }
@@ -72,7 +78,8 @@ pub fn version(file: &EngineFile, source: &EngineSource) -> Option<String> {
 
 /// The first word that begins with a digit, such as `17.0.9`, in what the program prints for its `version_option`.
 pub fn program_version(program: &Path, lookup: &ProgramLookup) -> Option<String> {
-    let printed = program_output(program, &[lookup.version_option.as_ref()?.as_ref()]).ok()?;
+    let option = lookup.version_option.as_ref()?;
+    let printed = program_output(program, &[option.as_ref()], VERSION_TIMEOUT).ok()?;
     let mut words = printed.split([' ', '"', '\n']);
     words
         .find(|word| word.starts_with(char::is_numeric))
@@ -90,4 +97,19 @@ fn wildcard_text(home: &Path, pattern: &str) -> Option<String> {
     let texts =
         names.filter_map(|name| Some(name.strip_prefix(start)?.strip_suffix(end)?.to_owned()));
     texts.min_by_key(String::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_does_not_end_is_given_up() {
+        let output = |script: &str, timeout| {
+            program_output("sh".as_ref(), &["-c".as_ref(), script.as_ref()], timeout)
+        };
+        assert_eq!(output("echo 1.2", UNPACK_TIMEOUT).unwrap(), "1.2\n");
+        let error = output("sleep 600", Duration::from_millis(50)).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
 }

@@ -246,12 +246,32 @@ fn shell(script: &str) -> Command {
     command
 }
 
-/// Runs a program that ends by itself, and returns what it printed on stdout and then on stderr. Blocks. Fails if it
-/// cannot be executed, or with that text if it does not succeed.
-pub fn program_output(program: &Path, arguments: &[&OsStr]) -> io::Result<String> {
-    let output = std::process::Command::new(program)
-        .args(arguments)
-        .output()?;
+/// Runs a program, and returns what it printed on stdout and then on stderr. Blocks. Fails if it cannot be executed, or
+/// with that text if it does not succeed. After `timeout` it fails, and kills the program's process group.
+pub fn program_output(
+    program: &Path,
+    arguments: &[&OsStr],
+    timeout: Duration,
+) -> io::Result<String> {
+    let run = async {
+        let child = Command::new(program)
+            .args(arguments)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let watcher = ExitWatcher::spawn_for_group(&child)?;
+        let output = tokio::time::timeout(timeout, child.wait_with_output()).await?;
+        watcher.cancel().await;
+        output
+    };
+    // The calling thread may have a runtime already.
+    let output = std::thread::scope(|scope| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let thread = scope.spawn(move || runtime.enable_all().build()?.block_on(run));
+        thread.join().expect("waiting for a program does not panic")
+    })?;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if output.status.success() {
         Ok(text)

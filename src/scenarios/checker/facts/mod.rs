@@ -21,7 +21,7 @@ pub use transactions::{TransactionIndex, Visibility, final_stable_reads};
 pub use watermarks::{ReplicaProcess, Watermarks};
 
 use crate::history::{
-    History, ProduceAttempt, Records, ReplicaRead, TopicPartition, ValueId, ValueRange,
+    EndReason, History, ProduceAttempt, Records, ReplicaRead, TopicPartition, ValueId, ValueRange,
 };
 
 /// An offset with two different contents.
@@ -245,8 +245,15 @@ pub fn all_records(history: &History) -> impl Iterator<Item = (NodeId, TopicPart
 /// Returns the last read of each replica that began after all faults were healed, or whose topic
 /// was deleted afterwards.
 fn finals(history: &History) -> BTreeMap<(TopicPartition, NodeId), &ReplicaRead> {
+    // If the faults of a run cannot be ended, a replica may be down. The others still show what was lost.
+    let gave_up = history.end.is_some_and(|end| end.how == EndReason::GaveUp);
+    let answers = history.attempts.iter().map(|attempt| attempt.answered);
+    let faults = history.faults.iter().map(|fault| fault.began.at);
+    let last_change = answers.chain(faults).max();
     let reads = history.replicas.iter().filter(|replica| {
-        history.is_after_healing(replica.began) || history.is_deleted(replica.partition.0)
+        history.is_after_healing(replica.began)
+            || history.is_deleted(replica.partition.0)
+            || (gave_up && replica.is_complete() && Some(replica.began) >= last_change)
     });
     reads
         .map(|replica| ((replica.partition, replica.node), replica))

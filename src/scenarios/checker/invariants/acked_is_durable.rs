@@ -16,9 +16,6 @@ use crate::metrics::stops_node;
 /// Reports each acked value that a replica lacks, and each replica that could not be read
 /// completely.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    for copy in facts.finals.values().filter(|copy| !copy.is_complete()) {
-        unread(facts.history, copy, findings);
-    }
     let mut acked_in = vec![false; facts.partitions.len()];
     for acked in &facts.acked {
         acked_in[acked.partition] = true;
@@ -28,6 +25,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             PresenceOnReplicas::Everywhere | PresenceOnReplicas::OnReadReplicas => {}
         }
         findings.examined += 1;
+    }
+    for copy in facts.finals.values().filter(|copy| !copy.is_complete()) {
+        unread(facts.history, copy, findings);
     }
     for (number, _) in acked_in.iter().enumerate().filter(|(_, acked)| **acked) {
         missing(facts, facts.partitions[number], findings);
@@ -99,9 +99,9 @@ fn is_leader_with_short_log(history: &History, copy: &ReplicaRead) -> bool {
     let known = history
         .metadata_of(copy.partition)
         .filter(|(response, _)| response.at <= last.sent);
-    let newest = known.map(|(_, seen)| (seen.epoch, seen.leader)).max();
+    let newest = known.max_by_key(|(response, seen)| (seen.epoch, response.at));
     last.end < copy.goal
-        && newest.is_some_and(|(_, leader)| leader == Some(copy.node))
+        && newest.is_some_and(|(_, seen)| seen.leader == Some(copy.node))
         && history
             .header
             .exemption_reason(chronik_model::Invariant::HighWatermark)
@@ -213,10 +213,10 @@ mod tests {
     use crate::checker::tests::history_builder::{
         HERE, HistoryBuilder, THERE, copy, lost, plain, read,
     };
-    use crate::checker::{Invariant, check_history};
+    use crate::checker::{Invariant, Verdict, check_history};
     use crate::history::{
-        Event, FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, LogEnd, Micros,
-        ProduceOutcome, ReadAnswer, ReplicaRead, TopicPartition, ValueId, ValuesFromOffset,
+        EndReason, Event, FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, LogEnd,
+        Micros, ProduceOutcome, ReadAnswer, ReplicaRead, TopicPartition, ValueId, ValuesFromOffset,
     };
 
     fn result(history: HistoryBuilder) -> InvariantResult {
@@ -230,6 +230,16 @@ mod tests {
             .acked(2, 1)
             .copies(&[1, 2]);
         assert_eq!(result(history), InvariantResult::Passed);
+    }
+
+    #[test]
+    fn a_run_whose_faults_could_not_be_ended_still_shows_a_loss() {
+        let verdict = |values| {
+            let history = HistoryBuilder::unhealed().acked(1, 0).acked(2, 1);
+            check_history(&history.copy(1, values).ended(EndReason::GaveUp)).verdict
+        };
+        assert_eq!(verdict(&[1, 2]), Verdict::Unknown);
+        assert_eq!(verdict(&[1]), Verdict::Failed);
     }
 
     #[test]

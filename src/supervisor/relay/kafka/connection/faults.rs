@@ -28,7 +28,12 @@ impl ClientConnection {
         })
     }
 
-    pub(super) fn fails(&self, step: Option<FaultApi>, response: &mut ResponseKind) -> bool {
+    /// Returns whether a fault has put an error code into the response.
+    pub(super) fn apply_failure(
+        &self,
+        step: Option<FaultApi>,
+        response: &mut ResponseKind,
+    ) -> bool {
         let failed = self.use_fault(step, |effect| match effect {
             ClientEffect::Fail(filter, code) => {
                 rewrite::fail_response(response, filter, *code).then_some(())
@@ -38,7 +43,12 @@ impl ClientConnection {
         failed.is_some()
     }
 
-    pub(super) fn loses(&self, step: Option<FaultApi>, response: &ResponseKind) -> bool {
+    /// Returns whether a fault drops the response.
+    pub(super) fn apply_lost_response(
+        &self,
+        step: Option<FaultApi>,
+        response: &ResponseKind,
+    ) -> bool {
         let lost = self.use_fault(step, |effect| match effect {
             ClientEffect::LoseResponse(filter) => result_codes(response)
                 .into_iter()
@@ -96,7 +106,8 @@ impl ClientConnection {
                 .is_none_or(|name| self.observer.matches_name(name))
     }
 
-    pub(super) fn has(&self, effect: &ClientEffect) -> bool {
+    /// Returns whether a fault with this effect applies to the connection.
+    pub(super) fn record_hit_of(&self, effect: &ClientEffect) -> bool {
         let faults = self.route.faults.borrow();
         let hits = faults
             .iter()
@@ -122,11 +133,12 @@ impl ClientConnection {
     pub(super) async fn wait_for_end(&self, effect: Option<ClientEffect>) {
         let Some(effect) = effect else { return };
         let mut faults = self.route.faults.subscribe();
-        while self.has(&effect) && faults.changed().await.is_ok() {}
+        while self.record_hit_of(&effect) && faults.changed().await.is_ok() {}
     }
 
-    pub(super) fn drops(&self, cut: &ClientEffect) -> bool {
-        let drops = self.has(cut);
+    /// Returns whether the present frame is dropped. The connection is then reset when the cut ends.
+    pub(super) fn apply_cut(&self, cut: &ClientEffect) -> bool {
+        let drops = self.record_hit_of(cut);
         self.has_dropped.fetch_or(drops, Ordering::Relaxed);
         drops
     }
@@ -148,9 +160,9 @@ impl ClientConnection {
     pub(super) async fn reset_is_due(&self) {
         let mut faults = self.route.faults.subscribe();
         while faults.changed().await.is_ok() {
-            let is_cut =
-                self.has(&ClientEffect::CutRequests) || self.has(&ClientEffect::CutResponses);
-            if self.has(&ClientEffect::Reset)
+            let is_cut = self.record_hit_of(&ClientEffect::CutRequests)
+                || self.record_hit_of(&ClientEffect::CutResponses);
+            if self.record_hit_of(&ClientEffect::Reset)
                 || (self.has_dropped.load(Ordering::Relaxed) && !is_cut)
             {
                 return;

@@ -176,7 +176,7 @@ impl ClientConnection {
     ) -> io::Result<Option<LateRequest>> {
         let mut is_cut = false;
         while let Some(mut bytes) = requests.next(self).await {
-            is_cut |= self.drops(&ClientEffect::CutRequests);
+            is_cut |= self.apply_cut(&ClientEffect::CutRequests);
             let (mut pending, mut needs_response) = (None, true);
             if let Some(refusal) = self.refuse_new_api_versions(&bytes) {
                 pending = Some(refusal);
@@ -218,7 +218,7 @@ impl ClientConnection {
             }
             self.observer.note_frame();
             // The request may have shown that the client belongs to a group.
-            if self.has(&ClientEffect::Reset) {
+            if self.record_hit_of(&ClientEffect::Reset) {
                 return Err(reset());
             }
             if is_cut {
@@ -264,6 +264,11 @@ impl ClientConnection {
 
     fn decode(&self, bytes: &Bytes) -> Option<(ApiKey, frame::Request)> {
         let head = frame::peek(&bytes[LENGTH..]).ok()?;
+        if let Ok(ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs) = head.api_key.try_into()
+        {
+            let mut recorder = self.route.recorder.lock();
+            recorder.record(0, |traffic| traffic.has_altered_configs = true);
+        }
         // After version 0 of SaslHandshake, a token has text in place of the version.
         let api = rewrite::decoded_api(head.api_key).filter(|_| head.api_version < 0x100)?;
         let request = frame::decode_request(bytes.slice(LENGTH..)).ok();
@@ -296,7 +301,7 @@ impl ClientConnection {
             let Some(mut bytes) = bytes else {
                 return Ok(());
             };
-            is_cut |= self.drops(&ClientEffect::CutResponses);
+            is_cut |= self.apply_cut(&ClientEffect::CutResponses);
             if is_cut {
                 continue;
             }
@@ -337,9 +342,9 @@ impl ClientConnection {
                 response
             }
         };
-        changed |= self.fails(step, &mut response);
+        changed |= self.apply_failure(step, &mut response);
         changed |= rewrite::advertise_relays(&mut response, &self.route.listener);
-        if self.loses(step, &response) {
+        if self.apply_lost_response(step, &response) {
             return Err(reset());
         }
         observed.record_response(&response, positions);

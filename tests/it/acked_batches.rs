@@ -11,7 +11,7 @@ use chronik_protocol::records::{BatchBuilder, TransactionResult};
 use kafka_protocol::messages::TransactionalId;
 
 use crate::support::cluster::SOON;
-use crate::support::user::User;
+use crate::support::user::{User, describe_output};
 use crate::support::wait::until;
 
 #[test]
@@ -30,7 +30,11 @@ fn records_of_a_deleted_topic_are_no_loss_but_those_of_a_lost_disk_are() {
     };
     fill();
     user.ok(&["topic", "delete", "orders"]);
-    user.ok(&["verdict"]);
+    let verdict = user.ok(&["verdict"]);
+    assert!(
+        verdict.contains("PASS   records in deleted topics were not checked"),
+        "{verdict}"
+    );
     fill();
     let broker = format!(
         "chronik {}, storage.sync=simulated",
@@ -55,6 +59,24 @@ fn records_of_a_deleted_topic_are_no_loss_but_those_of_a_lost_disk_are() {
             .contains("10 records acknowledged with acks=all"),
         "{envelope}"
     );
+}
+
+#[test]
+fn a_fault_is_injected_although_each_topic_is_deleted_at_once() {
+    let user = User::new();
+    // It ends when a node is down, or after enough topics for many faults.
+    let suite = format!(
+        "for n in $(seq 200); do
+           for words in 'topic create' 'produce --count=1' 'topic delete'; do {bin} $words t$n; done
+           {bin} faults | grep -q kill && break
+         done; true",
+        bin = env!("CARGO_BIN_EXE_chronik-dev")
+    );
+    let output = user.run(&["run", "--faults=leader-kill", "--", "sh", "-c", &suite]);
+    let printed = describe_output(&output);
+    // The suite may end before it meets the fault.
+    assert!(matches!(output.status.code(), Some(0 | 7)), "{printed}");
+    assert!(printed.contains("faults     kill node-"), "{printed}");
 }
 
 /// Sends a request on a new connection, until its error code is 0.

@@ -355,15 +355,22 @@ fn a_broker_from_an_archive_that_does_not_start_fails_each_scenario_with_its_exc
 }
 
 #[test]
-fn a_setting_that_a_scenario_overrides_is_named_as_not_tested() {
+fn a_setting_that_a_scenario_overrides_or_leaves_out_is_named_as_not_tested() {
+    const UNTESTED: [&str; 3] = [
+        "default.replication.factor=1",
+        "offsets.topic.replication.factor=1",
+        "log.cleanup.policy=compact",
+    ];
     let summary = User::new().ok(&[
         "scenario",
         "clean-startup",
-        "--set=default.replication.factor=1",
+        &format!("--set={}", UNTESTED.join(",")),
     ]);
-    assert!(
-        summary.contains("Not tested: default.replication.factor=1"),
-        "{summary}"
-    );
+    for setting in UNTESTED {
+        assert!(
+            summary.contains(&format!("Not tested: {setting}")),
+            "{summary}"
+        );
+    }
     assert!(!summary.contains("ALL TESTS PASSED"), "{summary}");
 }

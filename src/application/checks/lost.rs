@@ -72,7 +72,7 @@ pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<Client
     ]
 }
 
-/// The acked batches of deleted topics, if a fault may have lost them before.
+/// The acked batches of deleted topics. No log shows whether they were lost before.
 pub fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
     let traffic = producer.traffic;
     let deleted = producer.batches.iter().filter(|batch| {
@@ -80,9 +80,7 @@ pub fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<ClientProblem
             && batch.first_digest.is_none()
             && traffic.deleted_topics.contains(&*batch.partition.topic)
     });
-    non_empty(deleted.copied().map(BatchPart::whole))
-        .filter(|_| !traffic.faults.is_empty())
-        .map(ClientProblem::TopicDeleted)
+    non_empty(deleted.copied().map(BatchPart::whole)).map(ClientProblem::TopicDeleted)
 }
 
 fn lacks(log: &PartitionLog, batch: &SentBatch, offset: i64) -> bool {

@@ -42,11 +42,15 @@ impl ClientFindings<'_> {
                 &parts,
             ),
             ClientProblem::LostAfterAck(parts) => self.lost(&parts),
-            ClientProblem::TopicDeleted(parts) => self.batches(
-                FindingKind::DeletedTopic,
-                "not looked for, because a client has deleted the topic",
-                &parts,
-            ),
+            ClientProblem::TopicDeleted(parts) => self
+                .batches(
+                    FindingKind::DeletedTopic,
+                    "not looked for, because a client has deleted the topic",
+                    &parts,
+                )
+                .detail(
+                    "keep the topic until the verdict, for example with a new name for each test",
+                ),
             ClientProblem::TopicGone(parts) => self.batches(
                 FindingKind::Undecided,
                 "acknowledged in a topic that is gone, and that no client was seen to delete",

@@ -7,7 +7,7 @@ use chronik_model::Capability;
 use chronik_model::defaults::{BETWEEN_FAULTS, LONG_OUTAGE};
 use chronik_supervisor::{
     ClientEffect, ClientFault, ControlError, DiskFault, Fault, FaultApi, FaultId, HealScope,
-    LinkFault, NodeAction, Selector, leader_for,
+    LinkFault, NodeAction, Problem, Selector, leader_for,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -120,17 +120,32 @@ impl FaultDriver<'_> {
         Ok(None)
     }
 
-    /// Injects a fault, lets it last, and returns the ids that it has in the recording.
+    /// Injects a fault, lets it last, and returns the ids that it has in the recording. The application may delete the
+    /// topic of `leader` at any moment; the fault then hits the metadata leader.
     async fn inject(
         &self,
         fault: ApplicationFault,
         leader: Selector,
     ) -> Result<Vec<FaultId>, ControlError> {
-        // The application may have deleted the topic.
+        match self.inject_at(fault, leader).await {
+            Ok(None) => {}
+            Err(error) if is_leaderless(&error) => {}
+            done => return done.map(Option::unwrap_or_default),
+        }
+        let ids = self.inject_at(fault, Selector::Leader).await?;
+        Ok(ids.unwrap_or_default())
+    }
+
+    /// `None` if no node reports the leader.
+    async fn inject_at(
+        &self,
+        fault: ApplicationFault,
+        leader: Selector,
+    ) -> Result<Option<Vec<FaultId>>, ControlError> {
         let Some(node) = leader_for(&leader, &self.run.handle.status().await?).await else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
-        match fault {
+        let ids = match fault {
             ApplicationFault::LeaderKill => self.act(NodeAction::Kill, leader, DOWN).await,
             ApplicationFault::LeaderPause => self.act(NodeAction::Pause, leader, BROKEN).await,
             ApplicationFault::LongOutage => {
@@ -176,7 +191,8 @@ impl FaultDriver<'_> {
             | ApplicationFault::NoOffsets
             | ApplicationFault::Chaos
             | ApplicationFault::AppKill => unreachable!("{fault} is not a fault of the cluster"),
-        }
+        };
+        ids.map(Some)
     }
 
     async fn act(
@@ -247,4 +263,11 @@ impl FaultDriver<'_> {
     async fn hold(&self, time: Duration) -> bool {
         timeout(time, self.ended.cancelled()).await.is_err()
     }
+}
+
+fn is_leaderless(error: &ControlError) -> bool {
+    matches!(
+        error.problem.as_deref(),
+        Some((_, Problem::NoPartitionLeader(_)))
+    )
 }

@@ -247,17 +247,27 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
         Conclusion::Fail => style.red("FAIL"),
         other => style.yellow(&other.uppercase_name()),
     };
-    let unchecked = report
-        .findings
-        .iter()
-        .any(|finding| finding.kind == FindingKind::NotChecked);
-    let word = if unchecked && report.rules.is_empty() {
-        format!("{word}   processing was not checked: see --expect")
-    } else {
+    let limits = limits(report);
+    let word = if limits.is_empty() {
         word
+    } else {
+        format!("{word}   {}", limits.join("; "))
     };
     lines.push(page.map_or(word.clone(), |page| format!("{word}   {page}")));
     lines.join("\n")
+}
+
+/// What a reader of the last line would otherwise take for checked.
+fn limits(report: &ApplicationReport) -> Vec<&'static str> {
+    let has = |kind| report.findings.iter().any(|finding| finding.kind == kind);
+    let mut limits = Vec::new();
+    if has(FindingKind::DeletedTopic) {
+        limits.push("records in deleted topics were not checked for loss");
+    }
+    if has(FindingKind::NotChecked) && report.rules.is_empty() {
+        limits.push("processing was not checked: see --expect");
+    }
+    limits
 }
 
 /// Reruns the checks on a saved recording of an application's Kafka traffic, and reports the result. Fails if the file

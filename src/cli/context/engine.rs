@@ -50,8 +50,10 @@ impl EngineArgs {
             ("--engine-home", self.paths.engine_home.as_deref()),
             ("--engine-bin", self.paths.engine_bin.as_deref()),
         ];
-        let word =
-            |(flag, value): (&str, Option<&Path>)| Some(format!(" {flag} {}", value?.display()));
+        let word = |(flag, value): (&str, Option<&Path>)| {
+            let value = value?.to_string_lossy();
+            Some(format!(" {flag} {}", shlex::try_quote(&value).ok()?))
+        };
         options.into_iter().filter_map(word).collect()
     }
 }

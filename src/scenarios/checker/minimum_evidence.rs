@@ -96,7 +96,7 @@ fn each(history: &History) -> Option<String> {
     }
     let few = acked.iter().position(|acked| *acked < least)?;
     Some(format!(
-        "{} has {} acked records; {least} are needed to seal enough segments",
+        "{} has {} acked records; {least} are needed to seal enough segments, or fewer with a larger --size",
         history.name_of(TopicPartition(0, few as u32)),
         acked[few],
     ))

@@ -1,17 +1,16 @@
 //! Begins the history of a run with what its verdict needs, and what it was run on.
 
 use chronik_client::producer::Acks;
-use chronik_model::{Settings, SyncMode, defaults};
+use chronik_model::{SyncMode, defaults};
 
 use super::{ArtifactTarget, RunPlan, Scenario, target, with_settings};
 use crate::error::ScenarioError;
-use crate::history::{Header, MinimumEvidence, RecordingError, UntestedSetting, VERSION, millis};
+use crate::history::{Header, MinimumEvidence, RecordingError, VERSION, millis};
 use crate::report;
 use crate::workload::{HistorySink, Recorder};
 
 /// Minimum number of segments that each partition seals in a run with small segments.
 const SEALED: u64 = 5;
-const NEEDS_SHRUNK_ISR: &str = "only the scenario unclean-election kills the last in-sync replica";
 
 /// Number of records that fill [`SEALED`] segments; 0 unless the user chose small segments.
 fn records_to_seal_segments(plan: &RunPlan, scenario: Scenario) -> u64 {
@@ -25,6 +24,7 @@ fn records_to_seal_segments(plan: &RunPlan, scenario: Scenario) -> u64 {
 /// Fails if the scenario cannot run on the cluster, or the history cannot be written.
 pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioError> {
     let nodes = target::nodes(plan).await?;
+    plan.check_stored_settings()?;
     scenario.check(&RunPlan {
         nodes: Some(nodes.len()),
         ..plan.clone()
@@ -59,7 +59,7 @@ pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorde
             ..scenario.minimum_evidence(nodes.len(), plan)
         },
         engine: plan.promises(),
-        untested: untested_settings(plan, scenario, nodes.len()),
+        untested: plan.untested_settings(scenario, nodes.len()),
         limits: scenario.gap_limits(&plan.engine, plan.latency_allowance()),
         skipped: scenario.inapplicable_invariants(&plan.target, nodes.len()),
         nodes,
@@ -83,35 +83,6 @@ fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
     let round_trip = Some(plan.round_trip).filter(|time| !time.is_zero());
     let round_trip = round_trip.map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));
     sync.into_iter().chain(load).chain(round_trip)
-}
-
-/// The user's settings that the scenario overrides, or whose deciding fault it does not inject.
-fn untested_settings(plan: &RunPlan, scenario: Scenario, nodes: usize) -> Vec<UntestedSetting> {
-    let reason = |key: &str, value: &str| {
-        Some(match key {
-            "default.replication.factor" if value != nodes.to_string() => {
-                "scenarios choose the replicas of their topics"
-            }
-            "num.partitions" | "auto.create.topics.enable" => {
-                "scenarios create their topics themselves"
-            }
-            "unclean.leader.election.enable" if value == "true" && !scenario.shrinks_isr => {
-                NEEDS_SHRUNK_ISR
-            }
-            "min.insync.replicas" if value == "1" && !scenario.shrinks_isr => NEEDS_SHRUNK_ISR,
-            _ => return None,
-        })
-    };
-    let untested = plan.settings.iter().filter_map(|(key, value)| {
-        let setting = format!("{key}={value}");
-        let alone = Settings::parse_for(&plan.engine, [&*setting]).unwrap_or_default();
-        let why = alone
-            .notes(&plan.engine)
-            .next()
-            .or_else(|| reason(key, value).map(String::from))?;
-        Some(UntestedSetting { setting, why })
-    });
-    untested.collect()
 }
 
 /// The engine, its version and its syncs, if the run knows them.

@@ -27,6 +27,7 @@ mod scenario_run;
 mod target;
 mod thread_waits;
 mod topics;
+mod user_settings;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -348,9 +349,10 @@ async fn keep_files(
     report::save_node_files(&keep.directory, keep.number, report, &node_files)
 }
 
-/// Adds the settings that the scenario needs, except those that the user has set.
+/// Adds the settings that the scenario needs, except those that the user has set. Removes those that it cannot run with.
 fn with_settings(plan: &RunPlan, scenario: Scenario) -> RunPlan {
     let mut plan = plan.clone();
+    plan.settings = plan.usable_settings();
     plan.client_links |= scenario.faults.contains(&FaultKind::Client);
     if scenario.needs.contains(&Need::SchemaRegistry) {
         plan.features.registry = Some(RegistryPort::Planned);

@@ -45,7 +45,7 @@ const TICK: Duration = Duration::from_millis(if IS_DEV_BUILD { 5 } else { 1 });
 /// The timeout of an attempt grows to at most four times its length.
 const MAX_DOUBLINGS: u32 = 2;
 /// Maximum size of a batch, well below Kafka's default `message.max.bytes` of 1 MiB.
-const MAX_BATCH_BYTES: usize = 256 << 10;
+pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// Which broker a producer sends to after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

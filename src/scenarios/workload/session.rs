@@ -32,7 +32,7 @@ use crate::history::{
 
 /// The coordinator aborts a transaction that takes longer. This is longer than all waits of a
 /// scenario while it keeps one open.
-const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(5);
+pub const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// What all sessions of a processor have in common.
 #[derive(Debug)]

@@ -40,6 +40,8 @@ const IDEMPOTENT_IN_FLIGHT: usize = 5;
 const PLAIN_IN_FLIGHT: usize = 1;
 /// Pause after a failure, for a producer that sends only to one broker.
 const STAYING_PAUSE: Duration = Duration::from_millis(25);
+/// The load is reduced only if an ack takes longer than this, so a producer with this pause has a batch in flight.
+const MAX_PAUSE_AT_TARGET: Duration = Duration::from_millis(25);
 /// Interval of the check for due records.
 const TICK: Duration = Duration::from_millis(if IS_DEV_BUILD { 5 } else { 1 });
 /// The timeout of an attempt grows to at most four times its length.
@@ -215,7 +217,7 @@ impl PartitionProducer {
         if records == 0 || (records < most && Instant::now() < self.next_seal_at) {
             return None;
         }
-        self.next_seal_at = Instant::now() + self.config.options.linger + load.pause.duration();
+        self.next_seal_at = Instant::now() + self.time_between_batches(load);
         let bytes = self.fill(records as u32);
         let batch = Batch::new(bytes, self.sealed, records as u32, self.sequence);
         self.due_records.push_back(DueRecord {
@@ -229,6 +231,16 @@ impl PartitionProducer {
         self.sealed += records;
         self.sequence += records as i32;
         Some(batch)
+    }
+
+    fn time_between_batches(&self, load: LoadReduction) -> Duration {
+        let options = &self.config.options;
+        let pause = load.pause.duration();
+        // Faults aim at this partition. If they met no batch in flight, a slow broker would pass without any retry.
+        if options.identity.is_some() && self.config.partition == TopicPartition(0, 0) {
+            return options.linger.max(pause.min(MAX_PAUSE_AT_TARGET));
+        }
+        options.linger + pause
     }
 
     fn fill(&self, records: u32) -> Bytes {

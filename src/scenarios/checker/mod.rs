@@ -29,7 +29,7 @@ pub use findings::{
 };
 
 use super::Invariant;
-use super::history::{EndReason, History};
+use super::history::{EndReason, Expectation, History};
 
 /// Checks a history against all invariants.
 pub fn check_history(history: &History) -> CheckReport {
@@ -41,7 +41,7 @@ pub fn check_history(history: &History) -> CheckReport {
 fn check_strictly(history: &History) -> CheckReport {
     let facts = HistoryIndex::new(history);
     let invariants = Invariant::ALL.map(|invariant| check(invariant, &facts));
-    let ordered = by_importance(&invariants, history.end.map(|end| end.how));
+    let ordered = by_importance(&invariants, history.ending_expectation());
     let violations = reasons(&ordered, InvariantResult::Failed);
     let failed = !violations.is_empty();
     let missing = minimum_evidence::missing_evidence(history);
@@ -64,15 +64,21 @@ fn check_strictly(history: &History) -> CheckReport {
     }
 }
 
-/// The results in the order in which reasons are given. If a run was given up, its expectations come first: they say
-/// why, and other violations may follow from that. Lost records and torn transactions come before their consequences.
-pub(crate) fn by_importance(
-    invariants: &[InvariantReport],
-    end: Option<EndReason>,
-) -> Vec<&InvariantReport> {
+/// The results in the order in which reasons are given. If the `ending` of a run that was given up is a violation, it comes
+/// first, because others may follow from it. Lost records and torn transactions come before their consequences.
+pub(crate) fn by_importance<'a>(
+    invariants: &'a [InvariantReport],
+    ending: Option<&Expectation>,
+) -> Vec<&'a InvariantReport> {
+    let is_first = |report: &InvariantReport| {
+        let first = report.anomalies.first();
+        ending.is_some_and(|ending| {
+            first.is_none_or(|first| first.expectation.as_ref() == Some(&ending.what))
+        })
+    };
     let mut ordered: Vec<_> = invariants.iter().collect();
     ordered.sort_by_key(|report| match report.invariant {
-        Invariant::Expectations if end == Some(EndReason::GaveUp) => 0,
+        Invariant::Expectations if is_first(report) => 0,
         Invariant::AckedIsDurable | Invariant::AtomicTransactions | Invariant::ReadCommitted => 1,
         _ => 2,
     });

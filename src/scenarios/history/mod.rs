@@ -240,6 +240,12 @@ impl History {
         self.known_defects.contains(&StartCondition::Replication)
     }
 
+    /// The wait or the error after which the run was given up, if it was.
+    pub fn ending_expectation(&self) -> Option<&Expectation> {
+        self.end.filter(|end| end.how == EndReason::GaveUp)?;
+        self.expectations.iter().rfind(|one| one.began.is_some())
+    }
+
     /// Whether no fault had begun at `time`.
     pub fn is_before_faults(&self, time: Micros) -> bool {
         self.faults

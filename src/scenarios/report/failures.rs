@@ -6,7 +6,7 @@ use chronik_model::Invariant;
 
 use super::RunReport;
 use crate::checker::{Violation, by_importance};
-use crate::history::EndReason;
+use crate::history::{Expectation, ExpectationResult};
 
 /// The checks that earlier scenarios have failed without a fault. They say nothing about the fault of a later one.
 #[derive(Debug, Default)]
@@ -17,6 +17,8 @@ pub struct ShownDefects(BTreeSet<String>);
 pub struct Failures {
     /// The most important first.
     pub described: Vec<String>,
+    /// The wait that has ended a failed run, if it is no violation itself.
+    pub unjudged_ending: Option<String>,
     /// The names of the checks that also fail without a fault.
     pub shown_earlier: Vec<String>,
 }
@@ -24,16 +26,27 @@ pub struct Failures {
 impl ShownDefects {
     /// Returns the failures of the next run of the summary, and remembers those that need no fault.
     pub fn list(&mut self, run: &RunReport) -> Failures {
-        let reports = by_importance(&run.check.invariants, run.end);
+        let reports = by_importance(&run.check.invariants, run.ending.as_ref());
         let mut names = BTreeSet::new();
         let violations = reports.into_iter().flat_map(|report| &report.anomalies);
         let mut violations: Vec<_> = violations
             .filter(|violation| names.insert(name(violation)))
             .collect();
-        let after_ending = usize::from(run.end == Some(EndReason::GaveUp)).min(violations.len());
-        violations[after_ending..]
-            .sort_by_key(|violation| (self.is_repetition(violation), violation.needs_no_fault));
+        let is_ending = |violation: &Violation| {
+            let mut ending = run.ending.iter();
+            ending.any(|ending| violation.expectation.as_ref() == Some(&ending.what))
+        };
+        violations.sort_by_key(|violation| {
+            (
+                !is_ending(violation),
+                self.is_repetition(violation),
+                violation.needs_no_fault,
+            )
+        });
         let mut failures = Failures::default();
+        if violations.first().is_some_and(|first| !is_ending(first)) {
+            failures.unjudged_ending = run.ending.as_ref().and_then(describe_ending);
+        }
         for violation in violations {
             if self.is_repetition(violation) && !failures.described.is_empty() {
                 failures.shown_earlier.push(name(violation));
@@ -59,6 +72,17 @@ fn name(violation: &Violation) -> String {
         .expectation
         .clone()
         .unwrap_or_else(|| violation.invariant.to_string())
+}
+
+fn describe_ending(ending: &Expectation) -> Option<String> {
+    let what = &ending.what;
+    match &ending.found {
+        ExpectationResult::Broken { why } => Some(format!(
+            "the run ended at a deadline that the busy machine may explain: expected that {what}: {why}"
+        )),
+        ExpectationResult::NotObserved { why } => Some(format!("the run ended early: {why}")),
+        ExpectationResult::Satisfied => None,
+    }
 }
 
 fn describe(violation: &Violation, run: &RunReport) -> String {

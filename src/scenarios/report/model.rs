@@ -1,11 +1,12 @@
 //! The data of a report: runs, scenarios and their results.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::timeline_data::TimelineData;
 use crate::checker::{CheckReport, Conclusion, Counts, Violation};
-use crate::history::{EndReason, Header, History, LoadReduction, RecordedFault, UntestedSetting};
+use crate::history::{Expectation, Header, History, LoadReduction, RecordedFault, UntestedSetting};
 use crate::metrics::{Distribution, ExceptedTime, Metric, Metrics, allowed_stall_times};
 
 #[derive(Debug, Clone)]
@@ -16,7 +17,10 @@ pub struct RunReport {
     /// Time from the start of the run to the verdict.
     pub took: Duration,
     pub conclusion: Conclusion,
-    pub end: Option<EndReason>,
+    /// Why the run was given up, if it was.
+    pub ending: Option<Expectation>,
+    /// Number of replicas that did not return all records at the end.
+    pub unread_replicas: usize,
     /// The load at the end, if it had to be reduced.
     pub reduction: Option<LoadReduction>,
     pub faults: Vec<RecordedFault>,
@@ -45,7 +49,8 @@ impl RunReport {
             timeline: TimelineData::from_history(history, &metrics),
             metrics,
             took: duration,
-            end: history.end.map(|end| end.how),
+            ending: history.ending_expectation().cloned(),
+            unread_replicas: unread_replicas(history),
             reduction: history.reductions.last().copied(),
             faults: history.faults.clone(),
             healthy: healthy(history),
@@ -68,6 +73,14 @@ impl RunReport {
         let all = self.header.settings.iter();
         all.filter(|(name, _)| name != "seed")
     }
+}
+
+fn unread_replicas(history: &History) -> usize {
+    let reads = history.replicas.iter();
+    let last: BTreeMap<_, _> = reads
+        .map(|read| ((read.partition, read.node), read))
+        .collect();
+    last.values().filter(|read| !read.is_complete()).count()
 }
 
 fn healthy(history: &History) -> usize {

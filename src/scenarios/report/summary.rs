@@ -181,6 +181,8 @@ fn scenario(scenario: &ScenarioReport, failures: &Failures) -> Vec<Line> {
     if conclusion != Conclusion::Pass && run.header.minimum.faults > 0 && run.faults.is_empty() {
         lines.push(aside("no fault was injected: the run ended before it"));
     }
+    let ending = failures.unjudged_ending.as_deref();
+    lines.extend(ending.map(|text| aside(&shortened(text, FIRST_REASON))));
     lines.extend(other_failures(failures).iter().map(|line| aside(line)));
     lines.extend(run.reduction.map(|load| aside(&reduced_load(load))));
     let exceptions = run.exceptions.iter();
@@ -221,14 +223,22 @@ fn other_failures(failures: &Failures) -> Vec<String> {
 /// What is left of the acked records of a run that did not pass.
 fn record_counts(run: &RunReport) -> Option<String> {
     let acked = run.check.counts.acked.filter(|acked| *acked > 0)?;
-    Some(
-        match [Metric::Recovered, Metric::Replicated].map(|metric| run.metrics.value(metric)) {
-            [Some(anywhere), Some(everywhere)] => format!(
-                "records: {acked} acked, {anywhere} read back, {everywhere} of them from every replica"
-            ),
-            _ => format!("records: {acked} acked; their loss was not measured"),
-        },
-    )
+    let read = [Metric::Recovered, Metric::Replicated].map(|metric| run.metrics.value(metric));
+    let [Some(anywhere), Some(everywhere)] = read else {
+        return Some(format!(
+            "records: {acked} acked; their loss was not measured"
+        ));
+    };
+    let unread = match run.unread_replicas {
+        0 => String::new(),
+        count => format!(
+            "; {} could not be read to the end",
+            count_with_noun(count, "replica")
+        ),
+    };
+    Some(format!(
+        "records: {acked} acked, {anywhere} read back, {everywhere} of them from every replica{unread}"
+    ))
 }
 
 fn reduced_load(load: LoadReduction) -> String {

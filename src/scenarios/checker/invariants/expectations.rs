@@ -3,7 +3,7 @@
 
 use crate::checker::facts::HistoryIndex;
 use crate::checker::findings::{ViolationLocation, ViolationLog};
-use crate::history::{EndReason, Expectation, ExpectationResult, History, NodeChange, NodeEvent};
+use crate::history::{Expectation, ExpectationResult, History, NodeChange, NodeEvent};
 
 /// Adds a violation to `findings` for each failed assertion of the scenario. An assertion that was not evaluated, or
 /// that timed out on a slow machine, counts as inconclusive.
@@ -35,13 +35,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 
 /// First the expectation that has ended the run, and last those from before the fault.
 fn by_importance(history: &History) -> Vec<&Expectation> {
-    let gave_up = history.end.is_some_and(|end| end.how == EndReason::GaveUp);
-    let last_wait = history
-        .expectations
-        .iter()
-        .rfind(|one| gave_up && one.began.is_some());
+    let ending = history.ending_expectation();
     let mut all: Vec<_> = history.expectations.iter().collect();
-    all.sort_by_key(|one| (Some(*one) != last_wait, history.is_before_faults(one.at)));
+    all.sort_by_key(|one| (Some(*one) != ending, history.is_before_faults(one.at)));
     all
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::*;
 use crate::checker::tests::history_builder::HistoryBuilder;
 use crate::checker::{Conclusion, check_history};
-use crate::history::{EndReason, Expectation, Micros};
+use crate::history::{DelaySource, EndReason, Event, Expectation, MachineDelay, Micros};
 use crate::metrics::measure;
 
 fn lines(scenarios: &[&'static str]) -> Vec<String> {
@@ -155,4 +155,38 @@ fn a_defect_that_needs_no_fault_is_described_once_and_after_what_ended_a_run() {
         "{text}"
     );
     assert!(text.contains("(expected that a node catches up"), "{text}");
+}
+
+#[test]
+fn a_failed_run_begins_with_its_loss_and_names_the_ending_that_the_machine_explains() {
+    let ending = Expectation {
+        began: Some(Micros(100)),
+        ..Expectation::broken(Micros(800_000), "a leader is elected", "none is".into())
+    };
+    let starved = MachineDelay {
+        at: Micros(800_000),
+        of: DelaySource::RunQueue,
+        length: Micros(800_000),
+    };
+    let history = HistoryBuilder::new()
+        .acked(1, 0)
+        .copies(&[])
+        .event(Expectation::broken(Micros(1), "responses fit", "one did not".into()).into())
+        .event(ending.into())
+        .event(Event::MachineDelay(starved))
+        .ended(EndReason::GaveUp);
+    let run = RunReport::new(
+        &history,
+        check_history(&history),
+        measure(&history),
+        Duration::ZERO,
+    );
+    let report = samples::report(vec![ScenarioReport::new("sample", vec![run])]);
+    let spans = summary(&report).into_iter().flat_map(|line| line.0);
+    let text: String = spans.map(|span| span.text).collect();
+    assert!(text.contains("Sample (acked is durable: "), "{text}");
+    assert!(
+        text.contains("may explain: expected that a leader is elected"),
+        "{text}"
+    );
 }

@@ -17,7 +17,7 @@ pub struct ProcessInfo {
     pub started: u64,
 }
 
-/// What the scheduler has counted for a thread since its start.
+/// The scheduler's counters for a thread, since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ThreadTimes {
     pub id: u32,

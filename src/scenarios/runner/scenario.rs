@@ -29,7 +29,7 @@ pub struct Scenario {
     pub measures_start: bool,
     /// Whether a leader fails while no other replica is in sync.
     pub shrinks_isr: bool,
-    /// What runs in its place on an engine that is not our own.
+    /// The scenario that replaces this one on another engine.
     pub on_other_engines: Option<&'static Scenario>,
     pub faults: &'static [FaultKind],
     pub needs: &'static [Need],

@@ -1,6 +1,5 @@
 //! Reads the topics after a run. It uses the nodes' own ports, so the relays do not record it.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -47,30 +46,6 @@ fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
             index: partition.index as i32,
         })
     })
-}
-
-/// Merges two Metadata responses. For each partition, the higher leader epoch wins.
-pub fn merge_views(mut view: ClusterView, other: ClusterView) -> ClusterView {
-    for topic in other.topics {
-        let Some(known) = view
-            .topics
-            .iter_mut()
-            .find(|candidate| candidate.name == topic.name)
-        else {
-            view.topics.push(topic);
-            continue;
-        };
-        known.partitions.extend(topic.partitions);
-        known.partitions.sort_by_key(|partition| {
-            (
-                partition.index,
-                Reverse(partition.epoch),
-                partition.leader.is_none(),
-            )
-        });
-        known.partitions.dedup_by_key(|partition| partition.index);
-    }
-    view
 }
 
 /// The sides of the rules that mean this topic.
@@ -317,7 +292,7 @@ impl TopicReader {
             .map(|broker| admin::metadata(*broker, None, self.timeout));
         let views = join_all(asked).await.into_iter().flatten();
         views
-            .reduce(merge_views)
+            .reduce(ClusterView::merge)
             .ok_or_else(|| "no node answers".into())
     }
 

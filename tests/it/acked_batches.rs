@@ -31,10 +31,7 @@ fn records_of_a_deleted_topic_are_no_loss_but_those_of_a_lost_disk_are() {
     fill();
     user.ok(&["topic", "delete", "orders"]);
     let verdict = user.ok(&["verdict"]);
-    assert!(
-        verdict.contains("PASS   records in deleted topics were not checked"),
-        "{verdict}"
-    );
+    assert!(!verdict.contains("deleted"), "{verdict}");
     fill();
     let broker = format!(
         "chronik {}, storage.sync=simulated",
@@ -51,14 +48,19 @@ fn records_of_a_deleted_topic_are_no_loss_but_those_of_a_lost_disk_are() {
         .find(|node| node["pid"].is_null());
     user.ok(&["disk", "lose", down.unwrap()["name"].as_str().unwrap()]);
     user.ok(&["start", "all"]);
-    let (code, envelope) = user.json(&["verdict"]);
-    assert_eq!(code, 1, "{envelope}");
-    assert!(
-        envelope
-            .to_string()
-            .contains("10 records acknowledged with acks=all"),
-        "{envelope}"
-    );
+    let expect_loss = || {
+        let (code, envelope) = user.json(&["verdict"]);
+        assert_eq!(code, 1, "{envelope}");
+        assert!(
+            envelope
+                .to_string()
+                .contains("10 records acknowledged with acks=all"),
+            "{envelope}"
+        );
+    };
+    expect_loss();
+    user.ok(&["topic", "delete", "orders"]);
+    expect_loss();
 }
 
 #[test]

@@ -71,6 +71,8 @@ pub enum ClientProblem<'a> {
     UnackedOrRemoved(Vec<BatchPart<'a>>),
     LostAfterAck(Vec<BatchPart<'a>>),
     TopicDeleted(Vec<BatchPart<'a>>),
+    /// A late request may have torn their transactions, and no log shows how those ended.
+    TransactionsDeleted(Vec<BatchPart<'a>>),
     TopicGone(Vec<BatchPart<'a>>),
     CommittedWithoutRequest(Vec<BatchPart<'a>>),
     AbortedAfterCommit(Vec<BatchPart<'a>>),

@@ -66,11 +66,12 @@ fn arrived_after_retry(end: &TransactionEnd, earlier: &[&TransactionEnd]) -> boo
     meanwhile.any(|other| other.connection > end.connection && other.is_commit == end.is_commit)
 }
 
-/// Returns the batches that are committed without a request, and those that are aborted after an acked commit.
+/// Returns the batches that are committed without a request, and those that are aborted after an acked commit. After a
+/// late request, also returns those whose topic is deleted.
 pub fn check<'a>(
     producer: &Producer<'a>,
     ends: &RequestedEnds<'_>,
-) -> [Option<ClientProblem<'a>>; 2] {
+) -> [Option<ClientProblem<'a>>; 3] {
     let wrong_state = |batch: &SentBatch| {
         let forbidden = ends.forbidden_state(batch)?;
         let stored = producer
@@ -88,7 +89,11 @@ pub fn check<'a>(
             .filter(|batch| wrong_state(batch) == Some(state));
         non_empty(torn.copied().map(BatchPart::whole))
     };
+    let deleted = producer.batches.iter().filter(|batch| {
+        producer.traffic.late_deliveries > 0 && batch.transactional && batch.first_digest.is_none()
+    });
     [
+        non_empty(deleted.copied().map(BatchPart::whole)).map(ClientProblem::TransactionsDeleted),
         wrongly(BatchState::Committed).map(ClientProblem::CommittedWithoutRequest),
         wrongly(BatchState::Aborted).map(ClientProblem::AbortedAfterCommit),
     ]

@@ -45,12 +45,14 @@ impl ClientFindings<'_> {
             ClientProblem::TopicDeleted(parts) => self
                 .batches(
                     FindingKind::DeletedTopic,
-                    "not looked for, because a client has deleted the topic",
+                    "not looked for, because the topic could not be read before a client deleted it",
                     &parts,
                 )
                 .detail(
                     "keep the topic until the verdict, for example with a new name for each test",
                 ),
+ClientProblem::TransactionsDeleted(parts) => self.batches(FindingKind::Undecided,
+"in a deleted topic, so that no log shows whether the late request has torn their transaction", &parts),
             ClientProblem::TopicGone(parts) => self.batches(
                 FindingKind::Undecided,
                 "acknowledged in a topic that is gone, and that no client was seen to delete",

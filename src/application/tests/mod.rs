@@ -123,6 +123,7 @@ impl Run {
             idempotent: true,
             transactional: false,
             producer: Some(chronik_supervisor::traffic::ProducerEpoch { id: 1, epoch: 0 }),
+            last_read: None,
             first_digest: letters.bytes().next().map(u64::from),
             sent: now,
             ended: now,
@@ -394,8 +395,8 @@ fn merging_two_metadata_responses_keeps_the_partition_leader_with_the_higher_epo
             }],
         }
     };
-    assert_eq!(topics::merge_views(view(1, 4), view(2, 5)), view(2, 5));
-    assert_eq!(topics::merge_views(view(2, 5), view(1, 4)), view(2, 5));
+    assert_eq!(view(1, 4).merge(view(2, 5)), view(2, 5));
+    assert_eq!(view(2, 5).merge(view(1, 4)), view(2, 5));
 }
 
 #[test]

@@ -262,7 +262,7 @@ fn limits(report: &ApplicationReport) -> Vec<&'static str> {
     let has = |kind| report.findings.iter().any(|finding| finding.kind == kind);
     let mut limits = Vec::new();
     if has(FindingKind::DeletedTopic) {
-        limits.push("records in deleted topics were not checked for loss");
+        limits.push("some records in deleted topics were not checked for loss");
     }
     if has(FindingKind::NotChecked) && report.rules.is_empty() {
         limits.push("processing was not checked: see --expect");

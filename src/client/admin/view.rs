@@ -1,5 +1,6 @@
 //! The cluster as one broker describes it, and the partitions for which no broker names a leader.
 
+use std::cmp::Reverse;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -79,6 +80,31 @@ impl ClusterView {
     pub fn addr(&self, broker: NodeId) -> Option<SocketAddr> {
         let known = self.brokers.iter().find(|known| known.id == broker)?;
         known.addr
+    }
+
+    /// Merges two Metadata responses. For each partition, the higher leader epoch wins.
+    #[must_use]
+    pub fn merge(mut self, other: Self) -> Self {
+        for topic in other.topics {
+            let Some(known) = self
+                .topics
+                .iter_mut()
+                .find(|candidate| candidate.name == topic.name)
+            else {
+                self.topics.push(topic);
+                continue;
+            };
+            known.partitions.extend(topic.partitions);
+            known.partitions.sort_by_key(|partition| {
+                (
+                    partition.index,
+                    Reverse(partition.epoch),
+                    partition.leader.is_none(),
+                )
+            });
+            known.partitions.dedup_by_key(|partition| partition.index);
+        }
+        self
     }
 
     /// Builds a view of the cluster from a Metadata response, and resolves the brokers' host names. If a lookup fails,

@@ -33,6 +33,8 @@ pub enum DelaySource {
     Throttling,
     /// A thread was blocked by the disk.
     Disk,
+    /// The nodes themselves used all cores. Waits for a core in this time are not the machine's fault.
+    BusyNodes,
 }
 
 /// Returns how much to extend the time limit of a waiting client, so that a slow test machine does not fail the
@@ -94,23 +96,34 @@ impl History {
         earlier.copied().unwrap_or_default()
     }
 
-    /// The source of delays that took most of a period. Sources are not added up, because they often measure the same
-    /// delay.
-    pub fn lost_time(&self, period: &Range<Micros>) -> LostTime {
-        use DelaySource::{Disk, RunQueue, Sync, Throttling, Timer};
+    /// The part of a period that the delays of one source took.
+    pub fn total_delay(&self, source: DelaySource, period: &Range<Micros>) -> Duration {
         let overlap = |delay: &MachineDelay| {
             let began = Micros(delay.at.0.saturating_sub(delay.length.0));
             delay.at.min(period.end).since(began.max(period.start))
         };
+        let delays = self.delays.iter().filter(|delay| delay.of == source);
+        let total = delays
+            .map(overlap)
+            .fold(Duration::ZERO, Duration::saturating_add);
+        total.min(period.end.since(period.start))
+    }
+
+    /// The source of delays that took most of a period, without the waits that the nodes cause themselves. Sources are not
+    /// added up, because they often measure the same delay.
+    pub fn lost_time(&self, period: &Range<Micros>) -> LostTime {
+        use DelaySource::{BusyNodes, Disk, RunQueue, Sync, Throttling, Timer};
+        let left_to_others = period
+            .end
+            .since(period.start)
+            .saturating_sub(self.total_delay(BusyNodes, period));
         let totals = [Timer, Sync, Disk, Throttling, RunQueue].map(|source| {
-            let delays = self.delays.iter().filter(|delay| delay.of == source);
-            let length = delays
-                .map(overlap)
-                .fold(Duration::ZERO, Duration::saturating_add);
-            LostTime {
-                source,
-                length: length.min(period.end.since(period.start)),
-            }
+            let total = self.total_delay(source, period);
+            let length = match source {
+                Timer | RunQueue => total.min(left_to_others),
+                _ => total,
+            };
+            LostTime { source, length }
         });
         let longest = totals.into_iter().max_by_key(|lost| lost.length);
         longest.expect("there are sources")
@@ -153,6 +166,7 @@ impl fmt::Display for LostTime {
             DelaySource::Sync | DelaySource::Disk => "waits for the disk",
             DelaySource::RunQueue => "waits for a core",
             DelaySource::Throttling => "CPU throttling",
+            DelaySource::BusyNodes => "nodes that used all cores",
         };
         write!(f, "{:.0} ms of {what}", millis(self.length))
     }

@@ -68,7 +68,8 @@ async fn watch_threads(recorder: Recorder) {
     let mut before = None;
     loop {
         let processes = recorder.processes();
-        let Ok(now) = tokio::task::spawn_blocking(|| WaitCounters::read(processes)).await else {
+        let Ok(now) = tokio::task::spawn_blocking(move || WaitCounters::read(&processes)).await
+        else {
             return;
         };
         for lost in before

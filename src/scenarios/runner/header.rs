@@ -1,25 +1,13 @@
 //! Begins the history of a run with what its verdict needs, and what it was run on.
 
 use chronik_client::producer::Acks;
-use chronik_model::{SyncMode, defaults};
+use chronik_model::SyncMode;
 
 use super::{ArtifactTarget, RunPlan, Scenario, target, with_settings};
 use crate::error::ScenarioError;
 use crate::history::{Header, MinimumEvidence, RecordingError, VERSION, millis};
 use crate::report;
 use crate::workload::{HistorySink, Recorder};
-
-/// Minimum number of segments that each partition seals in a run with small segments.
-const SEALED: u64 = 5;
-
-/// Number of records that fill [`SEALED`] segments; 0 unless the user chose small segments.
-fn records_to_seal_segments(plan: &RunPlan, scenario: Scenario) -> u64 {
-    let segment = plan.settings.segment_bytes();
-    if scenario.measures_start || segment >= defaults::SEGMENT_BYTES {
-        return 0;
-    }
-    (SEALED * segment).div_ceil(plan.size as u64)
-}
 
 /// Fails if the scenario cannot run on the cluster, or the history cannot be written.
 pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioError> {
@@ -55,7 +43,10 @@ pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorde
         target: plan.target.to_string(),
         repeat: plan.repeat.clone(),
         minimum: MinimumEvidence {
-            each: records_to_seal_segments(plan, scenario),
+            each: plan
+                .records_to_seal_segments()
+                .filter(|_| !scenario.measures_start)
+                .unwrap_or(0),
             ..scenario.minimum_evidence(nodes.len(), plan)
         },
         engine: plan.promises(),

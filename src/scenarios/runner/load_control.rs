@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::RunPlan;
-use crate::history::{Event, History, LoadReduction, Micros, ProduceOutcome};
+use crate::history::{DelaySource, Event, History, LoadReduction, Micros, ProduceOutcome};
 use crate::workload::{ATTEMPT_TIMEOUT, Recorder};
 
 /// A request costs far more than a record, so the pause comes first.
@@ -76,8 +76,9 @@ impl LoadControl {
     fn decide(self, history: &History, now: Micros) -> LoadDecision {
         let window = now.preceding(WINDOW);
         // From the first fault on, a slow cluster gets less load only if the machine is the reason.
-        let may_reduce =
-            history.faults.is_empty() || history.lost_time(&window).length > WINDOW / 2;
+        let without_core = history.total_delay(DelaySource::RunQueue, &window);
+        let delayed = without_core.max(history.lost_time(&window).length);
+        let may_reduce = history.faults.is_empty() || delayed > WINDOW / 2;
         let Some(step) = STEPS.get(history.reductions.len()).filter(|_| may_reduce) else {
             return LoadDecision::Keep;
         };
@@ -125,9 +126,7 @@ fn median_latency(history: &History, since: Micros) -> Option<Duration> {
 mod tests {
     use super::*;
     use crate::checker::tests::history_builder::{HistoryBuilder, lost, plain};
-    use crate::history::{
-        DelaySource, FaultBegan, FaultKind, FaultNumber, MachineDelay, ProduceAttempt,
-    };
+    use crate::history::{FaultBegan, FaultKind, FaultNumber, MachineDelay, ProduceAttempt};
 
     const SECOND: Micros = Micros(1_000_000);
 

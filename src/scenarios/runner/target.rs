@@ -24,7 +24,7 @@ use crate::FaultCommands;
 use crate::error::ScenarioError;
 use crate::history::{Event, Milestone, NodeChange, NodeEvent};
 use crate::metrics::FORMED;
-use crate::workload::{Brokers, Recorder, brokers};
+use crate::workload::{Brokers, ProcessRole, Recorder, brokers};
 
 /// Time limit for a running cluster to respond when the scenario connects to it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -223,13 +223,9 @@ impl TargetCluster {
         // A cluster that this process has started cannot lose its ports to another one.
         register_profiles(spec, launched.is_none().then_some(&handle));
         let status = handle.quick_status().await?;
-        for pid in status
-            .nodes
-            .iter()
-            .filter_map(|node| node.pid)
-            .chain([status.supervisor_pid])
-        {
-            recorder.add_process(pid);
+        recorder.add_process(status.supervisor_pid, ProcessRole::Harness);
+        for pid in status.nodes.iter().filter_map(|node| node.pid) {
+            recorder.add_process(pid, ProcessRole::Node);
         }
         let mut events = JoinSet::new();
         events.spawn(listen(handle.subscribe().await?, recorder.clone()));
@@ -296,7 +292,7 @@ async fn listen(mut events: ClusterEvents, recorder: Recorder) {
 fn record(recorder: &Recorder, event: &ClusterEvent) {
     match event {
         ClusterEvent::NodeSpawned { node, pid } => {
-            recorder.add_process(*pid);
+            recorder.add_process(*pid, ProcessRole::Node);
             note(recorder, *node, NodeChange::Spawned { pid: *pid });
         }
         ClusterEvent::NodeReady { node } => note(recorder, *node, NodeChange::Ready),

@@ -3,25 +3,34 @@
 //! A timer does not show that: the kernel promptly wakes a thread that mostly sleeps, even while busy ones get a
 //! fraction of the time that they need.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use chronik_platform::{ThreadTimes, load_average, thread_times, throttled_time};
+use chronik_platform::{ProcessInfo, ThreadTimes, load_average, thread_times, throttled_time};
 
 use crate::history::{DelaySource, LostTime};
+use crate::workload::ProcessRole;
 
 /// The counters of the kernel at one time.
 pub struct WaitCounters {
     at: Instant,
     threads: HashMap<u32, ThreadTimes>,
+    /// By process id: the CPU time of a node.
+    nodes: HashMap<u32, Duration>,
     throttled: Duration,
 }
 
 impl WaitCounters {
     /// Blocks.
-    pub fn read(processes: HashSet<u32>) -> Self {
-        let threads = processes.into_iter().flat_map(thread_times);
+    pub fn read(processes: &HashMap<u32, ProcessRole>) -> Self {
+        let threads = processes.keys().copied().flat_map(thread_times);
+        let nodes = processes
+            .iter()
+            .filter(|(_, role)| **role == ProcessRole::Node);
         Self {
+            nodes: nodes
+                .filter_map(|(pid, _)| Some((*pid, ProcessInfo::of(*pid)?.cpu_time)))
+                .collect(),
             threads: threads.map(|thread| (thread.id, thread)).collect(),
             throttled: throttled_time().unwrap_or_default(),
             at: Instant::now(),
@@ -29,7 +38,7 @@ impl WaitCounters {
     }
 
     /// The longest wait of each kind since `before`. Threads wait at the same time, so their waits are not added up.
-    pub fn waits_since(&self, before: &Self, cores: u32) -> [LostTime; 3] {
+    pub fn waits_since(&self, before: &Self, cores: u32) -> [LostTime; 4] {
         let elapsed = self.at - before.at;
         let mut pairs = self
             .threads
@@ -58,7 +67,22 @@ impl WaitCounters {
                 source: DelaySource::Disk,
                 length: if is_blocked { elapsed } else { Duration::ZERO },
             },
+            // Other programs delay the nodes by at most the CPU time that the nodes did not get.
+            LostTime {
+                source: DelaySource::BusyNodes,
+                length: self
+                    .node_time_since(before)
+                    .saturating_sub(elapsed * (cores - 1))
+                    .min(elapsed),
+            },
         ]
+    }
+
+    fn node_time_since(&self, before: &Self) -> Duration {
+        let nodes = self.nodes.iter();
+        nodes
+            .filter_map(|(pid, now)| now.checked_sub(*before.nodes.get(pid)?))
+            .sum()
     }
 }
 
@@ -75,7 +99,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     /// The waits in ms of two threads that are in state D, and have run and waited for these times in a second.
-    fn waits(running_ms: u64, queued_ms: [u64; 2]) -> [u128; 3] {
+    fn waits(running_ms: u64, queued_ms: [u64; 2]) -> [u128; 4] {
         let start = Instant::now();
         let after = |seconds: u32| {
             let threads = (0..).zip(queued_ms).map(|(id, queued)| {
@@ -90,6 +114,7 @@ mod tests {
             WaitCounters {
                 at: start + SECOND * seconds,
                 threads: threads.collect(),
+                nodes: HashMap::from([(1, Duration::from_millis(2 * running_ms) * seconds)]),
                 throttled: SECOND * seconds,
             }
         };
@@ -100,11 +125,16 @@ mod tests {
 
     #[test]
     fn only_the_longest_wait_for_a_core_counts() {
-        assert_eq!(waits(100, [300, 400]), [400, 500, 0]);
+        assert_eq!(waits(100, [300, 400]), [400, 500, 0, 0]);
     }
 
     #[test]
     fn a_thread_that_stays_in_state_d_waits_for_the_disk() {
-        assert_eq!(waits(0, [0, 0]), [0, 500, 1000]);
+        assert_eq!(waits(0, [0, 0]), [0, 500, 1000, 0]);
+    }
+
+    #[test]
+    fn nodes_that_leave_less_than_a_core_are_busy() {
+        assert_eq!(waits(900, [100, 100]), [100, 500, 0, 800]);
     }
 }

@@ -13,6 +13,11 @@ use crate::workload::{MAX_BATCH_BYTES, MEMBER_TIMEOUTS, TRANSACTION_TIMEOUT};
 /// A run ends long before its records have this age or this size.
 const SAFE_RETENTION: Duration = Duration::from_hours(1);
 const SAFE_RETENTION_BYTES: u64 = 1 << 30;
+/// The load would need minutes to fill several larger segments.
+const MAX_SEGMENT_BYTES: u128 = 1 << 20;
+const SEGMENT_BYTES_KEY: &str = "log.segment.bytes";
+/// Minimum number of segments that each partition seals in a run with small segments.
+const SEALED: u64 = 5;
 const NEEDS_SHRUNK_ISR: &str = "only the scenario unclean-election kills the last in-sync replica";
 
 /// Why a correct broker with this setting rejects the scenario's clients; `None` if it does not.
@@ -53,6 +58,13 @@ fn conflict(key: &str, value: &str) -> Option<&'static str> {
         "log.retention.ms" => is_below(SAFE_RETENTION.as_millis()),
         "log.retention.minutes" => is_below((SAFE_RETENTION.as_secs() / 60).into()),
         "log.retention.bytes" => is_below(SAFE_RETENTION_BYTES.into()),
+        SEGMENT_BYTES_KEY
+            if value
+                .parse()
+                .is_ok_and(|bytes: u128| bytes > MAX_SEGMENT_BYTES) =>
+        {
+            return Some("scenarios do not fill segments above 1 MiB");
+        }
         "delete.topic.enable" if value == "false" => return Some("scenarios delete topics"),
         _ => return rejection(key, value),
     };
@@ -96,6 +108,17 @@ impl RunPlan {
             .unwrap_or_else(|_invalid| self.settings.clone())
     }
 
+    /// The records of a partition that fill [`SEALED`] segments; `None` if a run does not write that many.
+    pub(super) fn records_to_seal_segments(&self) -> Option<u64> {
+        let bytes = SEALED * self.usable_settings().segment_bytes();
+        Some(bytes.div_ceil(self.size as u64)).filter(|records| *records <= self.messages)
+    }
+
+    fn leaves_segments_open(&self, scenario: Scenario) -> bool {
+        let mut own = scenario.settings.iter();
+        own.all(|(key, _)| *key != SEGMENT_BYTES_KEY) && self.records_to_seal_segments().is_none()
+    }
+
     fn why_left_out(&self, key: &str, value: &str) -> Option<&'static str> {
         conflict(key, value).filter(|_| matches!(self.target, Target::Fresh(_)))
     }
@@ -124,6 +147,9 @@ impl RunPlan {
             let alone = Settings::parse_for(&self.engine, [&*setting]).unwrap_or_default();
             let why = match self.why_left_out(key, value) {
                 Some(why) => format!("left out, because {why}"),
+                None if key == SEGMENT_BYTES_KEY && self.leaves_segments_open(scenario) => {
+                    String::from("the records are too few or too small to fill several segments")
+                }
                 None => alone
                     .notes(&self.engine)
                     .next()
@@ -150,6 +176,7 @@ mod tests {
             ("transaction.max.timeout.ms", "10000", "900000"),
             ("group.min.session.timeout.ms", "10000", "6000"),
             ("group.max.session.timeout.ms", "1000", "6000"),
+            ("log.segment.bytes", "1073741824", "1048576"),
             ("delete.topic.enable", "false", "true"),
         ];
         for (key, conflicting, harmless) in cases {

@@ -64,7 +64,7 @@ pub use partition_producer::MAX_BATCH_BYTES;
 use partition_producer::{BrokerChoice, LoadConfig, PartitionProducer, Producer, ProducerOptions};
 use processor::{KeepOpen, Processor};
 pub use protocol_check::check_responses;
-pub use recorder::{HistorySink, ProgressSnapshot, Recorder};
+pub use recorder::{HistorySink, ProcessRole, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
 pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers, brokers};
 pub use searcher::Searcher;

@@ -4,7 +4,7 @@
 //! cannot be recorded, because of a bug or a full disk, [`Recorder::finish`] returns the first
 //! error.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io::Write;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,7 +42,7 @@ struct RecorderState {
     /// What a slower engine, or the distance to the cluster, adds to them.
     extra_timeout: Duration,
     producer_ids: HashSet<i64>,
-    processes: HashSet<u32>,
+    processes: HashMap<u32, ProcessRole>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +51,13 @@ pub struct ProgressSnapshot {
     /// Time since the start of the scenario.
     pub elapsed: Duration,
     pub acked: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProcessRole {
+    Node,
+    /// The clients or the supervisor.
+    Harness,
 }
 
 impl Recorder {
@@ -63,7 +70,7 @@ impl Recorder {
             slowdown: Duration::ZERO,
             extra_timeout: Duration::ZERO,
             producer_ids: HashSet::new(),
-            processes: HashSet::from([std::process::id()]),
+            processes: HashMap::from([(std::process::id(), ProcessRole::Harness)]),
         };
         Ok(Self(Arc::new(SharedRecorder {
             began: Instant::now(),
@@ -116,12 +123,12 @@ impl Recorder {
     }
 
     /// Adds a process to those whose waits are measured.
-    pub fn add_process(&self, pid: u32) {
-        self.state().processes.insert(pid);
+    pub fn add_process(&self, pid: u32, role: ProcessRole) {
+        self.state().processes.insert(pid, role);
     }
 
     /// This process, the supervisor, and the present and former processes of the nodes.
-    pub fn processes(&self) -> HashSet<u32> {
+    pub fn processes(&self) -> HashMap<u32, ProcessRole> {
         self.state().processes.clone()
     }
 

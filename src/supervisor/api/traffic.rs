@@ -77,9 +77,19 @@ pub struct SentBatch {
     /// The [`digest`] of the first record. `None` if no log has to keep the batch: it has no record that can be decoded,
     /// or a client has asked to delete the topic.
     pub first_digest: Option<u64>,
+    /// `None` unless the batch was looked for when a client asked to delete its topic.
+    #[serde(default)]
+    pub last_read: Option<LastRead>,
     pub sent: Duration,
     pub ended: Duration,
     pub result: BatchResult,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct LastRead {
+    /// When the read began. It tells apart the topics that have had one name.
+    pub at: Duration,
+    pub is_lost: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -234,6 +234,23 @@ fn a_scenario_can_exempt_selected_clients_from_the_progress_check() {
 }
 
 #[test]
+fn nodes_that_use_all_cores_do_not_excuse_their_own_outage() {
+    let delay = |of| {
+        Event::MachineDelay(MachineDelay {
+            at: ms(3_000),
+            of,
+            length: ms(2_800),
+        })
+    };
+    let starved = || outage().event(delay(DelaySource::RunQueue));
+    assert_eq!(result(starved()), Unknown);
+    assert_eq!(
+        result(starved().event(delay(DelaySource::BusyNodes))),
+        Failed
+    );
+}
+
+#[test]
 fn an_outage_that_the_machine_explains_is_inconclusive() {
     let delayed = |of, at, length| {
         let (at, length) = (ms(at), ms(length));

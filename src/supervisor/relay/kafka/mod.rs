@@ -6,15 +6,18 @@
 //!              connection   reads frames, keeps their order, applies the faults
 //!              rewrite      error responses, and the addresses of brokers
 //!              observer     turns messages into the events of `traffic`
+//!              last_read    looks for the acked batches of a topic before its deletion
 //! ```
 
 mod connection;
+mod last_read;
 mod observer;
 pub mod recorder;
 mod rewrite;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use chronik_client::tls::Transport;
 use chronik_model::{ClientListener, ClusterSpec, NodeId};
@@ -32,6 +35,7 @@ use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
 #[derive(Debug)]
 pub struct ClientRelays {
     listeners: Vec<ClientListener>,
+    brokers: Vec<SocketAddr>,
     transport: Transport,
     max_connections: usize,
     faults: watch::Sender<Vec<ActiveClientFault>>,
@@ -65,6 +69,12 @@ impl ClientRelays {
         }
         Ok(Some(Self {
             listeners,
+            brokers: spec
+                .ports
+                .0
+                .iter()
+                .map(|ports| (Ipv4Addr::LOCALHOST, ports.kafka).into())
+                .collect(),
             transport: Transport::of(&spec.security),
             max_connections: spec.settings.max_connections(),
             faults: watch::Sender::default(),
@@ -88,6 +98,7 @@ impl ClientRelays {
             let route = ClientRoute {
                 node,
                 kafka_port,
+                brokers: self.brokers.clone(),
                 listener: listener.clone(),
                 transport: self.transport.clone(),
                 faults: self.faults.clone(),

@@ -10,7 +10,7 @@ use chronik_model::NodeId;
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
-    Partition, Traffic, TransactionEnd,
+    Partition, SentBatch, Traffic, TransactionEnd,
 };
 use crate::api::{Fault, FaultId};
 
@@ -214,6 +214,20 @@ impl TrafficRecorder {
             });
             traffic.transaction_ends.extend(late);
         });
+    }
+
+    /// The batches that were acked before a time, since the last deletion of `topic`.
+    pub fn acked_batches(
+        &mut self,
+        topic: &str,
+        before: Duration,
+    ) -> impl Iterator<Item = &mut SentBatch> {
+        self.traffic.batches.iter_mut().filter(move |batch| {
+            *batch.partition.topic == *topic
+                && batch.ended < before
+                && batch.first_digest.is_some()
+                && batch.acked_offset().is_some()
+        })
     }
 
     /// Records that a client has deleted a topic. Its batches so far need not be in any log.

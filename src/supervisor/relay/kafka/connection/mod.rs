@@ -8,7 +8,7 @@ mod frame_reader;
 mod late_request;
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use self::frame_reader::FrameReader;
 pub use self::late_request::LateRequests;
 use self::late_request::{LateDelivery, LateRequest};
+use super::last_read;
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
 use super::recorder::SharedRecorder;
 use super::rewrite::{self, Rejection};
@@ -42,6 +43,8 @@ const QUEUE: usize = 256;
 pub struct ClientRoute {
     pub node: NodeId,
     pub kafka_port: u16,
+    /// The nodes' own addresses, node 1 first.
+    pub brokers: Vec<SocketAddr>,
     pub transport: Transport,
     pub listener: ClientListener,
     pub faults: watch::Sender<Vec<ActiveClientFault>>,
@@ -191,6 +194,9 @@ impl ClientConnection {
                 if !is_cut && let Some(late) = self.keep_for_later(step, &body, &bytes) {
                     drop(self.observer.record_request(body));
                     return Ok(Some(late));
+                }
+                if let RequestKind::DeleteTopics(request) = &body {
+                    last_read::record(request, &self.route.brokers, &self.route.recorder).await;
                 }
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);

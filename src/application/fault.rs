@@ -24,6 +24,9 @@ pub enum ApplicationFault {
     KillAfter(FaultApi),
     LostResponse(FaultApi),
     Retry(FaultApi),
+    Write(WriteFault),
+    DependencyOutage,
+    Input(InputFault),
     LateEndTxn,
     Sigterm,
     AbortedInput,
@@ -40,10 +43,92 @@ pub enum ApplicationFault {
     AppKill,
 }
 
+/// What happens at each message that the service sends to a dependency for one record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteFault {
+    KillBefore,
+    KillAfter,
+    Fail,
+    LoseResponse,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InputFault {
+    Repeated,
+    Malformed,
+    Tombstone,
+    UnknownSchema,
+}
+
+impl WriteFault {
+    const ALL: [Self; 4] = [
+        Self::KillBefore,
+        Self::KillAfter,
+        Self::Fail,
+        Self::LoseResponse,
+    ];
+
+    /// Whether the message reaches the dependency.
+    pub(crate) fn delivers(self) -> bool {
+        matches!(self, Self::KillAfter | Self::LoseResponse)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::KillBefore => "kill-before-write",
+            Self::KillAfter => "kill-after-write",
+            Self::Fail => "failed-write",
+            Self::LoseResponse => "lost-write-response",
+        }
+    }
+
+    fn description(self) -> &'static str {
+        match self {
+            Self::KillBefore => {
+                "The service was killed while a message to its dependency was on its way."
+            }
+            Self::KillAfter => {
+                "The service was killed right after its dependency had executed a message."
+            }
+            Self::Fail => "A connection to the dependency was reset before a message arrived.",
+            Self::LoseResponse => "The dependency executed a message, and its response was lost.",
+        }
+    }
+}
+
+impl InputFault {
+    const ALL: [Self; 4] = [
+        Self::Repeated,
+        Self::Malformed,
+        Self::Tombstone,
+        Self::UnknownSchema,
+    ];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Repeated => "repeated-input",
+            Self::Malformed => "malformed-input",
+            Self::Tombstone => "tombstone",
+            Self::UnknownSchema => "unknown-schema",
+        }
+    }
+
+    fn description(self) -> &'static str {
+        match self {
+            Self::Repeated => "Each input partition had one record twice.",
+            Self::Malformed => "Each input partition had a record that cannot be parsed.",
+            Self::Tombstone => "Each input partition had a record without a value.",
+            Self::UnknownSchema => "Each input partition had a record with an unknown schema id.",
+        }
+    }
+}
+
 impl ApplicationFault {
     /// The rounds of `crash-test`, in the order in which they run.
     pub fn of_crash_test() -> Vec<Self> {
         let mut all = vec![Self::NoFault];
+        all.extend(WriteFault::ALL.map(Self::Write));
+        all.push(Self::DependencyOutage);
         for step in STEPS {
             all.extend([Self::KillBefore(step), Self::KillAfter(step)]);
         }
@@ -56,6 +141,8 @@ impl ApplicationFault {
             Self::LeaderKill,
             Self::NoOffsets,
         ]);
+        // After a bad input, the rules accept outputs without an input.
+        all.extend(InputFault::ALL.map(Self::Input));
         all
     }
 
@@ -97,7 +184,7 @@ impl ApplicationFault {
             | Self::LostResponse(step)
             | Self::Retry(step) => Some(step),
             Self::SecondInstance | Self::FrozenInstance => Some(FaultApi::JoinGroup),
-            Self::AbortedInput | Self::NoOffsets => Some(FaultApi::Fetch),
+            Self::AbortedInput | Self::NoOffsets | Self::Input(_) => Some(FaultApi::Fetch),
             _ => None,
         }
     }
@@ -118,10 +205,13 @@ impl ApplicationFault {
             Self::Retry(step) => {
                 format!("One {step} request got a retriable error, and later ones succeeded.")
             }
+            Self::Write(fault) => fault.description().into(),
+            Self::Input(fault) => fault.description().into(),
+            Self::DependencyOutage => "The dependency was unreachable for some seconds.".into(),
             Self::Sigterm => "The service got SIGTERM while it was processing records.".into(),
             Self::AbortedInput => "The input had records of an aborted transaction.".into(),
             Self::SecondInstance => {
-                "A second instance took over partitions, and gave them back.".into()
+                "A second member of the group took over partitions, and gave them back.".into()
             }
             Self::FrozenInstance => {
                 "An instance was paused, and went on after its partitions had moved.".into()
@@ -152,6 +242,9 @@ impl fmt::Display for ApplicationFault {
             Self::KillAfter(step) => write!(f, "kill-after-{step}"),
             Self::LostResponse(step) => write!(f, "lost-{step}-response"),
             Self::Retry(step) => write!(f, "retry-{step}"),
+            Self::Write(fault) => f.write_str(fault.name()),
+            Self::Input(fault) => f.write_str(fault.name()),
+            Self::DependencyOutage => f.write_str("dependency-outage"),
             Self::LateEndTxn => f.write_str("late-end-txn"),
             Self::Sigterm => f.write_str("sigterm"),
             Self::AbortedInput => f.write_str("aborted-input"),

@@ -85,8 +85,11 @@ impl FindingKind {
             | Self::Duplicate
             | Self::SkippedOffsets
             | Self::WeakAcks
+            | Self::NotTested
             | Self::NoIdempotence => Severity::Warning,
-            Self::ConsumedAgain | Self::NotChecked | Self::DeletedTopic => Severity::Note,
+            Self::ConsumedAgain | Self::NotChecked | Self::DeletedTopic | Self::RefusedRequest => {
+                Severity::Note
+            }
         }
     }
 }
@@ -131,6 +134,9 @@ pub enum FindingKind {
     EarlyCommit,
     WeakAcks,
     NoIdempotence,
+    NotTested,
+    #[value(skip)]
+    RefusedRequest,
     #[value(skip)]
     NoTraffic,
     #[value(skip)]

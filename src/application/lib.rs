@@ -10,6 +10,7 @@ pub mod crash_test;
 pub mod fault;
 pub mod finding;
 mod outcome;
+mod passwords;
 pub mod report;
 pub mod round;
 pub mod rule;
@@ -33,10 +34,12 @@ use topics::TopicReader;
 
 use self::finding::{Finding, FindingKind, Severity};
 use self::outcome::Topics;
+pub use self::passwords::without_passwords;
 use self::round::CrashTestResult;
 use self::rule::Side;
 use self::run::RequestedFault;
-pub use self::runner::{CommandSpec, RunnerError};
+pub use self::runner::{CommandSpec, LOG_MARK, RunnerError};
+pub use self::topics::last_error;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct VerdictOptions {
@@ -70,6 +73,9 @@ impl VerdictOptions {
         match finding.severity {
             Severity::Note => Severity::Note,
             _ if self.allowed.contains(&finding.kind) => Severity::Warning,
+            Severity::Warning if self.strict && finding.kind == FindingKind::NotTested => {
+                Severity::Unknown
+            }
             Severity::Warning if self.strict => Severity::Error,
             other => other,
         }

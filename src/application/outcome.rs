@@ -1,6 +1,6 @@
 //! What the application has left behind: records, committed offsets, and the ids that commands list.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +23,8 @@ pub struct Topics {
     pub listings: BTreeMap<Side, Listing>,
     /// Set if the topics did not become quiet: rules ignore the inputs from these offsets on.
     pub input_ends: BTreeMap<Partition, i64>,
+    /// The offsets of the records that `crash-test` has repeated or made unreadable. They need no output.
+    pub bad_inputs: BTreeMap<Partition, BTreeSet<i64>>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 //!
 //! As in Filibuster (Meiklejohn et al., SoCC 2021), a run without faults shows the steps, and each step gets each fault.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_scenarios::checker::Conclusion;
@@ -9,6 +10,7 @@ use chronik_supervisor::FaultApi;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::ApplicationFault;
+use crate::rule::Side;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CrashTestResult {
@@ -17,6 +19,12 @@ pub struct CrashTestResult {
     pub repeat: String,
     /// The last lines that the service has printed.
     pub output: Vec<String>,
+    /// The rounds that apply, but were not chosen or not reached.
+    pub not_run: Vec<ApplicationFault>,
+    /// The sides of rules that read a store whose writes no fault was seen to hit.
+    pub untested_stores: Vec<Side>,
+    /// By the port of a dependency: the times of the service's messages to it.
+    pub messages: BTreeMap<u16, Vec<Duration>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -27,10 +35,12 @@ pub struct RoundResult {
 }
 
 /// Each but the first has its reason.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RoundStatus {
     Passed,
     NotApplicable(String),
+    /// The round may apply, but all or a part of it needs another option.
+    NotTested(String),
     /// The rules hold, but the fault did not hit the service.
     Missed(String),
     Undecided(String),
@@ -38,10 +48,10 @@ pub enum RoundStatus {
 }
 
 impl RoundStatus {
-    /// Whether this crash test round counts as passed, failed or unknown. A round that does not apply counts as passed.
+    /// Whether this crash test round counts as passed, failed or unknown. One that was not tested adds a finding.
     pub fn conclusion(&self) -> Conclusion {
         match self {
-            Self::Passed | Self::NotApplicable(_) => Conclusion::Pass,
+            Self::Passed | Self::NotApplicable(_) | Self::NotTested(_) => Conclusion::Pass,
             Self::Missed(_) | Self::Undecided(_) => Conclusion::Unknown,
             Self::Failed(_) => Conclusion::Fail,
         }
@@ -53,10 +63,28 @@ impl RoundStatus {
         matches!(self, Self::Undecided(_) | Self::Failed(_))
     }
 
-    /// `pass`, `skipped`, `unknown` or `fail`.
+    /// The status of a round with two parts.
+    #[must_use]
+    pub fn or_worse(self, later: Self) -> Self {
+        let rank = |status: &Self| {
+            (
+                status.conclusion(),
+                status.ends_the_test(),
+                *status != Self::Passed,
+            )
+        };
+        if rank(&later) > rank(&self) {
+            later
+        } else {
+            self
+        }
+    }
+
+    /// `pass`, `skipped`, `untested`, `unknown` or `fail`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::NotApplicable(_) => "skipped",
+            Self::NotTested(_) => "untested",
             other => other.conclusion().name(),
         }
     }
@@ -66,6 +94,7 @@ impl RoundStatus {
         match self {
             Self::Passed => "",
             Self::NotApplicable(why)
+            | Self::NotTested(why)
             | Self::Missed(why)
             | Self::Undecided(why)
             | Self::Failed(why) => why,

@@ -5,8 +5,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use chronik_protocol::records::Record;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
+
+use crate::without_passwords;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
@@ -23,7 +25,11 @@ pub enum Side {
     /// `TOPIC` for the keys of its records, or `TOPIC.FIELD` for a field of their JSON values.
     Topic(String),
     /// A shell command that prints one id a line.
-    Command(String),
+    Command(#[serde(serialize_with = "serialize_command")] String),
+}
+
+fn serialize_command<S: Serializer>(command: &str, output: S) -> Result<S::Ok, S::Error> {
+    output.serialize_str(&without_passwords(command))
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -110,7 +116,7 @@ impl fmt::Display for Side {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic(text) => f.write_str(text),
-            Self::Command(command) => write!(f, "exec:{command}"),
+            Self::Command(command) => write!(f, "exec:{}", without_passwords(command)),
         }
     }
 }

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::io;
-use std::time::Duration;
+use std::io::{self, Write};
 
+use chronik_client::producer::now_ms;
 use chronik_supervisor::{
-    ClusterHandle, ControlError, Fault, FaultId, ProcessGroup, ServiceFault, StdoutTarget,
-    UserCommand,
+    ClusterHandle, ControlError, Fault, FaultId, GRACE_PERIOD, ProcessGroup, ServiceFault,
+    StdoutTarget, UserCommand,
 };
 use nix::sys::signal::Signal;
 use tokio::time::timeout;
 
-/// The time from SIGTERM to SIGKILL, as in Kubernetes.
-pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// The beginning of our own lines in the log of a service.
+pub const LOG_MARK: &str = "--- chronik-dev";
 
 /// How to start the user's command.
 pub struct CommandSpec {
@@ -43,10 +43,14 @@ pub(crate) struct Runner<'a> {
     handle: &'a ClusterHandle,
     /// The oldest first. Empty while the command is to stay down.
     pub instances: Vec<Instance>,
+    /// The Unix time in ms from which the marks in the log count.
+    pub started_ms: i64,
 }
 
 pub(crate) struct Instance {
     pub command: UserCommand,
+    /// From 1. A number is used again when its instance has exited.
+    pub number: u32,
     /// Its member ids, as far as they are known. They stay in their groups when another instance exits.
     pub members: BTreeSet<String>,
 }
@@ -57,13 +61,28 @@ impl<'a> Runner<'a> {
             command,
             handle,
             instances: Vec::new(),
+            started_ms: now_ms(),
         }
     }
 
-    /// Starts one more instance.
-    pub async fn spawn(&mut self) -> Result<(), RunnerError> {
+    pub fn next_number(&self) -> u32 {
+        let is_free = |number: &u32| {
+            self.instances
+                .iter()
+                .all(|instance| instance.number != *number)
+        };
+        (1..u32::MAX)
+            .find(is_free)
+            .expect("only a few instances run")
+    }
+
+    /// Starts one more instance, with `own_variables` in addition to those of the command.
+    pub async fn spawn(&mut self, own_variables: &[(&str, String)]) -> Result<(), RunnerError> {
         let spec = self.command;
-        let command = UserCommand::spawn(&spec.words, &spec.variables, &spec.stdout, spec.group)
+        let number = self.next_number();
+        let variables = [&spec.variables[..], own_variables].concat();
+        self.mark(&format!("start of instance {number}"));
+        let command = UserCommand::spawn(&spec.words, &variables, &spec.stdout, spec.group)
             .await
             .map_err(|source| RunnerError::Spawn {
                 program: spec.words[0].clone(),
@@ -71,6 +90,7 @@ impl<'a> Runner<'a> {
             })?;
         self.instances.push(Instance {
             command,
+            number,
             members: BTreeSet::new(),
         });
         Ok(())
@@ -109,10 +129,22 @@ impl<'a> Runner<'a> {
 
     /// Adds something that happened to the command to the recording of the traffic.
     pub async fn record(&self, fault: ServiceFault) -> Result<FaultId, ControlError> {
-        Ok(self
-            .handle
-            .inject(Fault::Application(fault), None)
-            .await?
-            .id)
+        self.inject(Fault::Application(fault)).await
+    }
+
+    /// Injects a fault until it is healed, and marks it in the log.
+    pub async fn inject(&self, fault: Fault) -> Result<FaultId, ControlError> {
+        self.mark(&fault.to_string());
+        Ok(self.handle.inject(fault, None).await?.id)
+    }
+
+    /// Adds a line to the command's log file, if it has one.
+    pub fn mark(&self, event: &str) {
+        if let StdoutTarget::File(log) = &self.command.stdout {
+            let seconds = (now_ms() - self.started_ms) as f64 / 1e3;
+            let line = format!("{LOG_MARK} {seconds:.2} s: {event}\n");
+            // The verdict does not depend on the log.
+            drop({ log }.write_all(line.as_bytes()));
+        }
     }
 }

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::outcome::{PartitionLog, Topics};
 use super::rule::{Rule, Side};
+use super::without_passwords;
 
 /// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
 const QUIET: Duration = Duration::from_millis(500);
@@ -361,6 +362,17 @@ async fn is_compacted(broker: &Admin, topic: &str) -> Result<bool, Unmet> {
         .is_some_and(|policy| policy.contains("compact")))
 }
 
+/// The last line of a program's output that names an error, and is no stack frame.
+pub fn last_error<'a>(mut lines: impl DoubleEndedIterator<Item = &'a str>) -> Option<&'a str> {
+    lines.rfind(|line| {
+        let lowercase = line.to_lowercase();
+        let names_error = ["error", "exception", "fatal", "panic"]
+            .iter()
+            .any(|word| lowercase.contains(word));
+        names_error && !line.starts_with(char::is_whitespace)
+    })
+}
+
 /// Runs a shell command with the environment `variables` and returns its stdout. Fails if the command cannot start,
 /// exits with an error, or takes more than a minute.
 pub async fn run_command(
@@ -368,8 +380,8 @@ pub async fn run_command(
     variables: &[(&str, String)],
 ) -> Result<String, ScenarioError> {
     let failed = |why: String| ScenarioError::Command {
-        command: command.to_owned(),
-        why,
+        command: without_passwords(command),
+        why: without_passwords(&why),
     };
     let output =
         tokio::time::timeout(Duration::from_mins(1), shell_output(command, variables)).await;
@@ -381,7 +393,9 @@ pub async fn run_command(
         return Err(failed(format!(
             "{}: {}",
             output.status,
-            errors.lines().last().unwrap_or_default()
+            last_error(errors.lines())
+                .or(errors.lines().last())
+                .unwrap_or_default()
         )));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())

@@ -12,6 +12,7 @@ mod setup;
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use chronik_application::rule::Rule;
 use chronik_client::admin::NewTopic;
@@ -65,10 +66,13 @@ pub struct Project {
     pub topics: BTreeMap<String, NewTopic>,
     /// By the name of the topic.
     pub seeds: BTreeMap<String, Seed>,
-    /// This and the next two are the defaults of the options of `crash-test`.
+    /// This and the following are the defaults of the options of `crash-test`.
     pub feed: Vec<String>,
     pub feed_command: Option<String>,
     pub expect: Vec<Rule>,
+    pub dependencies: Vec<String>,
+    pub reset: Option<String>,
+    pub timeout: Option<Duration>,
 }
 
 #[derive(Debug)]

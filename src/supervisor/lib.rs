@@ -33,10 +33,10 @@ pub use actor::SupervisorExit;
 pub use api::{
     ActionResult, ActiveFault, AwaitedNodes, ClientEffect, ClientFault, ClusterEvent, ClusterName,
     ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
-    DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope, InjectedFault, LastErrors,
-    LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats, NodeState, NodeView,
-    Problem, ProcessExit, ProcessFault, RequestFilter, Selector, ServiceFault, StartPhase, escape,
-    is_error, last_line, traffic,
+    DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope,
+    InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats,
+    NodeState, NodeView, Problem, ProcessExit, ProcessFault, RequestFilter, Selector, ServiceFault,
+    StartPhase, escape, is_error, last_line, traffic,
 };
 pub use control::election::leader_for;
 pub use engine::installation;
@@ -51,8 +51,9 @@ pub use process::init::run_as_init;
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, run_shell_command};
 pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
 pub use process::user_command::{
-    ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
+    GRACE_PERIOD, ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
 };
+pub use relay::runtime::RelayRuntime;
 pub use run::supervise;
 pub use startup::dry_run::{DryRun, dry_run};
 pub use startup::error::{PortConflict, StartError};

@@ -12,10 +12,10 @@ const COPY_RULE: &str = "--expect=a.id -> b.id";
 /// Commits a record when it is in the pipe, before its copy is acked.
 const COMMITS_EARLY: &str = "$BIN consume a --group g --from-beginning --follow | $BIN produce b";
 /// Commits a record when it is in the file.
-const SINK: &str = "$BIN consume a --group g --from-beginning --follow --format '{key}' >> ids";
+pub const SINK: &str = "$BIN consume a --group g --from-beginning --follow --format '{key}' >> ids";
 /// Commits nothing, and copies all records again after each start.
 const COPIES_ALL: &str = "$BIN consume a --from-beginning --follow | $BIN produce b";
-const SINK_RULE: &str = "--expect=a -> exec:cat ids";
+pub const SINK_RULE: &str = "--expect=a -> exec:cat ids";
 
 /// A round, and a text that the verdict has only if the round has injected its fault.
 type RoundEvidence = (&'static str, &'static str);
@@ -30,6 +30,7 @@ const CONSUMER_ROUNDS: &[RoundEvidence] = &[
     ("sigterm", "app-exit"),
     ("aborted-input", "hold fetch"),
     ("no-offsets", "app-kill"),
+    ("tombstone", "app-bad-input"),
 ];
 const REBALANCE_ROUNDS: &[RoundEvidence] = &[
     ("kill-before-join-group", "hold join-group"),
@@ -37,8 +38,25 @@ const REBALANCE_ROUNDS: &[RoundEvidence] = &[
     ("frozen-instance", "app-pause"),
 ];
 
+pub const DEPENDENCY_ROUNDS: &[RoundEvidence] = &[
+    ("kill-before-write", "hold message 1"),
+    ("kill-after-write", "hold response 1"),
+    ("failed-write", "fail message 1"),
+    ("lost-write-response", "lose response 1"),
+    ("dependency-outage", "cut off"),
+];
+
 /// Returns the exit code and the JSON envelope.
-fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
+pub fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
+    crash_test_with(user, options, script, &[])
+}
+
+pub fn crash_test_with(
+    user: &User,
+    options: &[&str],
+    script: &str,
+    variables: &[(&str, &str)],
+) -> (i32, Value) {
     let words = [
         &["crash-test", "--json", "--settle=1s"],
         options,
@@ -48,6 +66,7 @@ fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
     let output = user
         .command(&words)
         .env("BIN", env!("CARGO_BIN_EXE_chronik-dev"))
+        .envs(variables.iter().copied())
         .current_dir(user.path("tmp"))
         .output()
         .unwrap();
@@ -57,7 +76,7 @@ fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
     )
 }
 
-fn results(envelope: &Value) -> Vec<&str> {
+pub fn results(envelope: &Value) -> Vec<&str> {
     let rounds = envelope["data"]["rounds"].as_array().into_iter().flatten();
     rounds
         .filter_map(|round| round["result"].as_str())
@@ -91,7 +110,13 @@ fn a_correct_consumer_passes_the_rounds_that_rebalance_its_group() {
 
 #[test]
 fn each_kind_of_round_has_a_test() {
-    let rows = [PRODUCER_ROUNDS, CONSUMER_ROUNDS, REBALANCE_ROUNDS].concat();
+    let rows = [
+        PRODUCER_ROUNDS,
+        CONSUMER_ROUNDS,
+        REBALANCE_ROUNDS,
+        DEPENDENCY_ROUNDS,
+    ]
+    .concat();
     let mut tested = ApplicationFault::of_crash_test();
     tested.retain(|round| rows.iter().any(|(name, _)| *name == round.to_string()));
     tested.push(ApplicationFault::NoFault);

@@ -50,6 +50,7 @@ mod restart;
 mod scenario;
 mod search;
 mod search_disk;
+mod services;
 mod settings;
 mod stale_metadata;
 mod support;

@@ -22,9 +22,11 @@ pub fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         .iter()
         .find(|batch| Some(&batch.partition) == outputs[0][0].partition);
     let repair = match batch.map(|batch| batch.transactional) {
+        _ if !matching.topics.bad_inputs.is_empty() => Some(Repair::IdempotentWrite),
         Some(true) if !has_offsets_in_transactions => Some(Repair::OffsetsInTransaction),
         Some(false) => Some(Repair::Transactions),
-        _ => None,
+        None => Some(Repair::IdempotentWrite),
+        Some(true) => None,
     };
     Some(RuleProblem::Repeated { outputs, repair })
 }
@@ -48,8 +50,9 @@ pub fn find_orphan_outputs<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a
     });
     let (aborted, others): (Vec<_>, _) =
         extra.partition(|output| inputs.aborted.contains_key(output.id));
+    // A bad input may have an output with any id.
     let others = non_empty(others)
-        .filter(|_| matching.rule.exactly_once)
+        .filter(|_| matching.rule.exactly_once && matching.topics.bad_inputs.is_empty())
         .map(RuleProblem::WithoutInput);
     others.or(non_empty(aborted).map(RuleProblem::OfAbortedInput))
 }

@@ -17,7 +17,7 @@ const RECONNECT_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Returns the reasons why a recorded application run is not enough for a pass: an incomplete recording, no traffic, a
 /// failed command, or a fault that affected no traffic.
-pub fn check(recording: &Recording) -> Vec<RunProblem> {
+pub fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
     let Recording {
         traffic, options, ..
     } = recording;
@@ -40,6 +40,12 @@ pub fn check(recording: &Recording) -> Vec<RunProblem> {
     problems
         .into_iter()
         .flatten()
+        .chain(
+            traffic
+                .refused_requests
+                .iter()
+                .map(|name| RunProblem::RefusedRequest(name)),
+        )
         .chain(missed.map(|requested| RunProblem::NoHit(requested.fault)))
         .collect()
 }

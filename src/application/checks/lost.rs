@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{LastRead, Partition, SentBatch, Traffic};
+use chronik_supervisor::traffic::{
+    BatchResult, LastRead, Partition, ProducerEpoch, SentBatch, Traffic,
+};
 
 use super::non_empty;
 use super::problem::{BatchPart, ClientProblem};
@@ -57,12 +59,40 @@ impl<'a> LastAcks<'a> {
     }
 }
 
-/// An idempotent producer gets the same offset again if it did not wait for the first ack.
+/// By producer, partition and sequence number: the first batch that a broker may have stored.
+pub struct FirstUses<'a>(HashMap<(ProducerEpoch, &'a Partition, i32), &'a SentBatch>);
+
+impl<'a> FirstUses<'a> {
+    pub fn new(batches: impl DoubleEndedIterator<Item = &'a SentBatch>) -> Self {
+        let not_rejected = batches.rev().filter(|batch| {
+            batch.first_digest.is_some()
+                && !matches!(batch.result, BatchResult::Unacked { error: Some(_), .. })
+        });
+        Self(
+            not_rejected
+                .filter_map(|batch| {
+                    Some(((batch.producer?, &batch.partition, batch.sequence), batch))
+                })
+                .collect(),
+        )
+    }
+
+    /// Whether other records have had the sequence number of `batch`. A broker takes it for their retry (KIP-98).
+    pub fn is_reuse(&self, batch: &'a SentBatch) -> bool {
+        let first = batch
+            .producer
+            .and_then(|producer| self.0.get(&(producer, &batch.partition, batch.sequence)));
+        batch.first_digest.is_some()
+            && first.is_some_and(|first| first.first_digest != batch.first_digest)
+    }
+}
+
+/// An idempotent producer gets the same offset again for the same sequence number.
 fn is_retry(later: &SentBatch, batch: &SentBatch) -> bool {
     batch.idempotent
         && later.producer == batch.producer
         && later.result == batch.result
-        && later.first_digest == batch.first_digest
+        && later.sequence == batch.sequence
 }
 
 /// The offset at which a log must have the batch. The ack of a duplicate may have none.
@@ -72,8 +102,9 @@ pub fn required_offset(batch: &SentBatch) -> Option<i64> {
     })
 }
 
-/// Returns the batches that are lost, and those whose topic is gone although no client was seen to delete it.
-pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<ClientProblem<'a>>; 2] {
+/// Returns the batches that were dropped as repeated, the other lost ones, and those whose topic is gone although
+/// no client was seen to delete it.
+pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<ClientProblem<'a>>; 3] {
     let mut lost = Vec::new();
     let mut without_topic = Vec::new();
     for batch in &producer.batches {
@@ -88,7 +119,12 @@ pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<Client
             Some(_) => lost.push(BatchPart::whole(batch)),
         }
     }
+    let sequences = FirstUses::new(producer.batches.iter().copied());
+    let (reused, lost): (Vec<_>, Vec<_>) = lost
+        .into_iter()
+        .partition(|part| sequences.is_reuse(part.batch));
     [
+        non_empty(reused).map(ClientProblem::ReusedSequence),
         non_empty(lost).map(ClientProblem::LostAfterAck),
         non_empty(without_topic).map(ClientProblem::TopicGone),
     ]

@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 
 use super::record_times::RecordTimes;
 use crate::Recording;
-use crate::outcome::{BatchState, PartitionLog, Topics};
+use crate::outcome::{BatchState, Topics};
 use crate::rule::{Rule, Side};
 
 /// A finding shows this many characters of an id.
@@ -52,8 +52,8 @@ impl<'a> Occurrences<'a> {
     fn new(sides: &[Side], topics: &'a Topics) -> Self {
         let mut all = Self::default();
         for side in sides {
-            for (partition, log) in &topics.logs {
-                all.add_log(side, partition, log);
+            for partition in topics.logs.keys() {
+                all.add_log(side, partition, topics);
             }
             let lines = topics
                 .listings
@@ -70,10 +70,16 @@ impl<'a> Occurrences<'a> {
                 });
             }
         }
+        if !topics.bad_inputs.is_empty() {
+            // A service may pass a bad record on, for example to a dead-letter topic.
+            all.unreadable = 0;
+        }
         all
     }
 
-    fn add_log(&mut self, side: &Side, partition: &'a Partition, log: &'a PartitionLog) {
+    fn add_log(&mut self, side: &Side, partition: &'a Partition, topics: &'a Topics) {
+        let log = &topics.logs[partition];
+        let bad = topics.bad_inputs.get(partition);
         let Some(index) = log.sides.iter().position(|own| own == side) else {
             return;
         };
@@ -85,6 +91,9 @@ impl<'a> Occurrences<'a> {
                 BatchState::Aborted => &mut self.aborted,
             };
             for record in &batch.records {
+                if bad.is_some_and(|bad| bad.contains(&record.offset)) {
+                    continue;
+                }
                 if let Some(Some(id)) = record.ids.get(index) {
                     by_id.entry(id).or_default().push(Occurrence {
                         id,

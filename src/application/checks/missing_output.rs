@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_supervisor::traffic::{IncidentKind, Partition};
-use chronik_supervisor::{Fault, ServiceFault};
+use chronik_supervisor::{DependencyFault, Fault, ServiceFault};
 
+use super::lost::FirstUses;
 use super::matching::{Matching, Occurrence};
 use super::problem::{Doubt, Repair, RuleProblem};
 use super::{non_empty, stuck};
@@ -49,6 +50,9 @@ pub fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
             inputs,
         }),
         non_empty(waiting).map(|inputs| match stall(matching, &inputs) {
+            _ if let Some(rebalances) = rebalance_loop(matching, inputs[0]) => {
+                RuleProblem::RebalanceLoop { inputs, rebalances }
+            }
             Some(_) if inputs.iter().all(|input| is_skipped(matching, *input)) => {
                 RuleProblem::Lost {
                     repair: repair(matching, inputs[0]),
@@ -115,7 +119,61 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
     if matching.pairs().next().is_none() {
         return Some(Repair::CorrectTheRule);
     }
-    input.partition?;
+    if input.partition.is_none() {
+        return Some(Repair::Outbox);
+    }
+    let batches = &matching.times.traffic.batches;
+    let sequences = FirstUses::new(batches.iter());
+    if batches.iter().any(|batch| sequences.is_reuse(batch)) {
+        // The finding about the producer has the cause.
+        return None;
+    }
+    repair_of_write(matching, input).or_else(|| repair_of_consumer(matching, input))
+}
+
+/// The cause of a loss that follows a bad input, or a fault of a dependency.
+fn repair_of_write(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
+    if !matching.topics.bad_inputs.is_empty() {
+        return Some(Repair::SkipOnlyBadRecord);
+    }
+    let times = &matching.times;
+    let committed = times.first_commit_past(input)?.at;
+    let faults = times
+        .traffic
+        .faults
+        .iter()
+        .filter(|period| period.began < committed);
+    let is_restart = |fault: &Fault| {
+        matches!(
+            fault,
+            Fault::Application(ServiceFault::Kill | ServiceFault::Exit)
+        )
+    };
+    let restart = faults
+        .clone()
+        .next_back()
+        .filter(|period| is_restart(&period.fault));
+    let Fault::Application(ServiceFault::Dependency(_, fault)) =
+        { faults }.rfind(|period| !is_restart(&period.fault))?.fault
+    else {
+        return None;
+    };
+    if let Some(restart) = restart {
+        let fetches = times.fetches(input).next()?.at..times.fetches(input).last()?.at;
+        return fetches
+            .contains(&restart.began)
+            .then_some(Repair::OneTransaction);
+    }
+    let is_hold = matches!(
+        fault,
+        DependencyFault::HoldMessage(_)
+            | DependencyFault::HoldResponse(_)
+            | DependencyFault::HoldAll
+    );
+    (!is_hold).then_some(Repair::RetryWrite)
+}
+
+fn repair_of_consumer(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
     let Some(fetch) = matching.times.fetches(input).last() else {
         return Some(Repair::StartOffset);
     };
@@ -168,6 +226,7 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
     }
     Some(match matching.times.faults_after(fetch).next()?.fault {
         Fault::Application(ServiceFault::Stop) => on_stop?,
+        Fault::Application(ServiceFault::ExtraMember) => Repair::FlushOnRevoke,
         _ => Repair::CommitLast,
     })
 }
@@ -181,6 +240,13 @@ fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
         && matching
             .pairs()
             .any(|(done, _)| done[0].partition == input.partition && done[0].offset > input.offset)
+}
+
+fn rebalance_loop(matching: &Matching<'_>, waiting: Occurrence<'_>) -> Option<usize> {
+    let traffic = matching.times.traffic;
+    let partition = waiting.partition?;
+    let since = stuck::readable_since(traffic, matching.topics, partition, waiting.offset)?;
+    stuck::rebalance_loop(traffic, partition, since.max(last_output(matching)))
 }
 
 fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration> {

@@ -17,6 +17,10 @@ pub enum RuleProblem<'a> {
         inputs: Vec<Occurrence<'a>>,
         time: Duration,
     },
+    RebalanceLoop {
+        inputs: Vec<Occurrence<'a>>,
+        rebalances: usize,
+    },
     Pending(Vec<Occurrence<'a>>),
     InOpenTransaction(Vec<Occurrence<'a>>),
     /// The first and the last output of each id.
@@ -52,6 +56,11 @@ pub enum Repair {
     Transactions,
     Idempotence,
     SameKey,
+    IdempotentWrite,
+    OneTransaction,
+    RetryWrite,
+    SkipOnlyBadRecord,
+    Outbox,
 }
 
 /// Why a rule proves nothing.
@@ -70,6 +79,8 @@ pub enum ClientProblem<'a> {
     MayBeRetried(Vec<BatchPart<'a>>),
     UnackedOrRemoved(Vec<BatchPart<'a>>),
     LostAfterAck(Vec<BatchPart<'a>>),
+    /// Acked and not stored, because another batch had the same sequence number.
+    ReusedSequence(Vec<BatchPart<'a>>),
     TopicDeleted(Vec<BatchPart<'a>>),
     /// A late request may have torn their transactions, and no log shows how those ended.
     TransactionsDeleted(Vec<BatchPart<'a>>),
@@ -115,7 +126,8 @@ pub struct Stall<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub enum RunProblem {
+pub enum RunProblem<'a> {
+    RefusedRequest(&'a str),
     UnreadConnections(u64),
     RecordingFull(Duration),
     NoTraffic,

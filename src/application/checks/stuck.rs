@@ -15,6 +15,9 @@ use crate::Recording;
 use crate::outcome::Topics;
 use crate::rule::Side;
 
+/// A member that joins or leaves causes up to two (KIP-429).
+const MIN_LOOP_REBALANCES: usize = 3;
+
 /// Checks a consumer's progress on the topics that no `--expect` rule has as its input. `client` is the consumer's
 /// index among the recorded clients.
 ///
@@ -136,6 +139,33 @@ pub fn longest_stall(
     }
     let longest = longest.max(until.saturating_sub(from));
     (longest >= STUCK_AFTER.max(median_interval(&commits).saturating_mul(3))).then_some(longest)
+}
+
+/// The number of rebalances of a consumer that keeps joining its group after `since`, without a fault and without a
+/// commit. `None` unless that has gone on for 30 s.
+pub fn rebalance_loop(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<usize> {
+    let reader = traffic
+        .fetches
+        .iter()
+        .rfind(|fetch| fetch.partition == *partition)?
+        .client;
+    let fault_ends = traffic
+        .faults
+        .iter()
+        .map(|period| period.ended.unwrap_or(traffic.now));
+    let commit = traffic
+        .commits
+        .iter()
+        .rfind(|commit| commit.client == reader);
+    let from = fault_ends
+        .chain(commit.map(|commit| commit.at))
+        .fold(since, Duration::max);
+    let joins = traffic.incidents.iter().filter(|incident| {
+        incident.client == reader && incident.kind == IncidentKind::Rebalance && incident.at > from
+    });
+    let joins: Vec<_> = joins.map(|join| join.at).collect();
+    let length = joins.last()?.saturating_sub(joins[0]);
+    (joins.len() >= MIN_LOOP_REBALANCES && length >= STUCK_AFTER).then_some(joins.len())
 }
 
 fn median_interval(times: &[Duration]) -> Duration {

@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_client::admin::CoordinatorOf;
-use chronik_scenarios::poll_until;
 use chronik_supervisor::{
-    ClientEffect, ClientFault, Fault, FaultApi, FaultId, HealScope, ProcessFault, ServiceFault,
+    ClientEffect, ClientFault, Fault, FaultApi, FaultId, GRACE_PERIOD, HealScope, ProcessFault,
+    ServiceFault,
 };
 use nix::sys::signal::Signal;
 
+use super::dependency::DependencyRelay;
 use super::{CrashTest, Load, Result};
 use crate::fault::{ApplicationFault, lost_response, retriable_error};
 use crate::round::RoundStatus;
-use crate::runner::GRACE_PERIOD;
 
 /// The default of `auto.commit.interval.ms`.
 pub const AUTO_COMMIT: Duration = Duration::from_secs(5);
@@ -29,8 +29,10 @@ const ATTEMPTS: usize = 3;
 /// until a signal arrives.
 const SINK_BACKLOG: u64 = 72;
 
-fn missed(step: FaultApi) -> RoundStatus {
-    RoundStatus::Missed(format!("the service sent no {step} request in time"))
+pub fn missed(step: FaultApi) -> RoundStatus {
+    RoundStatus::Missed(format!(
+        "the service sent no {step} request in time; if it does so rarely, raise --timeout"
+    ))
 }
 
 impl CrashTest<'_> {
@@ -58,27 +60,25 @@ impl CrashTest<'_> {
                 self.kill_at(step, [ClientEffect::HoldResponses(step)])
                     .await
             }
+            ApplicationFault::LostResponse(FaultApi::Produce) => {
+                self.repeat(ATTEMPTS, Self::lose_response_in_backlog).await
+            }
             ApplicationFault::LostResponse(step) => {
                 self.aim(step, lost_response(step, self.main_output()))
                     .await
             }
             ApplicationFault::Retry(FaultApi::Produce) => {
-                if self.plan.options.rules.iter().any(|rule| rule.in_order) {
-                    for _ in 1..ATTEMPTS {
-                        self.overtake_retry().await?;
-                        // Otherwise the next attempt would only meet the retry of this one.
-                        let status = self.catch_up().await?;
-                        if status.ends_the_test() {
-                            return Ok(status);
-                        }
-                    }
-                }
-                self.overtake_retry().await
+                let is_ordered = self.plan.options.rules.iter().any(|rule| rule.in_order);
+                self.repeat(if is_ordered { ATTEMPTS } else { 1 }, Self::overtake_retry)
+                    .await
             }
             ApplicationFault::Retry(step) => {
                 self.aim(step, retriable_error(step, self.main_output()))
                     .await
             }
+            ApplicationFault::Write(fault) => self.hit_writes(fault).await,
+            ApplicationFault::DependencyOutage => self.cut_off_dependencies().await,
+            ApplicationFault::Input(fault) => self.feed_bad_records(fault).await,
             ApplicationFault::Sigterm => self.sigterm().await,
             ApplicationFault::AbortedInput => self.abort_input().await,
             ApplicationFault::SecondInstance => self.add_instance().await,
@@ -98,15 +98,21 @@ impl CrashTest<'_> {
 
     pub(super) async fn restart(&mut self) -> Result<RoundStatus> {
         self.kill().await?;
-        self.handle.heal(HealScope::Network).await?;
+        self.heal_network().await?;
         self.spawn().await?;
         self.wait_until_started().await?;
         Ok(RoundStatus::Passed)
     }
 
+    pub(super) async fn heal_network(&self) -> Result<()> {
+        self.relays.iter().for_each(DependencyRelay::heal);
+        self.handle.heal(HealScope::Network).await?;
+        Ok(())
+    }
+
     pub(super) async fn arm(&self, effect: ClientEffect) -> Result<FaultId> {
         let fault = ClientFault::for_all(effect);
-        Ok(self.handle.inject(Fault::Client(fault), None).await?.id)
+        Ok(self.runner.inject(Fault::Client(fault)).await?)
     }
 
     /// Injects a fault, and makes the service take the step. It joins its group when it starts.
@@ -163,6 +169,7 @@ impl CrashTest<'_> {
         }
         if status == RoundStatus::Passed {
             self.kill_with_slow_leaders().await?;
+            self.kill_at_early_commit().await?;
         }
         Ok(status)
     }
@@ -184,7 +191,7 @@ impl CrashTest<'_> {
                 nodes: Some(vec![leader]),
                 effect: ClientEffect::HoldRequests(FaultApi::Produce),
             };
-            let id = self.handle.inject(Fault::Client(hold), None).await?.id;
+            let id = self.runner.inject(Fault::Client(hold)).await?;
             self.feed.push_to_each_partition()?;
             self.wait(Load::Steady, self.step_timeout(), |test| {
                 test.activity.last_hit == Some(id)
@@ -220,50 +227,6 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    /// First each partition ends with aborted records, then with one committed record after them. Only the next
-    /// instance shows whether the offsets that the service commits after that gap are right.
-    async fn abort_input(&mut self) -> Result<RoundStatus> {
-        self.hold_fetches_and_abort().await?;
-        self.handle.heal(HealScope::Network).await?;
-        let status = self.wait_for_rules().await?;
-        if status != RoundStatus::Passed {
-            return Ok(status);
-        }
-        self.hold_fetches_and_abort().await?;
-        // With more records, a later commit would replace a wrong one.
-        self.feed.push_one_to_each_partition()?;
-        self.wait_for_feed().await?;
-        self.handle.heal(HealScope::Network).await?;
-        let status = self.wait_for_rules().await?;
-        if status == RoundStatus::Passed {
-            self.stop().await?;
-            self.spawn().await?;
-            self.wait_until_started().await?;
-        }
-        Ok(status)
-    }
-
-    /// With its fetches held, the service gets the aborted records in one response with the committed ones.
-    async fn hold_fetches_and_abort(&mut self) -> Result<()> {
-        self.arm(ClientEffect::HoldRequests(FaultApi::Fetch))
-            .await?;
-        // The first records end the fetches that are under way.
-        self.feed_each_partition().await?;
-        self.feed_each_partition().await?;
-        self.feed.write_aborted(&self.reader).await
-    }
-
-    async fn feed_each_partition(&mut self) -> Result<()> {
-        self.feed.push_to_each_partition()?;
-        self.wait_for_feed().await
-    }
-
-    async fn wait_for_feed(&mut self) -> Result<()> {
-        self.wait(Load::Idle, self.step_timeout(), |test| test.feed.is_idle())
-            .await
-            .map(drop)
-    }
-
     /// Lets later requests queue up behind one, and then fails only that one.
     async fn overtake_retry(&mut self) -> Result<RoundStatus> {
         let step = FaultApi::Produce;
@@ -276,16 +239,48 @@ impl CrashTest<'_> {
         self.pass_time(Load::Steady, MOMENT).await?;
         let error = self.arm(retriable_error(step, self.main_output())).await?;
         self.handle.heal(HealScope::One(hold)).await?;
+        self.wait_until_used(error).await
+    }
+
+    /// Loses a response while further sends wait behind it.
+    async fn lose_response_in_backlog(&mut self) -> Result<RoundStatus> {
+        let hold = self.build_backlog().await?;
+        self.pass_time(Load::Idle, MOMENT).await?;
+        let loss = self
+            .arm(lost_response(FaultApi::Produce, self.main_output()))
+            .await?;
+        self.feed.push_to_each_partition()?;
+        self.handle.heal(HealScope::One(hold)).await?;
+        self.wait_until_used(loss).await
+    }
+
+    /// Waits until a fault has hit its produce request.
+    async fn wait_until_used(&mut self, fault: FaultId) -> Result<RoundStatus> {
+        let is_used = |test: &Self| test.activity.used_faults.contains(&fault);
         let is_hit = self
-            .wait(Load::Idle, self.step_timeout(), |test| {
-                test.activity.used_faults.contains(&error)
-            })
+            .wait(Load::Steady, self.step_timeout(), is_used)
             .await?;
         Ok(if is_hit {
             RoundStatus::Passed
         } else {
-            missed(step)
+            missed(FaultApi::Produce)
         })
+    }
+
+    /// The service catches up between two attempts, or the second would only meet the retries of the first.
+    async fn repeat(
+        &mut self,
+        times: usize,
+        attempt: impl AsyncFn(&mut Self) -> Result<RoundStatus>,
+    ) -> Result<RoundStatus> {
+        for _ in 1..times {
+            let status = attempt(self).await?;
+            let status = self.confirm(status).await?;
+            if status != RoundStatus::Passed {
+                return Ok(status);
+            }
+        }
+        attempt(self).await
     }
 
     /// Returns true when the service has just fetched new records.
@@ -309,7 +304,8 @@ impl CrashTest<'_> {
             .into_iter()
             .chain([FaultApi::Produce]);
         for (attempt, step) in (0..).zip(steps) {
-            if !self.activity.steps.contains(&step) {
+            let has_step = self.activity.steps.contains(&step);
+            if !has_step && (step == FaultApi::Fetch || self.relays.is_empty()) {
                 continue;
             }
             let is_busy = match step {
@@ -318,6 +314,11 @@ impl CrashTest<'_> {
                     self.pass_time(Load::Steady, MOMENT * attempt * 2 / 3)
                         .await?;
                     self.feed_until_fetched().await?
+                }
+                _ if !has_step => {
+                    self.pause_dependencies().await?;
+                    self.pass_time(Load::Steady, MOMENT).await?;
+                    true
                 }
                 _ => self.aim(step, ClientEffect::HoldRequests(step)).await? == RoundStatus::Passed,
             };
@@ -329,7 +330,7 @@ impl CrashTest<'_> {
             self.runner.record(ServiceFault::Stop).await?;
             self.runner.signal(Signal::SIGTERM).await?;
             self.wait(Load::Idle, 3 * MOMENT, has_exited).await?;
-            self.handle.heal(HealScope::Network).await?;
+            self.heal_network().await?;
             if !self.wait(Load::Idle, GRACE_PERIOD, has_exited).await? {
                 self.restart().await?;
             }
@@ -350,8 +351,8 @@ impl CrashTest<'_> {
                 "no partition of the service has a leader".into(),
             ));
         };
-        self.handle
-            .inject(Fault::Process(leader, ProcessFault::Kill), None)
+        self.runner
+            .inject(Fault::Process(leader, ProcessFault::Kill))
             .await?;
         self.pass_time(
             Load::Steady,
@@ -371,67 +372,5 @@ impl CrashTest<'_> {
             );
         }
         Ok(found)
-    }
-
-    async fn start_without_offsets(&mut self) -> Result<RoundStatus> {
-        self.stop().await?;
-        self.expire_inputs().await?;
-        let hold = self
-            .arm(ClientEffect::HoldRequests(FaultApi::OffsetCommit))
-            .await?;
-        self.spawn().await?;
-        // Some consumers commit their start offsets before they fetch.
-        let is_up = |test: &Self| test.has_started() || test.activity.last_hit == Some(hold);
-        if !self.wait(Load::Idle, self.step_timeout(), is_up).await? {
-            return Ok(missed(FaultApi::Fetch));
-        }
-        self.kill().await?;
-        self.feed_each_partition().await?;
-        self.handle.heal(HealScope::Network).await?;
-        self.spawn().await?;
-        Ok(if self.wait_until_started().await? {
-            RoundStatus::Passed
-        } else {
-            missed(FaultApi::Fetch)
-        })
-    }
-
-    /// Deletes the processed inputs and their offsets, as retention would. A service that starts at the earliest
-    /// offset then repeats nothing.
-    async fn expire_inputs(&self) -> Result<()> {
-        let inputs: Vec<_> = self
-            .topics
-            .logs
-            .iter()
-            .filter(|(partition, _)| self.recording.is_input(partition))
-            .collect();
-        poll_until(
-            "the inputs and their offsets are deleted",
-            self.reader.limit,
-            async || {
-                let view = self.reader.fetch_metadata().await?;
-                for (partition, log) in &inputs {
-                    self.reader
-                        .connect_to_leader(&view, partition)
-                        .await?
-                        .delete_records(&partition.topic, partition.index as u32, log.end)
-                        .await?;
-                }
-                for group in self.topics.committed.keys() {
-                    let coordinator = self.reader.coordinator(CoordinatorOf::Group, group).await?;
-                    for offset in coordinator.group_offsets(group).await? {
-                        if inputs
-                            .iter()
-                            .any(|(partition, _)| *partition.topic == offset.topic)
-                        {
-                            coordinator.delete_offset(group, &offset).await?;
-                        }
-                    }
-                }
-                Ok(())
-            },
-        )
-        .await?;
-        Ok(())
     }
 }

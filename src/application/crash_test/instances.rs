@@ -4,22 +4,45 @@
 
 use std::time::Duration;
 
-use chronik_supervisor::{ClientEffect, FaultApi, HealScope, ServiceFault};
+use chronik_client::admin::CoordinatorOf;
+use chronik_scenarios::{Unmet, unmet};
+use chronik_supervisor::{ClientEffect, FaultApi, GRACE_PERIOD, ServiceFault};
 use nix::sys::signal::Signal;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
+use super::extra_member::ExtraMember;
 use super::faults::{AUTO_COMMIT, MOMENT};
-use super::service::InstanceIds;
-use super::{ApplicationFault, CrashTest, Load, Result};
+use super::service::SecondInstance;
+use super::{CrashTest, Load, Result};
 use crate::round::RoundStatus;
-use crate::runner::GRACE_PERIOD;
 
 /// The default of `heartbeat.interval.ms`.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 
-fn second_exits() -> RoundStatus {
-    RoundStatus::NotApplicable(
-        "a second instance exits: it may have a fixed port or directory".into(),
-    )
+/// A second instance has this long to join, in addition to three times the first start.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether the writes of the service are held while it learns of a rebalance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServiceWork {
+    Flowing,
+    Held,
+}
+
+impl SecondInstance {
+    /// Why two instances cannot run, and what would help; `None` unless that is known.
+    fn obstacle(self) -> Option<String> {
+        let why = match self {
+            Self::Untried | Self::Runs => return None,
+            Self::Exits => "exits",
+            Self::DoesNotJoin => "does not join the group",
+            Self::SharesIds => "has the same transactional.id or group.instance.id",
+        };
+        Some(format!(
+            "a second instance {why}: use $CHRONIK_INSTANCE in its ids and directories, and $CHRONIK_INSTANCE_PORT as its port"
+        ))
+    }
 }
 
 impl CrashTest<'_> {
@@ -29,23 +52,95 @@ impl CrashTest<'_> {
     }
 
     pub(super) async fn add_instance(&mut self) -> Result<RoundStatus> {
-        if self
-            .topics
-            .logs
-            .keys()
-            .all(|partition| partition.index == 0 || !self.recording.is_input(partition))
-        {
-            return Ok(RoundStatus::NotApplicable(
-                "the input has only one partition".into(),
-            ));
-        }
         let status = self.scale_out_and_in().await?;
+        if let Some(obstacle) = self.service.second.obstacle() {
+            return self.rebalance_without_second(&obstacle).await;
+        }
         match self.confirm(status).await? {
             RoundStatus::Passed if self.runner.instances.len() == 1 => {
                 self.replace_instance().await
             }
             other => Ok(other),
         }
+    }
+
+    /// The test itself takes the place of the second instance, in both parts of the round.
+    async fn rebalance_without_second(&mut self, obstacle: &str) -> Result<RoundStatus> {
+        for work in [ServiceWork::Flowing, ServiceWork::Held] {
+            let status = self.catch_up().await?;
+            if status.ends_the_test() {
+                return Ok(status);
+            }
+            if let Err(why) = self.join_and_leave(work).await? {
+                return Ok(RoundStatus::Missed(format!(
+                    "the test could not join the group ({why}), and {obstacle}"
+                )));
+            }
+        }
+        Ok(RoundStatus::Passed)
+    }
+
+    /// The inner error says why no partition has moved.
+    async fn join_and_leave(
+        &mut self,
+        work: ServiceWork,
+    ) -> Result<std::result::Result<(), Unmet>> {
+        let Some(member) = self.extra_member().await? else {
+            return Ok(Err(unmet!("no member has an input")));
+        };
+        let group = member.group.clone();
+        let state = member.state.subscribe();
+        let has_revoked = |_: &Self| state.borrow().has_revoked;
+        self.pass_time(Load::Steady, MOMENT).await?;
+        self.runner.record(ServiceFault::ExtraMember).await?;
+        let mut tasks = JoinSet::new();
+        tasks.spawn(member.run());
+        if work == ServiceWork::Held {
+            self.hold_work_until(has_revoked).await?;
+        }
+        self.wait(Load::Steady, self.step_timeout(), has_revoked)
+            .await?;
+        self.pass_time(Load::Steady, 2 * MOMENT).await?;
+        let failure = tasks.try_join_next().and_then(|ended| ended.ok()?.err());
+        tasks.shutdown().await;
+        let id = state.borrow().id.clone();
+        self.remove_member(&group, &id).await?;
+        self.pass_time(Load::Steady, self.heartbeat_interval())
+            .await?;
+        Ok(has_revoked(self)
+            .then_some(())
+            .ok_or_else(|| failure.unwrap_or_else(|| unmet!("no partition moved"))))
+    }
+
+    /// A member for the first group that has an input assigned.
+    async fn extra_member(&self) -> Result<Option<ExtraMember>> {
+        let inputs = self.input_topics();
+        for group in self.recording.traffic.groups() {
+            let coordinator = self.reader.coordinator(CoordinatorOf::Group, group).await?;
+            let described = coordinator
+                .group_members(group)
+                .await
+                .map_err(Unmet::observed)?;
+            let members = described
+                .into_iter()
+                .flat_map(|described| described.members);
+            let mut topics = members.flat_map(|member| member.assignment.into_keys());
+            if let Some(topic) =
+                topics.find(|topic| inputs.is_empty() || inputs.contains(&&**topic))
+            {
+                return Ok(Some(ExtraMember {
+                    coordinator: self
+                        .reader
+                        .coordinator_address(CoordinatorOf::Group, group)
+                        .await?,
+                    group: group.to_owned(),
+                    topic,
+                    timeout: self.step_timeout(),
+                    state: watch::Sender::default(),
+                }));
+            }
+        }
+        Ok(None)
     }
 
     /// The first instance loses partitions, and gets them back.
@@ -55,7 +150,7 @@ impl CrashTest<'_> {
         let status = self.wait_for_second().await?;
         self.pass_time(Load::Steady, MOMENT).await?;
         if self.service.has_newest_exited {
-            return Ok(second_exits());
+            self.service.second = SecondInstance::Exits;
         }
         self.stop_instance(1).await?;
         Ok(status)
@@ -67,20 +162,27 @@ impl CrashTest<'_> {
     async fn replace_instance(&mut self) -> Result<RoundStatus> {
         self.claim_members().await?;
         self.spawn_second().await?;
-        if !self.outputs().is_empty() {
-            self.delay_work_during_rebalance().await?;
-        }
+        self.wait(Load::Steady, self.step_timeout(), |test| {
+            test.activity.connections > test.service.before_start.connections
+                || test.service.has_newest_exited
+        })
+        .await?;
+        self.hold_work_until(Self::has_started_or_exited).await?;
         let status = self.wait_for_second().await?;
         let status = self.confirm(status).await?;
         if status == RoundStatus::Passed {
             self.pass_time(Load::Steady, MOMENT).await?;
             self.stop_instance(0).await?;
+            if self.plan.feed.command.is_some() {
+                // The command may need the port of the first instance.
+                return self.redeploy().await;
+            }
         }
         Ok(status)
     }
 
     /// Checks the rules if a part of a round has injected its fault.
-    async fn confirm(&mut self, status: RoundStatus) -> Result<RoundStatus> {
+    pub(super) async fn confirm(&mut self, status: RoundStatus) -> Result<RoundStatus> {
         match status {
             RoundStatus::Passed => self.catch_up().await,
             other => Ok(other),
@@ -97,10 +199,13 @@ impl CrashTest<'_> {
             .command
             .signal_all(Signal::SIGTERM)
             .await?;
-        self.wait(Load::Steady, GRACE_PERIOD, |test| {
-            test.runner.instances.len() == 1
-        })
-        .await?;
+        let has_exited = |test: &Self| test.runner.instances.len() == 1;
+        if !self.wait(Load::Steady, GRACE_PERIOD, has_exited).await? {
+            self.runner.instances[index]
+                .command
+                .signal_all(Signal::SIGKILL)
+                .await?;
+        }
         self.pass_time(Load::Steady, self.heartbeat_interval())
             .await
     }
@@ -108,6 +213,10 @@ impl CrashTest<'_> {
     /// After the first freeze, the instance continues its write before it notices the loss of its partitions. After the
     /// second, its heartbeat is overdue, so it notices first. That can only repeat or reorder the records in its buffer.
     pub(super) async fn freeze(&mut self) -> Result<RoundStatus> {
+        if self.service.second == SecondInstance::Untried && !self.activity.fencing_ids.is_empty() {
+            // Shared ids end both instances, which must not happen during the freeze.
+            self.scale_out_and_in().await?;
+        }
         let status = self.freeze_at(FaultApi::Produce, MOMENT).await?;
         if !self
             .plan
@@ -118,13 +227,16 @@ impl CrashTest<'_> {
         {
             return Ok(status);
         }
-        match self.confirm(status).await? {
+        let status = match self.confirm(status).await? {
             RoundStatus::Passed if self.runner.instances.len() == 1 => {
                 self.freeze_at(FaultApi::Fetch, self.heartbeat_interval())
-                    .await
+                    .await?
             }
-            other => Ok(other),
-        }
+            other => other,
+        };
+        // Only an instance that works meanwhile shows what the frozen one repeats.
+        let untested = self.service.second.obstacle().map(RoundStatus::NotTested);
+        Ok(status.or_worse(untested.unwrap_or(RoundStatus::Passed)))
     }
 
     /// Keeps the instance frozen until a second one has had its partitions for `duration`.
@@ -141,12 +253,19 @@ impl CrashTest<'_> {
             return Ok(RoundStatus::Missed("the service was idle".into()));
         }
         self.runner.signal(Signal::SIGSTOP).await?;
-        self.handle.heal(HealScope::Network).await?;
+        self.heal_network().await?;
         self.runner.record(ServiceFault::Pause).await?;
         self.runner.instances[0].members.clear();
         self.remove_members().await?;
-        self.spawn_second().await?;
-        let status = self.wait_for_second().await?;
+        let mut status = RoundStatus::Passed;
+        if self.service.second.obstacle().is_none() {
+            self.spawn_second().await?;
+            status = self.wait_for_second().await?;
+        }
+        if self.service.second.obstacle().is_some() {
+            // The frozen instance has lost its partitions all the same.
+            status = RoundStatus::Passed;
+        }
         self.pass_time(Load::Steady, duration).await?;
         if step == FaultApi::Fetch {
             // New records would fill its batch before its heartbeat is refused.
@@ -155,7 +274,7 @@ impl CrashTest<'_> {
         self.runner.signal(Signal::SIGCONT).await?;
         self.runner.record(ServiceFault::Resume).await?;
         self.pass_time(Load::Steady, 2 * MOMENT).await?;
-        self.handle.heal(HealScope::Network).await?;
+        self.heal_network().await?;
         self.stop_instance(1).await?;
         Ok(status)
     }
@@ -171,21 +290,6 @@ impl CrashTest<'_> {
         .await
     }
 
-    /// Whether the service has used a transactional id or a group instance id again after a restart. Two instances
-    /// would then fence each other.
-    pub(super) fn has_fixed_id(&self) -> bool {
-        let mut before = self.service.before_start.fencing_ids.iter();
-        before.any(|(step, ids)| {
-            ids.iter().any(|(id, uses)| {
-                self.activity
-                    .fencing_ids
-                    .get(step)
-                    .and_then(|now| now.get(id))
-                    > Some(uses)
-            })
-        })
-    }
-
     /// Whether the newest instance has brought a new id of each kind that the service uses.
     fn has_own_ids(&self) -> bool {
         let mut before = self.service.before_start.fencing_ids.iter();
@@ -197,81 +301,87 @@ impl CrashTest<'_> {
         })
     }
 
-    /// Whether only a restart can show if the round applies.
-    pub(super) fn needs_restart(&self, round: ApplicationFault) -> bool {
-        matches!(
-            round,
-            ApplicationFault::SecondInstance | ApplicationFault::FrozenInstance
-        ) && self.service.before_start.fencing_ids.is_empty()
-            && !self.activity.fencing_ids.is_empty()
+    fn has_started_or_exited(&self) -> bool {
+        self.has_started() || self.service.has_newest_exited
     }
 
     async fn spawn_second(&mut self) -> Result<()> {
-        if self.service.ids == InstanceIds::Unknown && self.has_fixed_id() {
-            self.service.ids = InstanceIds::PossiblyShared;
-        }
         self.runner.record(ServiceFault::SecondInstance).await?;
         self.spawn().await
     }
 
-    /// Holds the first instance's acks, or the offsets of its transaction, until it has learned of the second instance.
-    /// A service that keeps up with the feed would otherwise have no unfinished work when it loses its partitions.
-    async fn delay_work_during_rebalance(&mut self) -> Result<()> {
-        let hold = if self.activity.steps.contains(&FaultApi::TxnOffsetCommit) {
-            ClientEffect::HoldRequests(FaultApi::TxnOffsetCommit)
+    /// Holds the first instance's acks, the offsets of its transaction or its messages to dependencies, until it has learned
+    /// of the rebalance. A service that keeps up with the feed would otherwise have no unfinished work then.
+    async fn hold_work_until(&mut self, has_rebalanced: impl Fn(&Self) -> bool) -> Result<()> {
+        if self.activity.steps.contains(&FaultApi::TxnOffsetCommit) {
+            self.arm(ClientEffect::HoldRequests(FaultApi::TxnOffsetCommit))
+                .await?;
+        } else if self.outputs().is_empty() {
+            self.pause_dependencies().await?;
         } else {
-            ClientEffect::HoldResponses(FaultApi::Produce)
-        };
-        self.wait(Load::Steady, self.step_timeout(), |test| {
-            test.activity.connections > test.service.before_start.connections
-                || test.service.has_newest_exited
-        })
-        .await?;
-        let id = self.arm(hold).await?;
+            self.arm(ClientEffect::HoldResponses(FaultApi::Produce))
+                .await?;
+        }
         self.feed.push_to_each_partition()?;
-        self.wait(Load::Steady, self.heartbeat_interval() + MOMENT, |test| {
-            test.has_started() || test.service.has_newest_exited
-        })
+        self.wait(
+            Load::Steady,
+            self.heartbeat_interval() + MOMENT,
+            has_rebalanced,
+        )
         .await?;
-        self.handle.heal(HealScope::One(id)).await?;
-        Ok(())
+        self.heal_network().await
     }
 
     async fn wait_for_second(&mut self) -> Result<RoundStatus> {
-        self.wait(Load::Steady, self.step_timeout(), |test| {
-            test.has_started() || test.service.has_newest_exited
-        })
-        .await?;
-        if self.service.ids == InstanceIds::PossiblyShared {
-            // A service may create its producer only for its first output.
-            let exits = self.service.exits;
-            self.wait(
-                Load::Steady,
-                2 * self.commit_interval + AUTO_COMMIT,
-                |test| {
-                    test.has_own_ids()
-                        || test.service.exits > exits
-                        || test.service.has_newest_exited
-                },
-            )
-            .await?;
-            if !self.has_own_ids() {
-                self.restart().await?;
-                return Ok(RoundStatus::NotApplicable(
-                    "two instances share a transactional.id or group.instance.id".into(),
-                ));
-            }
-            self.service.ids = InstanceIds::Distinct;
+        if self.service.second == SecondInstance::Untried {
+            self.service.second = self.observe_second().await?;
         }
-        Ok(if self.has_started() {
-            self.claim_members().await?;
-            RoundStatus::Passed
-        } else if self.service.has_newest_exited {
-            second_exits()
-        } else if self.unclaimed_members().await?.is_empty() {
-            RoundStatus::NotApplicable("a second instance does not join the group".into())
+        if self.service.second == SecondInstance::SharesIds {
+            // The two fence each other.
+            self.restart().await?;
+        }
+        if let Some(obstacle) = self.service.second.obstacle() {
+            return Ok(RoundStatus::Missed(obstacle));
+        }
+        self.wait(
+            Load::Steady,
+            self.step_timeout(),
+            Self::has_started_or_exited,
+        )
+        .await?;
+        if !self.has_started() {
+            return Ok(RoundStatus::Missed(
+                "no partition moved to the second instance; if it needs longer, raise --timeout"
+                    .into(),
+            ));
+        }
+        self.claim_members().await?;
+        Ok(RoundStatus::Passed)
+    }
+
+    /// Finds out whether the instance that has just been spawned runs beside the first one.
+    async fn observe_second(&mut self) -> Result<SecondInstance> {
+        let exits = self.service.exits;
+        let within = JOIN_TIMEOUT + 3 * self.service.start_time.unwrap_or_default();
+        self.wait(Load::Steady, within, Self::has_started_or_exited)
+            .await?;
+        if !self.has_started_or_exited() && self.unclaimed_members().await?.is_empty() {
+            return Ok(SecondInstance::DoesNotJoin);
+        }
+        // A service may create its producer only for its first output.
+        let is_known = |test: &Self| test.has_own_ids() || test.service.exits > exits;
+        self.wait(
+            Load::Steady,
+            2 * self.commit_interval + AUTO_COMMIT,
+            is_known,
+        )
+        .await?;
+        Ok(if self.service.has_newest_exited {
+            SecondInstance::Exits
+        } else if self.has_own_ids() {
+            SecondInstance::Runs
         } else {
-            RoundStatus::Missed("no partition moved to the second instance".into())
+            SecondInstance::SharesIds
         })
     }
 }

@@ -3,49 +3,55 @@
 //! After each fault the service must catch up before the next one begins, so each loss has one cause. The feed and
 //! the checks use the nodes' own ports, so all recorded traffic is the service's.
 
+mod catch_up;
+mod dependency;
+mod early_commits;
+mod extra_member;
 mod faults;
 mod feed;
+mod inputs;
 mod instances;
+mod round_choice;
 mod service;
+mod setup;
 mod steps;
 mod wait_limits;
+mod writes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_client::admin::NewTopic;
-use chronik_client::{ErrorCode, bootstrap};
 use chronik_model::ClusterSpec;
 use chronik_scenarios::ScenarioError;
-use chronik_scenarios::checker::Conclusion;
 use chronik_supervisor::traffic::Activity;
 use chronik_supervisor::{ClusterHandle, FaultApi, HealScope, register_profiles};
+pub use dependency::{Dependency, DependencyError};
 pub use feed::FeedPlan;
+pub use round_choice::RoundChoice;
 use tokio::time::Instant;
+pub use wait_limits::STEP_TIMEOUT;
 
+use self::dependency::DependencyRelay;
 use self::feed::Feed;
+use self::round_choice::remaining;
 use self::service::Service;
-use self::wait_limits::{PENDING_TIMEOUT, STEP_TIMEOUT, WaitLimits};
-use super::fault::ApplicationFault;
-use super::finding::{FindingKind, Severity};
+use self::wait_limits::WaitLimits;
+use super::fault::{ApplicationFault, WriteFault};
+use super::finding::FindingKind;
 use super::outcome::Topics;
 use super::report::ApplicationReport;
 use super::round::{CrashTestResult, RoundResult, RoundStatus};
-use super::rule::Side;
+use super::rule::{Rule, Side};
 use super::runner::{CommandSpec, Runner, RunnerError};
-use super::topics::{TopicReader, run_command};
+use super::topics::TopicReader;
 use super::{Recording, VerdictOptions};
 
 /// The time between two records of the steady feed, and between two looks at the relays.
 const TICK: Duration = Duration::from_millis(25);
-/// No relay can hold a write to a database, so the kill after a commit must come before that write has ended.
+/// No relay can hold a write to a file, so the kill after a commit must come before that write has ended.
 const SHORT_TICK: Duration = Duration::from_millis(2);
-/// The time between two checks of the rules. It grows while a service makes no progress.
-const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// The part of the first round that a service may spend on connections and timers, however fast it is.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// A service that exits this often without a new output does not recover.
-const MAX_EXITS: u32 = 5;
 
 pub struct CrashTestPlan {
     pub command: CommandSpec,
@@ -53,8 +59,12 @@ pub struct CrashTestPlan {
     pub topics: BTreeMap<String, u32>,
     pub feed: FeedPlan,
     pub options: VerdictOptions,
-    /// The rounds after the first; all if it is empty.
-    pub only: Vec<ApplicationFault>,
+    pub rounds: RoundChoice,
+    pub dependencies: Vec<Dependency>,
+    /// A shell command that empties the service's store before the start.
+    pub reset: Option<String>,
+    /// The longest wait for a start or another step of the service.
+    pub timeout: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -65,10 +75,21 @@ pub enum CrashTestError {
     Process(#[from] std::io::Error),
     #[error("the service ended before it read a record: {0}")]
     Exited(std::process::ExitStatus),
-    #[error("the service did not connect within {} s", STEP_TIMEOUT.as_secs())]
-    NotConnected,
-    #[error("the service connected, but fetched no input within {} s", STEP_TIMEOUT.as_secs())]
-    NotFetching,
+    #[error("the service did not connect within {} s", .0.as_secs())]
+    NotConnected(Duration),
+    #[error("the service connected, but fetched no input within {} s", .0.as_secs())]
+    NotFetching(Duration),
+    #[error("cannot reset the store: {0}")]
+    Reset(ScenarioError),
+    #[error("cannot feed the service: {0}")]
+    FeedCommand(ScenarioError),
+    #[error("cannot connect to the dependency at {address}: {source}")]
+    DependencyDown {
+        address: String,
+        source: std::io::Error,
+    },
+    #[error("cannot open the relay on port {port}: {source}")]
+    RelayPort { port: u16, source: std::io::Error },
     #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
     OldOutputs(Side),
     #[error("cannot feed the service: {0}")]
@@ -92,12 +113,16 @@ pub struct CrashTest<'a> {
     feed: Feed<'a>,
     runner: Runner<'a>,
     service: Service,
+    /// One for each dependency of the plan.
+    relays: Vec<DependencyRelay>,
+    /// See [`CrashTestResult::untested_stores`].
+    untested_stores: BTreeSet<Side>,
     topics: Topics,
     /// When the steady feed writes its next record.
     next_record: Instant,
     /// What the relays had seen at the last tick.
     activity: Activity,
-    started: Instant,
+    first_connected: Instant,
     /// How long the service took for a record in the first round. The feed and the time limits adapt to it.
     time_per_record: Duration,
     /// Zero until the service has committed.
@@ -120,8 +145,9 @@ impl<'a> CrashTest<'a> {
     ) -> Result<Self> {
         register_profiles(spec, Some(handle));
         let reader = TopicReader::new(spec);
-        create_topics(&reader, &plan.topics).await?;
-
+        setup::create_topics(&reader, &plan.topics).await?;
+        setup::reset_store(plan, &reader).await?;
+        let sides = plan.options.rules.iter().flat_map(Rule::sides);
         let feed = Feed::open(plan, &reader).await?;
         let mut test = Self {
             plan,
@@ -131,56 +157,29 @@ impl<'a> CrashTest<'a> {
             feed,
             runner: Runner::new(&plan.command, handle),
             service: Service::default(),
+            relays: setup::start_relays(&plan.dependencies).await?,
+            untested_stores: sides
+                .filter(|side| matches!(side, Side::Command(_)))
+                .cloned()
+                .collect(),
             topics: Topics::default(),
             next_record: Instant::now(),
             activity: Activity::default(),
-            started: Instant::now(),
+            first_connected: Instant::now(),
             time_per_record: Duration::ZERO,
             commit_interval: Duration::ZERO,
             rounds: Vec::new(),
             recording: Recording::default(),
         };
+        test.runner.started_ms = handle.traffic().await?.started_ms;
         test.first_start().await?;
-        test.reject_old_outputs().await?;
         Ok(test)
-    }
-
-    /// The feed begins with the same numbers in each test. A command may fail until the service has written something.
-    async fn reject_old_outputs(&self) -> Result<()> {
-        for side in self
-            .plan
-            .options
-            .rules
-            .iter()
-            .flat_map(|rule| &rule.outputs)
-        {
-            if let Side::Command(command) = side
-                && let Ok(ids) = run_command(command, &self.reader.variables).await
-                && !ids.trim().is_empty()
-            {
-                return Err(CrashTestError::OldOutputs(side.clone()));
-            }
-        }
-        Ok(())
     }
 
     /// Returns the next round of the crash test to run. Returns `None` after the last round. Also returns `None` once a
     /// round has failed or was inconclusive, because its effects would distort later rounds.
     pub fn next_round(&self) -> Option<ApplicationFault> {
-        if self.rounds.iter().any(|done| done.status.ends_the_test()) {
-            return None;
-        }
-        let is_wanted = |round: &ApplicationFault| {
-            *round == ApplicationFault::NoFault
-                || self.plan.only.is_empty()
-                || self.plan.only.contains(round)
-        };
-        let left = ApplicationFault::of_crash_test()
-            .into_iter()
-            .filter(is_wanted)
-            .filter(|round| self.rounds.iter().all(|done| done.round != *round));
-        // A step may show up late, so rounds are skipped last.
-        left.min_by_key(|round| self.obstacle(*round).is_some())
+        self.plan.rounds.next(&self.facts(), &self.rounds)
     }
 
     /// Runs one round of the crash test: injects a fault, ends it, and waits until the application under test has
@@ -195,10 +194,7 @@ impl<'a> CrashTest<'a> {
                 "the service stayed connected after its command was killed, as in a container"
                     .into(),
             ),
-            RoundStatus::NotApplicable(why) if self.plan.only.contains(&round) => {
-                RoundStatus::Missed(why)
-            }
-            other => other,
+            other => self.plan.rounds.judge(round, other),
         };
         let result = RoundResult {
             round,
@@ -206,43 +202,43 @@ impl<'a> CrashTest<'a> {
             took: began.elapsed(),
         };
         self.rounds.push(result.clone());
+        self.repeat_round_for_early_commits();
         Ok(result)
     }
 
     async fn run_round(&mut self, round: ApplicationFault) -> Result<RoundStatus> {
-        if self.needs_restart(round) {
-            let status = self.redeploy().await?;
-            if status.ends_the_test() {
-                return Ok(status);
-            }
+        if let Some(status) = self.facts().obstacle(round) {
+            return Ok(status);
         }
-        if let Some(why) = self.obstacle(round) {
-            return Ok(RoundStatus::NotApplicable(why));
-        }
+        self.runner.mark(&format!("round {round}"));
         let began = Instant::now();
+        let fed_before = self.feed.last;
         let injected = self.inject(round).await?;
         if injected.ends_the_test() {
             return Ok(injected);
         }
         self.handle.heal(HealScope::All).await?;
+        self.relays.iter().for_each(DependencyRelay::heal);
         let mut status = self.catch_up().await?;
         if status == RoundStatus::Passed && round == ApplicationFault::NoFault {
-            self.time_per_record = began.elapsed().saturating_sub(WARM_UP) / self.feed.last as u32;
+            self.time_per_record =
+                began.elapsed().saturating_sub(WARM_UP) / (self.feed.last - fed_before) as u32;
             self.measure_commit_interval().await?;
-        } else if status == RoundStatus::Passed && self.runner.instances.len() > 1 {
+            if !self.has_committed() {
+                // The load of that wait may have shown why.
+                status = self.catch_up().await?;
+            }
+        } else if status == RoundStatus::Passed && self.has_second_instance() {
             status = self.redeploy().await?;
         }
-        Ok(if status == RoundStatus::Passed {
-            injected
-        } else {
-            status
-        })
+        Ok(injected.or_worse(status))
     }
 
     /// Replaces all instances by a new one, without a kill.
     async fn redeploy(&mut self) -> Result<RoundStatus> {
         self.stop().await?;
         self.spawn().await?;
+        self.wait_until_started().await?;
         self.catch_up().await
     }
 
@@ -253,6 +249,7 @@ impl<'a> CrashTest<'a> {
     fn wait_limits(&self) -> WaitLimits {
         let mut rules = self.plan.options.rules.iter();
         WaitLimits {
+            timeout: self.plan.timeout,
             settle: self.plan.options.settle,
             time_per_record: self.time_per_record,
             commit_interval: self.has_committed().then_some(self.commit_interval),
@@ -267,19 +264,48 @@ impl<'a> CrashTest<'a> {
     /// The report uses the data recorded before this stop, so that the stop is not mistaken for an injected fault.
     pub async fn finish(mut self) -> Result<ApplicationReport> {
         self.runner.terminate().await?;
-        let mut report = ApplicationReport::new(self.recording);
+        let facts = self.facts();
+        let traffic = &self.recording.traffic;
+        let messages =
+            self.plan
+                .dependencies
+                .iter()
+                .zip(&self.relays)
+                .map(|(dependency, relay)| {
+                    let times = relay
+                        .message_times()
+                        .into_iter()
+                        .map(|ms| traffic.time_since_start(ms));
+                    (
+                        dependency.port,
+                        times.filter(|at| *at <= traffic.now).collect(),
+                    )
+                });
         let mut result = CrashTestResult {
+            not_run: remaining(&self.rounds)
+                .filter(|round| facts.obstacle(*round).is_none())
+                .collect(),
+            messages: messages.collect(),
             rounds: self.rounds,
             ..CrashTestResult::default()
         };
-        let early = FindingKind::EarlyCommit;
-        if !self.plan.options.allowed.contains(&early)
-            && report.findings.iter().any(|finding| finding.kind == early)
+        // Otherwise the list of the rounds that did not run states this limit.
+        if !result
+            .not_run
+            .contains(&ApplicationFault::Write(WriteFault::KillAfter))
+            && result.worst().is_none()
         {
+            result.untested_stores = self.untested_stores.into_iter().collect();
+        }
+        let report = ApplicationReport::new(self.recording);
+        let early = FindingKind::EarlyCommit;
+        if !self.plan.options.allowed.contains(&early) && report.has(early) {
             result.note_early_commit();
         }
-        report.recording.crash_test = Some(result);
-        Ok(report)
+        Ok(ApplicationReport::new(Recording {
+            crash_test: Some(result),
+            ..report.recording
+        }))
     }
 
     /// Lets the feed send for a moment, starts the service again if it has exited, and looks at the relays.
@@ -297,6 +323,9 @@ impl<'a> CrashTest<'a> {
             return Err(error);
         }
         self.restart_if_exited().await?;
+        if self.activity.connections == 0 {
+            self.first_connected = Instant::now();
+        }
         self.activity = self.handle.activity().await?;
         Ok(())
     }
@@ -321,81 +350,6 @@ impl<'a> CrashTest<'a> {
     async fn pass_time(&mut self, load: Load, time: Duration) -> Result<()> {
         self.wait(load, time, |_| false).await.map(drop)
     }
-
-    /// `None` while the service may still do its work. One that commits first writes its outputs later.
-    fn decision(
-        &self,
-        report: &ApplicationReport,
-        without_progress: Duration,
-    ) -> Option<RoundStatus> {
-        if report.conclusion() == Conclusion::Pass {
-            return Some(RoundStatus::Passed);
-        }
-        let worst = report.findings.first()?;
-        let limit = self.wait_limits().for_finding(worst.kind);
-        let status = if worst.severity == Severity::Error {
-            RoundStatus::Failed
-        } else {
-            RoundStatus::Undecided
-        };
-        (without_progress >= limit).then(|| status(worst.message.clone()))
-    }
-
-    /// Feeds each partition, and waits for the rules.
-    async fn catch_up(&mut self) -> Result<RoundStatus> {
-        // A service repeats its work before it reaches newer records, so their outputs follow all duplicates.
-        self.feed.push_to_each_partition()?;
-        if !self
-            .wait(Load::Idle, PENDING_TIMEOUT, |test| test.feed.is_idle())
-            .await?
-        {
-            return Ok(RoundStatus::Undecided("the feed did not end".into()));
-        }
-        self.wait_for_rules().await
-    }
-
-    /// Checks the rules until they hold, or until no new output has come for long enough to decide.
-    async fn wait_for_rules(&mut self) -> Result<RoundStatus> {
-        let mut done = 0;
-        let mut since = Instant::now();
-        let mut exits = self.service.exits;
-        loop {
-            let traffic = self.handle.traffic().await?;
-            let mut options = self.plan.options.clone();
-            if !options.strict {
-                // The rounds show whether these lose anything.
-                options
-                    .allowed
-                    .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
-            }
-            self.reader
-                .update(&mut self.topics, &traffic, &options.rules)
-                .await?;
-            let report = ApplicationReport::new(Recording {
-                broker: crate::describe_broker(self.spec),
-                traffic,
-                topics: self.topics.clone(),
-                options,
-                crash_test: None,
-            });
-            let now_done = report.rules.iter().map(|rule| rule.done).sum();
-            if now_done > done {
-                (done, since, exits) = (now_done, Instant::now(), self.service.exits);
-            }
-            let status = self.decision(&report, since.elapsed());
-            self.recording = report.recording;
-            if let Some(status) = status {
-                return Ok(status);
-            }
-            if self.service.exits - exits >= MAX_EXITS {
-                return Ok(RoundStatus::Failed(format!(
-                    "the service exited {MAX_EXITS} times without a new output"
-                )));
-            }
-            self.pass_time(Load::Idle, CHECK_EVERY + since.elapsed() / 10)
-                .await?;
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -404,26 +358,4 @@ enum Load {
     Steady,
     /// Steady, with a look at the relays after each [`SHORT_TICK`].
     Watched,
-}
-
-async fn create_topics(
-    reader: &TopicReader,
-    topics: &BTreeMap<String, u32>,
-) -> std::result::Result<(), ScenarioError> {
-    let controller = bootstrap::connect_to_controller(&reader.brokers, reader.limit).await?;
-    for (name, partitions) in topics {
-        let topic = NewTopic {
-            name: name.clone(),
-            partitions: Some(*partitions),
-            replication_factor: Some(reader.brokers.len().min(3) as u16),
-            configs: Vec::new(),
-        };
-        match controller.create_topic(topic).await {
-            // The project file has declared it.
-            Err(error) if error.code() == Some(ErrorCode::TOPIC_EXISTS) => continue,
-            created => created?,
-        };
-        bootstrap::wait_for_topic(&reader.brokers, name).await;
-    }
-    Ok(())
 }

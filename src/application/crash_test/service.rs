@@ -1,13 +1,27 @@
 //! Restarts the service, and removes the group members of its ended instances.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
+use std::time::Duration;
 
 use chronik_client::admin::CoordinatorOf;
 use chronik_scenarios::poll_until;
 use chronik_supervisor::ServiceFault;
 use chronik_supervisor::traffic::Activity;
 
+use super::dependency::DependencyRelay;
+use super::early_commits::EarlyCommits;
 use super::{CrashTest, CrashTestError, Load, Result};
+
+/// The variables from which Node, Go, Spring Boot, Quarkus, Micronaut and ASP.NET services usually take their HTTP port.
+const PORT_VARIABLES: [&str; 5] = [
+    "PORT",
+    "SERVER_PORT",
+    "QUARKUS_HTTP_PORT",
+    "MICRONAUT_SERVER_PORT",
+    "ASPNETCORE_HTTP_PORTS",
+];
 
 #[derive(Default)]
 pub struct Service {
@@ -18,48 +32,57 @@ pub struct Service {
     pub has_survived: bool,
     /// What the relays had seen when the newest instance started.
     pub before_start: Activity,
-    pub ids: InstanceIds,
+    /// How long the first start took; `None` until then.
+    pub start_time: Option<Duration>,
+    /// Whether the relays know the messages that it sends without any input.
+    pub has_been_idle: bool,
+    pub early_commits: EarlyCommits,
+    pub second: SecondInstance,
 }
 
-/// What is known about the transactional ids and group instance ids of two instances.
-#[derive(Default, PartialEq, Eq)]
-pub enum InstanceIds {
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SecondInstance {
     #[default]
-    Unknown,
-    /// An id has stayed the same after a restart.
-    PossiblyShared,
-    Distinct,
+    Untried,
+    Runs,
+    Exits,
+    DoesNotJoin,
+    /// It has the transactional id or the group instance id of the first one.
+    SharesIds,
 }
 
 impl CrashTest<'_> {
-    pub(super) async fn first_start(&mut self) -> Result<()> {
-        self.spawn().await?;
-        if self.wait_until_started().await? {
-            return Ok(());
-        }
-        Err(if self.activity.connections == 0 {
-            CrashTestError::NotConnected
-        } else {
-            CrashTestError::NotFetching
-        })
-    }
-
     pub(super) async fn spawn(&mut self) -> Result<()> {
         self.service.before_start = self.handle.activity().await?;
-        self.runner.spawn().await?;
+        let mut variables = instance_variables(self.runner.next_number())?;
+        let relayed = self.plan.dependencies.iter().zip(&self.relays);
+        variables.extend(relayed.filter_map(|(dependency, relay)| dependency.variable(relay.port)));
+        self.runner.spawn(&variables).await?;
         self.service.has_newest_exited = false;
         Ok(())
     }
 
+    pub(super) fn has_second_instance(&self) -> bool {
+        self.runner
+            .instances
+            .iter()
+            .any(|instance| instance.number > 1)
+    }
+
+    pub(super) fn input_topics(&self) -> Vec<&str> {
+        let plan = self.plan;
+        let rules = plan.options.rules.iter();
+        let of_rules =
+            rules.filter_map(|rule| rule.input.topic(|name| plan.topics.contains_key(name)));
+        of_rules
+            .chain(plan.feed.topics.keys().map(String::as_str))
+            .collect()
+    }
+
     /// Whether the newest instance has fetched an input. A service that reads no topic only has to connect.
     pub(super) fn has_started(&self) -> bool {
-        let plan = self.plan;
         let readers = &self.activity.newest_readers;
-        let rules = plan.options.rules.iter();
-        let mut inputs: Vec<_> = rules
-            .filter_map(|rule| rule.input.topic(|name| plan.topics.contains_key(name)))
-            .collect();
-        inputs.extend(plan.feed.topics.keys().map(String::as_str));
+        let inputs = self.input_topics();
         let newest = if inputs.is_empty() {
             readers.values().max().or(Some(&self.activity.connections))
         } else {
@@ -69,7 +92,13 @@ impl CrashTest<'_> {
     }
 
     pub(super) async fn wait_until_started(&mut self) -> Result<bool> {
-        self.wait(Load::Idle, self.step_timeout(), Self::has_started)
+        // A service that is fed over HTTP may connect only for its first output.
+        let load = if self.input_topics().is_empty() {
+            Load::Steady
+        } else {
+            Load::Idle
+        };
+        self.wait(load, self.step_timeout(), Self::has_started)
             .await
     }
 
@@ -82,6 +111,9 @@ impl CrashTest<'_> {
 
     pub(super) async fn kill(&mut self) -> Result<()> {
         self.runner.kill().await?;
+        // Messages that are held must not arrive afterwards.
+        self.relays.iter().for_each(DependencyRelay::cut_off);
+        self.relays.iter().for_each(DependencyRelay::heal);
         let is_gone = self
             .wait(Load::Idle, self.reader.timeout, |test| {
                 test.activity.open_connections == 0
@@ -97,7 +129,7 @@ impl CrashTest<'_> {
             let Some(exit) = self.runner.instances[index].command.try_wait().await? else {
                 continue;
             };
-            if !self.feed.has_begun() {
+            if self.service.start_time.is_none() {
                 return Err(CrashTestError::Exited(exit));
             }
             let exited = self.runner.instances.remove(index);
@@ -122,16 +154,17 @@ impl CrashTest<'_> {
     /// because a service may commit them after its restart.
     pub(super) async fn remove_members(&self) -> Result<()> {
         for (member, group) in self.unclaimed_members().await? {
-            poll_until("a member is removed", self.reader.limit, async || {
-                let coordinator = self
-                    .reader
-                    .coordinator(CoordinatorOf::Group, &group)
-                    .await?;
-                Ok(coordinator.remove_member(&group, member.clone()).await?)
-            })
-            .await?;
+            self.remove_member(&group, &member).await?;
         }
         Ok(())
+    }
+
+    pub(super) async fn remove_member(&self, group: &str, member: &str) -> Result<()> {
+        let removed = poll_until("a member is removed", self.reader.limit, async || {
+            let coordinator = self.reader.coordinator(CoordinatorOf::Group, group).await?;
+            Ok(coordinator.remove_member(group, member.to_owned()).await?)
+        });
+        Ok(removed.await?)
     }
 
     /// Assigns the new members to the newest instance.
@@ -159,4 +192,22 @@ impl CrashTest<'_> {
         }
         Ok(all)
     }
+}
+
+/// The first instance keeps its usual port, because a feed command may need it.
+fn instance_variables<'a>(number: u32) -> io::Result<Vec<(&'a str, String)>> {
+    // `portpicker` avoids the ports of outgoing connections, but suggests nothing on hosts without IPv6.
+    let port = match portpicker::pick_unused_port() {
+        Some(port) => port,
+        None => TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
+            .local_addr()?
+            .port(),
+    };
+    let usual = PORT_VARIABLES.into_iter().filter(|_| number > 1);
+    let ports = usual
+        .chain(["CHRONIK_INSTANCE_PORT"])
+        .map(|name| (name, port.to_string()));
+    Ok(ports
+        .chain([("CHRONIK_INSTANCE", number.to_string())])
+        .collect())
 }

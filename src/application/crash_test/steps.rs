@@ -7,49 +7,50 @@ use chronik_supervisor::FaultApi;
 use tokio::time::Instant;
 
 use super::faults::{AUTO_COMMIT, MOMENT};
-use super::{ApplicationFault, CrashTest, Load, Result, STEP_TIMEOUT};
+use super::round_choice::{DependencyUse, InputKind, ServiceFacts};
+use super::{CrashTest, Load, Result};
 
 impl CrashTest<'_> {
-    /// Why a round does not apply; `None` if it does.
-    pub(super) fn obstacle(&self, round: ApplicationFault) -> Option<String> {
-        if let Some(step) = round
-            .required_api()
-            .filter(|step| !self.activity.steps.contains(step))
-        {
-            return Some(format!("the service has no {step} step"));
+    pub(super) fn facts(&self) -> ServiceFacts {
+        let mut inputs = self
+            .topics
+            .logs
+            .keys()
+            .filter(|partition| self.recording.is_input(partition));
+        let mut relayed = self.plan.dependencies.iter().zip(&self.relays);
+        ServiceFacts {
+            steps: self.activity.steps.clone(),
+            has_one_partition: inputs.clone().next().is_some()
+                && inputs.all(|partition| partition.index == 0),
+            input: match self.plan.feed.command {
+                Some(_) => InputKind::Command,
+                None if self.feed.has_schema() => InputKind::WithSchema,
+                None => InputKind::Plain,
+            },
+            dependencies: match relayed.find(|(_, relay)| !relay.is_used()) {
+                Some((dependency, _)) => DependencyUse::Bypassed(dependency.address()),
+                None if self.relays.is_empty() => DependencyUse::NoneNamed,
+                None => DependencyUse::Relayed,
+            },
         }
-        let why = match round {
-            ApplicationFault::AbortedInput if self.plan.feed.topics.is_empty() => {
-                "a command feeds the service"
-            }
-            ApplicationFault::NoOffsets if !self.has_committed() => {
-                "the service commits no offsets"
-            }
-            ApplicationFault::SecondInstance | ApplicationFault::FrozenInstance
-                if self.has_fixed_id() && !self.plan.only.contains(&round) =>
-            {
-                "it kept its transactional.id or group.instance.id after a restart, so two instances may share it; \
-                 if each has its own, run this round with --only"
-            }
-            _ => return None,
-        };
-        Some(why.to_owned())
     }
 
     /// Estimates the time between two commits, if the service commits.
     pub(super) async fn measure_commit_interval(&mut self) -> Result<()> {
         let within = if self.activity.steps.contains(&FaultApi::JoinGroup) {
-            STEP_TIMEOUT
-        } else {
+            self.plan.timeout
+        } else if self.activity.steps.contains(&FaultApi::Fetch) {
             // A consumer without a group may keep its offsets elsewhere.
             AUTO_COMMIT + MOMENT
+        } else {
+            return Ok(());
         };
         let waiting = Instant::now();
         if !self.wait(Load::Steady, within, Self::has_committed).await? {
             return Ok(());
         }
-        // A timer of the service cannot have started before the service.
-        self.commit_interval = self.started.elapsed();
+        // A client starts its timers at about the time when it connects.
+        self.commit_interval = self.first_connected.elapsed();
         if waiting.elapsed() < MOMENT {
             // Some services commit their first records at once, and later ones rarely.
             self.pass_time(Load::Idle, MOMENT).await?;
@@ -64,9 +65,7 @@ impl CrashTest<'_> {
     }
 
     pub(super) fn has_committed(&self) -> bool {
-        [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
-            .iter()
-            .any(|step| self.activity.steps.contains(step))
+        self.facts().has_committed()
     }
 
     /// The number of batches that the service has sent to each output topic of the rules.

@@ -2,18 +2,25 @@
 
 use std::time::Duration;
 
+use super::faults::{AUTO_COMMIT, MOMENT};
 use crate::finding::FindingKind;
 
-/// The longest wait for a step of the service: above the 30 s between the commits of Kafka Streams.
-pub const STEP_TIMEOUT: Duration = Duration::from_secs(45);
+/// The default of `--timeout`: above the 60 s between the commits of Kafka Connect.
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(75);
+/// The longest wait for the output of an input that no commit covers, as in an outbox that is polled.
+const POLL_TIMEOUT: Duration = Duration::from_secs(45);
+/// The messages of a record are each held for a commit interval, as long as that adds up to less than this.
+const MAX_TOTAL_HOLD: Duration = Duration::from_secs(45);
 /// The longest wait without a new output: above the default timeout of a transaction, and the check for it.
-pub const PENDING_TIMEOUT: Duration = Duration::from_secs(100);
+const PENDING_TIMEOUT: Duration = Duration::from_secs(100);
 /// The records that a round may leave to a slow service, which may handle them as one batch.
 const BACKLOG: u32 = 250;
 
 /// What is known about the pace of a service.
 #[derive(Debug, Default)]
 pub struct WaitLimits {
+    /// The shortest wait for a step, which the user chooses.
+    pub timeout: Duration,
     /// The shortest wait for an output, which the user chooses.
     pub settle: Duration,
     pub time_per_record: Duration,
@@ -28,13 +35,24 @@ impl WaitLimits {
     /// The longest wait for a step of the service. An open transaction of an earlier instance may hold it up.
     pub fn for_step(&self) -> Duration {
         let least = if self.has_transactions {
-            PENDING_TIMEOUT
+            PENDING_TIMEOUT.max(self.timeout)
         } else {
-            STEP_TIMEOUT
+            self.timeout
         };
         least
             .max(2 * self.commit_interval.unwrap_or_default())
             .max(BACKLOG * self.time_per_record)
+    }
+
+    /// How long a message to a dependency is held before a kill, so that a commit can overtake it. `number` counts the
+    /// messages of a record from 1. A service that commits by hand may have left auto commit on, too.
+    pub fn for_held_message(&self, number: u32) -> Duration {
+        MOMENT
+            + match self.commit_interval {
+                Some(interval) if number == 1 => interval.max(AUTO_COMMIT),
+                Some(interval) if interval * number < MAX_TOTAL_HOLD => interval,
+                _ => Duration::ZERO,
+            }
     }
 
     /// How long a finding must last, without a new output, until it decides the round.
@@ -43,9 +61,11 @@ impl WaitLimits {
             // No later output repairs these.
             FindingKind::RepeatedOutput | FindingKind::OutOfOrder => return Duration::ZERO,
             FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT.max(self.for_step()),
-            FindingKind::StuckGroup if self.commit_interval.is_none() => PENDING_TIMEOUT,
+            FindingKind::StuckGroup if self.commit_interval.is_none() => {
+                PENDING_TIMEOUT.max(self.timeout)
+            }
             FindingKind::StuckGroup => BACKLOG * self.time_per_record,
-            FindingKind::MissingOutput if self.has_command_input => STEP_TIMEOUT,
+            FindingKind::MissingOutput if self.has_command_input => POLL_TIMEOUT,
             _ => Duration::ZERO,
         };
         least

@@ -42,17 +42,13 @@ impl ClientFindings<'_> {
                 &parts,
             ),
             ClientProblem::LostAfterAck(parts) => self.lost(&parts),
-            ClientProblem::TopicDeleted(parts) => self
-                .batches(
-                    FindingKind::DeletedTopic,
-                    "not looked for, because the topic could not be read before a client deleted it",
-                    &parts,
-                )
-                .detail(
-                    "keep the topic until the verdict, for example with a new name for each test",
-                ),
-ClientProblem::TransactionsDeleted(parts) => self.batches(FindingKind::Undecided,
-"in a deleted topic, so that no log shows whether the late request has torn their transaction", &parts),
+            ClientProblem::ReusedSequence(parts) => self.reused_sequence(&parts),
+            ClientProblem::TopicDeleted(parts) => {
+                self.deleted(FindingKind::DeletedTopic, "lost", &parts)
+            }
+            ClientProblem::TransactionsDeleted(parts) => {
+                self.deleted(FindingKind::Undecided, "in a torn transaction", &parts)
+            }
             ClientProblem::TopicGone(parts) => self.batches(
                 FindingKind::Undecided,
                 "acknowledged in a topic that is gone, and that no client was seen to delete",
@@ -123,6 +119,19 @@ ClientProblem::TransactionsDeleted(parts) => self.batches(FindingKind::Undecided
         .detail(
             "check the replication factor, min.insync.replicas and unclean.leader.election.enable",
         )
+    }
+
+    fn reused_sequence(&self, parts: &[BatchPart<'_>]) -> Finding {
+        let what = "acknowledged, but dropped as a repeated sequence number";
+        self.batches(FindingKind::Lost, what, parts).detail(
+            "the client gave them the number of a failed send: wait for each send before the next",
+        )
+    }
+
+    fn deleted(&self, kind: FindingKind, risk: &str, parts: &[BatchPart<'_>]) -> Finding {
+        let what = format!("may be {risk}: a client deleted the topic before that was checked");
+        self.batches(kind, &what, parts)
+            .detail("keep the topic until the verdict, for example with a new name for each test")
     }
 
     fn torn(&self, what: &str, parts: &[BatchPart<'_>]) -> Finding {
@@ -198,7 +207,7 @@ ClientProblem::TransactionsDeleted(parts) => self.batches(FindingKind::Undecided
 
 /// Converts a problem of the test run as a whole, such as the absence of any client traffic, into an entry for the
 /// report.
-pub fn describe_run_problem(problem: RunProblem) -> Finding {
+pub fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
     let finding = |kind, message: &str| Finding::new(kind, super::THIS_RUN, message);
     match problem {
         RunProblem::UnreadConnections(count) => {
@@ -209,6 +218,10 @@ pub fn describe_run_problem(problem: RunProblem) -> Finding {
             )
             .detail("set security.protocol=PLAINTEXT")
         }
+        RunProblem::RefusedRequest(name) => finding(
+            FindingKind::RefusedRequest,
+            &format!("the broker refused {name}, and closed the connection"),
+        ),
         RunProblem::RecordingFull(at) => finding(
             FindingKind::Undecided,
             &format!("the recording was full at {}", format_seconds(at)),

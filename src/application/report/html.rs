@@ -31,7 +31,10 @@ pub fn application_html(report: &ApplicationReport) -> String {
     let body = html! {
         header.top {
             p.product { "chronik-dev" }
-            h1 { "Your application " (badge(report.conclusion())) }
+            h1 {
+                "Your application " (badge(report.conclusion()))
+                @if report.is_partial_pass() { " but not fully tested" }
+            }
             @if let Some(headline) = report.headline() { p { (headline) } }
         }
         main {
@@ -82,8 +85,16 @@ fn timeline(report: &ApplicationReport) -> Markup {
     let lost = report.findings.iter().flat_map(|finding| &finding.marks);
     parts.extend(chart(("lost", "missed"), axis, lost.map(|at| (*at, 1))));
     parts.extend(lag(&report.recording, axis));
-    if report.recording.crash_test.is_some() {
+    if let Some(test) = &report.recording.crash_test {
         parts.extend(client_parts("Service", traffic, axis, &|_| true));
+        for (port, times) in &test.messages {
+            parts.push(heading(&format!("Dependency at port {port}")));
+            parts.extend(chart(
+                ("messages", "c0"),
+                axis,
+                times.iter().map(|at| (*at, 1)),
+            ));
+        }
     } else {
         for (number, summary) in clients.into_iter().take(CLIENTS) {
             parts.extend(client_parts(&summary.client_id, traffic, axis, &|client| {

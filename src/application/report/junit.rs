@@ -26,7 +26,7 @@ pub fn application_junit(report: &ApplicationReport) -> String {
         .flat_map(|test| &test.rounds)
     {
         let own = match &result.status {
-            RoundStatus::NotApplicable(_) => TestCaseStatus::skipped(),
+            RoundStatus::NotApplicable(_) | RoundStatus::NotTested(_) => TestCaseStatus::skipped(),
             other => status(other.conclusion()),
         };
         let mut round = case(result.round.to_string(), own, result.status.reason());

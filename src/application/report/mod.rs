@@ -4,6 +4,7 @@ mod client_findings;
 pub mod format;
 mod html;
 mod junit;
+mod rounds;
 mod rule_findings;
 
 use std::time::Duration;
@@ -192,6 +193,7 @@ impl ApplicationReport {
             rules.push(RuleSummary::new(&matching, &own));
             findings.extend(own);
         }
+        findings.extend(recording.crash_test.iter().flat_map(rounds::untested));
         for finding in &mut findings {
             finding.severity = options.severity(finding);
         }
@@ -222,7 +224,16 @@ impl ApplicationReport {
             .fold(checked, Conclusion::max)
     }
 
-    /// Why the verdict is not PASS; `None` if it is.
+    /// Whether the verdict is PASS, although a part of the crash test could not be run.
+    pub fn is_partial_pass(&self) -> bool {
+        self.conclusion() == Conclusion::Pass && self.has(FindingKind::NotTested)
+    }
+
+    pub fn has(&self, kind: FindingKind) -> bool {
+        self.findings.iter().any(|finding| finding.kind == kind)
+    }
+
+    /// Why the verdict is not a plain PASS; `None` if it is.
     pub fn headline(&self) -> Option<String> {
         if let Some(worst) = self
             .recording
@@ -232,10 +243,9 @@ impl ApplicationReport {
         {
             return Some(format!("round {}: {}", worst.round, worst.status.reason()));
         }
-        let worst = self
-            .findings
-            .first()
-            .filter(|finding| finding.severity <= Severity::Unknown)?;
+        let worst = self.findings.iter().find(|finding| {
+            finding.severity <= Severity::Unknown || finding.kind == FindingKind::NotTested
+        })?;
         Some(format!("{}: {}", worst.subject, worst.message))
     }
 
@@ -252,9 +262,12 @@ impl ApplicationReport {
     /// Many clients take a new id at each start, so these sections name none, and have one warning of each kind. A
     /// service must repeat work after the faults of the rounds, so that is left out.
     fn sections_by_round(&self, test: &CrashTestResult) -> Vec<Section<'_>> {
-        let (severe, mut others): (Vec<_>, _) = self
+        let (untested, found): (Vec<_>, _) = self
             .findings
             .iter()
+            .partition(|finding| finding.kind == FindingKind::NotTested);
+        let (severe, mut others): (Vec<_>, _) = found
+            .into_iter()
             .partition(|finding| finding.severity <= Severity::Unknown);
         others.retain(|finding| finding.kind != FindingKind::ConsumedAgain);
         others.dedup_by_key(|finding| finding.kind);
@@ -272,6 +285,8 @@ impl ApplicationReport {
             {
                 facts.push(("result", worst.status.reason().to_owned()));
             }
+            let logged = rounds::last_logged_error(test).filter(|_| worst.status.ends_the_test());
+            facts.extend(logged.map(|line| ("its log", line)));
             sections.push(Section {
                 title: format!("round {}", worst.round),
                 facts,
@@ -291,7 +306,11 @@ impl ApplicationReport {
             findings: others,
             ..Section::of_facts("also seen", Vec::new())
         });
-        sections.push(all_rounds(test));
+        sections.push(rounds::all_rounds(test));
+        sections.push(Section {
+            findings: untested,
+            ..Section::of_facts("not tested", Vec::new())
+        });
         sections.push(Section::of_facts(THIS_RUN, Vec::from_iter(self.broker())));
         sections
     }
@@ -358,21 +377,4 @@ impl Section<'_> {
             findings: Vec::new(),
         }
     }
-}
-
-fn all_rounds(test: &CrashTestResult) -> Section<'static> {
-    let mut by_reason = indexmap::IndexMap::<_, Vec<_>>::new();
-    for result in &test.rounds {
-        by_reason
-            .entry((result.status.name(), result.status.reason()))
-            .or_default()
-            .push(result.round.to_string());
-    }
-    let facts = by_reason
-        .into_iter()
-        .map(|((name, reason), rounds)| match reason {
-            "" => (name, format_count(rounds.len() as u64, "round")),
-            _ => (name, format!("{}: {reason}", rounds.join(", "))),
-        });
-    Section::of_facts("rounds", facts.collect())
 }

@@ -9,6 +9,8 @@ use crate::checks::problem::{Doubt, Repair, RuleProblem};
 use crate::checks::record_times::RecordTimes;
 use crate::finding::{Finding, FindingKind};
 
+const REBALANCE_LOOP_ADVICE: &str = "if a batch takes longer than max.poll.interval.ms, raise that \
+    or take fewer records; or does an error restart the consumer?";
 const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output; \
     if the service stores its inputs first, use --allow early-commit";
 
@@ -23,15 +25,7 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
     };
     match problem {
         RuleProblem::Lost { inputs, repair } => {
-            let what = format!("lost: never written to {output}");
-            let commits = inputs
-                .iter()
-                .filter_map(|input| times.first_commit_past(*input));
-            Finding {
-                marks: commits.map(|commit| commit.at).collect(),
-                ..stories(FindingKind::MissingOutput, &inputs, &what)
-                    .with_advice(repair.map(advice))
-            }
+            lost(matching, &inputs).with_advice(repair.map(advice))
         }
         RuleProblem::Stuck { inputs, time } => {
             let what = format!(
@@ -39,6 +33,10 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
                 format_seconds(time)
             );
             stories(FindingKind::StuckGroup, &inputs, &what).detail(STUCK_ADVICE)
+        }
+        RuleProblem::RebalanceLoop { inputs, rebalances } => {
+            let what = format!("stuck: {rebalances} rebalances without a commit or a new output");
+            stories(FindingKind::StuckGroup, &inputs, &what).detail(REBALANCE_LOOP_ADVICE)
         }
         RuleProblem::Pending(inputs) => {
             let what = "pending: neither processed nor committed";
@@ -82,6 +80,19 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
             &matching.rule.to_string(),
             reason(matching, doubt),
         ),
+    }
+}
+
+fn lost(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> Finding {
+    let times = &matching.times;
+    let what = format!("lost: never written to {}", matching.rule.output_text());
+    let commits = inputs
+        .iter()
+        .filter_map(|input| times.first_commit_past(*input));
+    Finding {
+        marks: commits.map(|commit| commit.at).collect(),
+        ..about_inputs(matching, FindingKind::MissingOutput, inputs.len(), &what)
+            .examples(inputs.iter().map(|input| story(times, *input)))
     }
 }
 
@@ -187,6 +198,19 @@ fn advice(repair: Repair) -> &'static str {
         Repair::SeekAfterAbort => "if a transaction is aborted, seek back to the committed offsets",
         Repair::SameKey => {
             "different partitions have no order: give the outputs the key of their input"
+        }
+        Repair::IdempotentWrite => {
+            "a record can come again: store its id with a unique key, and ignore a conflict"
+        }
+        Repair::OneTransaction => {
+            "it came again, and was skipped: put all writes for a record into one transaction"
+        }
+        Repair::RetryWrite => {
+            "if a write fails, repeat it or exit; do not commit its offset or a later one"
+        }
+        Repair::SkipOnlyBadRecord => "skip only the bad record, not the rest of its batch",
+        Repair::Outbox => {
+            "store the event in the transaction of its row (an outbox), and mark it as sent only after the ack"
         }
         Repair::Transactions => "exactly once needs transactions; '->' checks at least once",
         Repair::Idempotence => "a later request can overtake a retry: set enable.idempotence=true",

@@ -184,6 +184,9 @@ impl FaultDriver<'_> {
             ApplicationFault::NoFault
             | ApplicationFault::KillBefore(_)
             | ApplicationFault::KillAfter(_)
+            | ApplicationFault::Write(_)
+            | ApplicationFault::DependencyOutage
+            | ApplicationFault::Input(_)
             | ApplicationFault::Sigterm
             | ApplicationFault::AbortedInput
             | ApplicationFault::SecondInstance

@@ -104,7 +104,7 @@ impl CommandRun<'_> {
         let mut terminations = signal(SignalKind::terminate())?;
         let mut is_terminated = false;
         let mut runner = Runner::new(self.command, self.handle);
-        runner.spawn().await?;
+        runner.spawn(&[]).await?;
         let status = loop {
             tokio::select! {
                 biased;
@@ -125,7 +125,7 @@ impl CommandRun<'_> {
                 () = driver.kill_application.notified(), if !driver.ended.is_cancelled() => {
                     kills.push(runner.kill().await?);
                     (self.on_kill)();
-                    runner.spawn().await?;
+                    runner.spawn(&[]).await?;
                 }
             }
         };

@@ -80,6 +80,16 @@ fn a_batch_must_be_in_its_topic_until_that_is_deleted() {
     deleted(deleted(run(), 50, false), 50, false).finds(&[Lost]);
 }
 
+#[test]
+fn a_batch_with_the_sequence_number_of_another_one_is_lost_by_the_client() {
+    let dropped = || run().failed("a").stored("out", "a").sent("b", AT_START);
+    let message = |run: Recording| run.finds(&[Lost]).findings.remove(0).message;
+    assert!(message(dropped()).contains("by the cluster"));
+    assert!(
+        message(dropped().last(|batch| batch.sequence = b'a'.into())).contains("sequence number")
+    );
+}
+
 impl Recording {
     fn ended(mut self, state: BatchState, connection: u64) -> Self {
         self.traffic.transaction_ends.push(TransactionEnd {

@@ -304,3 +304,43 @@ fn a_group_is_stuck_if_its_remaining_member_never_fetches_the_partition_of_a_sto
         .alive_for(40)
         .finds(&[StuckGroup]);
 }
+
+#[test]
+fn a_consumer_that_rebalances_for_30_seconds_without_a_commit_is_stuck() {
+    use chronik_supervisor::traffic::{Incident, IncidentKind};
+    let rejoin = |run: Run, _| {
+        run.alive_for(11).with(|run| {
+            let at = run.traffic.now;
+            run.traffic.incidents.push(Incident {
+                client: 0,
+                at,
+                kind: IncidentKind::Rebalance,
+            });
+        })
+    };
+    let looping = |times| (0..times).fold(fetched_two("in -> out").acked("a"), rejoin);
+    let report = looping(4).finds(&[StuckGroup]);
+    assert!(
+        report.findings[0]
+            .details
+            .concat()
+            .contains("max.poll.interval.ms")
+    );
+    looping(3).finds(&[Pending]);
+    looping(4).committed(1).finds(&[Pending]);
+}
+
+#[test]
+fn a_bad_input_may_be_skipped_or_passed_on_but_the_next_record_must_arrive() {
+    let first_is_bad = || {
+        fetched_two("in => out|dead")
+            .with(|run| run.topics.bad_inputs = [(partition("in"), [0].into())].into())
+    };
+    first_is_bad().acked("b").committed(2).finds(&[]);
+    first_is_bad()
+        .stored("dead", "a")
+        .acked("b")
+        .committed(2)
+        .finds(&[]);
+    first_is_bad().committed(2).finds(&[MissingOutput]);
+}

@@ -122,6 +122,27 @@ pub fn remove_old_report(directory: Option<&Path>, names: &[&str]) -> Result<(),
     })
 }
 
+/// Renames the files of a report that has passed, so that no script takes them for the result of a test that then fails to
+/// start. Any other report stays.
+pub fn set_old_pass_aside(directory: &Path) -> Result<(), Failure> {
+    let junit = std::fs::read_to_string(directory.join(JUNIT)).unwrap_or_default();
+    if junit.contains("<failure") || junit.contains("<error") {
+        return Ok(());
+    }
+    [JUNIT, PAGE, RECORDING].iter().try_for_each(|name| {
+        let file = directory.join(name);
+        set_aside(&file).map_err(|source| {
+            Failure::system(format!("cannot rename the old {}", file.display()), &source)
+        })
+    })
+}
+
+/// Adds `.old` to the name of a file, if it exists.
+pub fn set_aside(file: &Path) -> std::io::Result<()> {
+    std::fs::rename(file, file.with_added_extension("old"))
+        .or_else(|error| if file.exists() { Err(error) } else { Ok(()) })
+}
+
 /// Checks the recorded client traffic for problems in the user's application, and returns the report. Fails if the
 /// cluster is not running or records no traffic, or its topics cannot be read.
 pub async fn check(
@@ -184,6 +205,7 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
         })
     });
     let crash_test = report.recording.crash_test.as_ref();
+    let not_run = crash_test.iter().flat_map(|test| &test.not_run);
     let rounds = crash_test
         .iter()
         .flat_map(|test| &test.rounds)
@@ -201,6 +223,8 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
         "clients": report.clients.iter().filter(|client| client.is_active()).collect::<Vec<_>>(),
         "rules": report.rules,
         "rounds": rounds.collect::<Value>(),
+        "not_run": not_run.map(ToString::to_string).collect::<Value>(),
+        "partial": report.is_partial_pass(),
         "repeat": crash_test.map(|test| &test.repeat),
         "findings": report.findings,
         "faults": faults.collect::<Value>(),
@@ -243,6 +267,7 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
         NOT_VISIBLE[usize::from(!report.rules.is_empty())]
     )));
     let word = match report.conclusion() {
+        Conclusion::Pass if report.is_partial_pass() => style.yellow("PASS, BUT NOT FULLY TESTED"),
         Conclusion::Pass => style.green("PASS"),
         Conclusion::Fail => style.red("FAIL"),
         other => style.yellow(&other.uppercase_name()),
@@ -259,12 +284,11 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
 
 /// What a reader of the last line would otherwise take for checked.
 fn limits(report: &ApplicationReport) -> Vec<&'static str> {
-    let has = |kind| report.findings.iter().any(|finding| finding.kind == kind);
     let mut limits = Vec::new();
-    if has(FindingKind::DeletedTopic) {
+    if report.has(FindingKind::DeletedTopic) {
         limits.push("some records in deleted topics were not checked for loss");
     }
-    if has(FindingKind::NotChecked) && report.rules.is_empty() {
+    if report.has(FindingKind::NotChecked) && report.rules.is_empty() {
         limits.push("processing was not checked: see --expect");
     }
     limits

@@ -1,5 +1,6 @@
 //! Reads and checks a project file.
 
+mod crash_test;
 mod schemas;
 mod security;
 
@@ -44,7 +45,7 @@ struct FileKeys {
     schemas: BTreeMap<String, schemas::SchemaKeys>,
     topics: BTreeMap<String, TopicKeys>,
     #[serde(rename = "crash-test")]
-    crash_test: CrashTestKeys,
+    crash_test: crash_test::CrashTestKeys,
 }
 
 #[derive(Default, Deserialize)]
@@ -58,14 +59,6 @@ struct TopicKeys {
     replication_factor: Option<NonZeroU16>,
     config: Table,
     seed: Option<PathBuf>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields, expecting = "a table")]
-struct CrashTestKeys {
-    feed: Vec<String>,
-    feed_command: Option<String>,
-    expect: Vec<String>,
 }
 
 type ConfigCheck = fn(&str, &str) -> Result<ConfigEffect, ConfigError>;
@@ -135,31 +128,8 @@ impl ProjectFile {
                 .iter()
                 .map(|(key, value)| format!("{key}={value}"))
                 .collect(),
-            feed: keys
-                .crash_test
-                .feed
-                .iter()
-                .map(|feed| self.feed(feed))
-                .collect::<Result<_, _>>()?,
-            feed_command: keys
-                .crash_test
-                .feed_command
-                .map(|text| self.command("feed_command", &text))
-                .transpose()?,
-            expect: keys
-                .crash_test
-                .expect
-                .iter()
-                .map(|rule| self.rule(rule))
-                .collect::<Result<_, _>>()?,
-            ..Project::default()
+            ..self.crash_test(keys.crash_test)?
         };
-        if project.feed_command.is_some() && !project.feed.is_empty() {
-            return Err(self.mistake(
-                &["crash-test", "feed"],
-                "feed and feed_command exclude each other",
-            ));
-        }
         let mut all_settings = Settings::default();
         for (key, value) in &settings {
             // Only a setting of another engine can fail here, and the checks of seeds do not need it.

@@ -45,6 +45,7 @@ fn only_a_file_of_this_user_may_name_commands() {
         "engine = 'kafka'",
         "engine_home = 'jars'",
         "crash-test.feed_command = 'x'",
+        "crash-test.reset = 'x'",
         "crash-test.expect = ['a -> exec:x']",
     ] {
         let message = foreign_file(text)

@@ -17,8 +17,9 @@ pub use error::{ControlError, ControlErrorCode, Problem};
 pub use event::{ClusterEvent, StartPhase};
 pub use exit::{LastErrors, ProcessExit};
 pub use fault::{
-    ClientEffect, ClientFault, DiskFault, Fault, FaultApi, FaultError, FaultId, FileClass,
-    HealScope, InjectedFault, LinkEffect, LinkFault, ProcessFault, RequestFilter, ServiceFault,
+    ClientEffect, ClientFault, DependencyFault, DiskFault, Fault, FaultApi, FaultError, FaultId,
+    FileClass, HealScope, InjectedFault, LinkEffect, LinkFault, ProcessFault, RequestFilter,
+    ServiceFault,
 };
 pub use launch_request::{AwaitedNodes, DataLocation, Features, LaunchRequest, LinkMode};
 pub use log_tail::{escape, is_error, last_line};

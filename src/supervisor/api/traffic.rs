@@ -41,6 +41,8 @@ pub struct Traffic {
     pub has_altered_configs: bool,
     /// Connections with TLS, or with requests that could not be decoded.
     pub unread_connections: u64,
+    /// The requests of an unsupported version for which a node has closed the connection, such as `CreateTopics v1`.
+    pub refused_requests: BTreeSet<String>,
     /// When the recording reached its size limit and stopped.
     pub full_at: Option<Duration>,
 }
@@ -74,11 +76,12 @@ pub struct SentBatch {
     pub transactional: bool,
     /// `None` without idempotence.
     pub producer: Option<ProducerEpoch>,
+    /// The sequence number of the first record; -1 without idempotence.
+    pub sequence: i32,
     /// The [`digest`] of the first record. `None` if no log has to keep the batch: it has no record that can be decoded,
     /// or a client has asked to delete the topic.
     pub first_digest: Option<u64>,
     /// `None` unless the batch was looked for when a client asked to delete its topic.
-    #[serde(default)]
     pub last_read: Option<LastRead>,
     pub sent: Duration,
     pub ended: Duration,

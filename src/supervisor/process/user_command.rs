@@ -5,12 +5,20 @@
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::process::{ExitStatus, Stdio};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 
+use chronik_platform::ProcessInfo;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 
 use super::spawn::ExitWatcher;
+
+/// The time from SIGTERM to SIGKILL, as in Kubernetes.
+pub const GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// Only the command itself is our child, so the end of its process group has to be polled.
+const GROUP_POLL: Duration = Duration::from_millis(20);
 
 /// Where a user's command writes its stdout.
 #[derive(Debug)]
@@ -39,6 +47,10 @@ pub struct UserCommand {
     /// The id of a new process group, until it is killed.
     own_group: Option<u32>,
     watcher: Option<ExitWatcher>,
+    /// The time of the first SIGTERM.
+    terminated_at: OnceLock<Instant>,
+    /// A process of the group that ran when the group was last listed.
+    last_member: Option<u32>,
 }
 
 /// Whether this process has a controlling terminal.
@@ -90,12 +102,22 @@ impl UserCommand {
             own_group: child.id().filter(|_| group == ProcessGroup::New),
             child,
             watcher,
+            terminated_at: OnceLock::new(),
+            last_member: None,
         })
     }
 
     /// Sends `signal` to the user's command and all its descendant processes. Fails if the shell script that finds and
     /// signals them cannot run.
     pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
+        if signal == Signal::SIGTERM {
+            self.terminated_at.get_or_init(Instant::now);
+        }
+        if let Some(leader) = self.own_group.filter(|_| self.child.id().is_none()) {
+            // Only the rest of the group is left. This fails if that has ended, too.
+            let _ = killpg(Pid::from_raw(leader.cast_signed()), signal);
+            return Ok(());
+        }
         if let Some(leader) = self
             .own_group
             .filter(|_| matches!(signal, Signal::SIGKILL | Signal::SIGSTOP))
@@ -112,10 +134,36 @@ impl UserCommand {
     /// Returns the command's exit status, or `None` at once if it still runs. After an exit, kills leftover processes
     /// as [`Self::wait`] does. Fails if the operating system cannot report the status.
     pub async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
-        match self.child.try_wait()? {
-            Some(_) => self.wait().await.map(Some),
-            None => Ok(None),
+        if self.child.try_wait()?.is_none() || self.is_group_stopping().await {
+            return Ok(None);
         }
+        self.wait().await.map(Some)
+    }
+
+    /// Whether a process of the group still runs within the grace period of a SIGTERM. A start script exits at once, while
+    /// the service behind it shuts down.
+    async fn is_group_stopping(&mut self) -> bool {
+        let has_time = self
+            .terminated_at
+            .get()
+            .is_some_and(|at| at.elapsed() < GRACE_PERIOD);
+        let exists = |leader: &u32| killpg(Pid::from_raw(leader.cast_signed()), None).is_ok();
+        let Some(leader) = self.own_group.filter(|leader| has_time && exists(leader)) else {
+            return false;
+        };
+        // Zombies stay in the group for ever in a container without an init process.
+        let runs = |pid: &u32| ProcessInfo::of(*pid).is_some();
+        if self.last_member.as_ref().is_some_and(runs) {
+            return true;
+        }
+        let listed = Command::new("pgrep")
+            .args(["-g", &leader.to_string()])
+            .output()
+            .await;
+        let Ok(listed) = listed else { return true };
+        let members = String::from_utf8_lossy(&listed.stdout);
+        self.last_member = members.lines().flat_map(str::parse).find(runs);
+        self.last_member.is_some()
     }
 
     /// Starts a watchdog shell that waits for this process to exit, and then kills all processes of the user's
@@ -126,11 +174,14 @@ impl UserCommand {
     }
 
     /// Waits for the command to exit and returns its status. If the command has its own process group, kills the
-    /// processes that remain in it. Cancel safe.
+    /// processes that remain in it; after a SIGTERM, they first get the [`GRACE_PERIOD`]. Cancel safe.
     ///
     /// Fails only if the `wait` system call fails; a nonzero exit code is not an error.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         let exit = self.child.wait().await;
+        while self.is_group_stopping().await {
+            tokio::time::sleep(GROUP_POLL).await;
+        }
         if let Some(leader) = self.own_group.take() {
             // This fails if the group is empty. Otherwise its id has not been reused.
             let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGKILL);

@@ -2,4 +2,4 @@
 
 pub mod kafka;
 pub mod peers;
-mod runtime;
+pub mod runtime;

@@ -3,6 +3,7 @@
 mod client;
 mod file_class;
 mod link;
+mod service;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,6 +14,7 @@ pub use client::{ClientEffect, ClientFault, FaultApi, RequestFilter};
 pub use file_class::FileClass;
 pub use link::{LinkEffect, LinkFault};
 use serde::{Deserialize, Serialize};
+pub use service::{DependencyFault, ServiceFault};
 
 use super::NodeAction;
 
@@ -42,19 +44,6 @@ pub enum ProcessFault {
     /// The engine's signal for a graceful stop, and SIGKILL after its grace period.
     Stop,
     Pause,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum ServiceFault {
-    Kill,
-    /// SIGTERM.
-    Stop,
-    /// The service has exited by itself.
-    Exit,
-    SecondInstance,
-    Pause,
-    Resume,
 }
 
 /// A full or slow disk needs a running node, and lasts until it is healed. The others change the files of a node
@@ -190,10 +179,7 @@ impl fmt::Display for Fault {
                 write!(f, "disk-damage {node} ({class})")
             }
             Self::Disk(node, DiskFault::PowerLoss { .. }) => write!(f, "power-loss {node}"),
-            Self::Application(fault) => {
-                f.write_str("app-")?;
-                fault.serialize(f)
-            }
+            Self::Application(fault) => fault.fmt(f),
         }
     }
 }

@@ -405,6 +405,7 @@ impl ObservedRequest<'_> {
                 id: header.producer_id,
                 epoch: header.producer_epoch,
             }),
+            sequence: header.base_sequence,
             first_digest: first
                 .as_ref()
                 .map(digest)

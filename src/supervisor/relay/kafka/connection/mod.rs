@@ -15,6 +15,7 @@ use bytes::Bytes;
 use chronik_client::tls::{Stream, Transport};
 use chronik_model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
 use chronik_model::{ClientListener, NodeId};
+use chronik_protocol::api::supported_api;
 use chronik_protocol::frame::{self, RequestHead};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestKind};
 use tokio::io::{AsyncWriteExt, WriteHalf, copy_bidirectional};
@@ -79,8 +80,12 @@ struct PendingRequest<'a> {
     rejection: Option<Rejection>,
 }
 
-/// `None` stands for a request that was not decoded.
-type QueuedRequest<'a> = Option<PendingRequest<'a>>;
+struct QueuedRequest<'a> {
+    /// `None` if the request was not decoded.
+    pending: Option<PendingRequest<'a>>,
+    /// See [`name_if_unsupported`].
+    unsupported: Option<String>,
+}
 
 /// Forwards Kafka requests and responses between `client` and the broker of `route`, until the connection ends. On an
 /// error, resets the client's connection.
@@ -158,6 +163,19 @@ fn client_id(request: &[u8]) -> Option<String> {
     Some(String::from_utf8_lossy(id).into_owned())
 }
 
+/// The API and the version of a request, if our own node does not support them.
+fn name_if_unsupported(request: &[u8]) -> Option<String> {
+    let head = frame::peek(request.get(LENGTH..)?).ok()?;
+    let version = head.api_version;
+    // After version 0 of SaslHandshake, a token has text in place of the version.
+    let api = ApiKey::try_from(head.api_key)
+        .ok()
+        .filter(|_| version < 0x100)?;
+    let is_supported =
+        supported_api(head.api_key).is_some_and(|api| (api.min..=api.max).contains(&version));
+    (!is_supported).then(|| format!("{api:?} v{version}"))
+}
+
 fn reset() -> io::Error {
     io::ErrorKind::ConnectionReset.into()
 }
@@ -231,7 +249,14 @@ impl ClientConnection {
                 continue;
             }
             if needs_response {
-                queue.send(pending).await.map_err(|_| reset())?;
+                let unsupported = name_if_unsupported(&bytes);
+                queue
+                    .send(QueuedRequest {
+                        pending,
+                        unsupported,
+                    })
+                    .await
+                    .map_err(|_| reset())?;
             }
             node.write_all(&bytes).await?;
             node.flush().await?;
@@ -293,8 +318,12 @@ impl ClientConnection {
     ) -> io::Result<()> {
         let (mut positions, mut is_cut) = (FetchPositions::new(), false);
         loop {
-            let pending = tokio::select! {
-                Some(pending) = queue.recv() => pending,
+            let QueuedRequest {
+                pending,
+                unsupported,
+            } = tokio::select! {
+                biased;
+                Some(request) = queue.recv() => request,
                 () = responses.closed() => return Ok(()),
             };
             let bytes = match pending
@@ -305,6 +334,10 @@ impl ClientConnection {
                 _ => responses.next(self).await,
             };
             let Some(mut bytes) = bytes else {
+                self.route
+                    .recorder
+                    .lock()
+                    .record(0, |traffic| traffic.refused_requests.extend(unsupported));
                 return Ok(());
             };
             is_cut |= self.apply_cut(&ClientEffect::CutResponses);

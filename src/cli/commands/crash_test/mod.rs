@@ -1,26 +1,31 @@
 //! `crash-test -- CMD`: runs a service on an ephemeral cluster, one round for each fault.
 
+mod failure;
+mod service_log;
+
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
 use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_application::crash_test::{CrashTest, CrashTestError, CrashTestPlan, FeedPlan};
+use chronik_application::crash_test::{
+    CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, RoundChoice, STEP_TIMEOUT,
+};
 use chronik_application::fault::ApplicationFault;
 use chronik_application::report::ApplicationReport;
 use chronik_application::round::{RoundResult, RoundStatus};
 use chronik_application::rule::Rule;
-use chronik_application::{CommandSpec, RunnerError};
-use chronik_model::{Capability, defaults};
+use chronik_application::{CommandSpec, without_passwords};
+use chronik_model::{Capability, defaults, parse_duration};
 use chronik_project::Project;
 use chronik_scenarios::checker::Conclusion;
 use chronik_supervisor::{
-    LaunchRequest, ProcessGroup, StdoutTarget, UserCommand, escape, remove_abandoned,
+    LaunchRequest, ProcessGroup, StdoutTarget, UserCommand, remove_abandoned,
 };
 
+use self::failure::failure;
+use self::service_log::ServiceLog;
 use super::run;
 use super::verdict::{self, VerdictArgs};
 use crate::cli::context::cluster::{Cluster, user_dirs};
@@ -28,6 +33,7 @@ use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::fault_names::round_of_crash_test;
 use crate::cli::context::launch;
 use crate::cli::context::runtime::block_on;
+use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
@@ -35,10 +41,6 @@ use crate::cli::output::render::progress::spinner;
 
 const PARTITIONS: u32 = 3;
 const SPINNER_FRAME: Duration = Duration::from_millis(100);
-/// A report has this much of the end of the service's output.
-const OUTPUT_BYTES: u64 = 64 << 10;
-/// An error shows this many lines of it.
-const OUTPUT_LINES: usize = 10;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -47,19 +49,21 @@ const OUTPUT_LINES: usize = 10;
 CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It is killed and started
 again many times. The first round that fails ends the test, and is explained in report/report.html.
 A feed and a rule are required, as options or in the table [crash-test] of chronik.toml.
+Its output is in report/service.log. Each instance has a number in $CHRONIK_INSTANCE and a free port in
+$CHRONIK_INSTANCE_PORT; the second one also has that port in $PORT and $SERVER_PORT.
 
 Exit codes:
-  0  all rounds that apply have passed
+  0  all rounds that apply have passed; the last line says if some could not be tested
   1  a round has failed
   5  the service did not start or connect
   7  inconclusive: inputs are pending, or a fault did not hit the service
 
 Examples:
   chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service
-  chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => exec:./ids.sh' -- ./sink"
+  chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => exec:./ids.sh' --dependency DATABASE_URL --reset ./empty.sh -- npm start"
 )]
 pub struct Args {
-    /// Write numbered records to this topic: {"id": N} with the key N, or the lines of FILE as values
+    /// Write numbered records to this topic: {"id": N} with the key N, or the samples in FILE, one on each line
     #[arg(long, value_name = "TOPIC[=FILE]")]
     feed: Vec<String>,
     /// A shell command that writes $FEED_COUNT records, numbered from $FEED_FIRST
@@ -71,6 +75,19 @@ pub struct Args {
     /// Run only these rounds after the first
     #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
     only: Vec<ApplicationFault>,
+    /// Also run these rounds: repeated-input, malformed-input, tombstone, unknown-schema
+    #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
+    also: Vec<ApplicationFault>,
+    /// Inject faults between the service and a database or another TCP server: the variable that has its
+    /// address, such as DATABASE_URL, or 5433:5432 for a relay on port 5433
+    #[arg(long, value_name = "VARIABLE|PORT:[HOST:]PORT")]
+    dependency: Vec<String>,
+    /// A shell command that empties the store of the service before the test
+    #[arg(long, value_name = "COMMAND")]
+    reset: Option<String>,
+    /// Longest wait for a start, a commit or another step of the service [default: 75s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    timeout: Option<Duration>,
     #[command(flatten)]
     verdict: VerdictArgs,
     #[command(flatten)]
@@ -90,7 +107,10 @@ fn topic(text: &str) -> Result<(String, u32), std::num::ParseIntError> {
 /// Runs the `crash-test` command: starts a cluster and tests the user's service against it under a series of faults.
 /// Fails if the cluster or the service does not start. A failed test is reported in the result, not as an error.
 pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
-    args.verdict.remove_old_report()?;
+    args.verdict
+        .report
+        .get_or_insert_with(|| verdict::default_directory().to_owned());
+    verdict::set_old_pass_aside(args.directory())?;
     // Removes the clusters of killed commands. An error is ignored: old clusters do no harm.
     drop(remove_abandoned(&user_dirs()));
     let mut project = args.options.load_project()?;
@@ -116,12 +136,7 @@ pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
         launched.stop().await?;
         report
     })?;
-    let default = || (report.conclusion() != Conclusion::Pass).then(verdict::default_directory);
-    Ok(verdict::outcome(
-        printer,
-        &report,
-        args.verdict.report.as_deref().or_else(default),
-    ))
+    Ok(verdict::outcome(printer, &report, Some(args.directory())))
 }
 
 async fn test(
@@ -132,41 +147,52 @@ async fn test(
 ) -> Result<ApplicationReport, Failure> {
     let spec = cluster.spec()?;
     let handle = cluster.connect().await?;
-    let no_log = |source| Failure::system("cannot create the log of the service", &source);
-    let log = unlinked_file(&handle.dir().path().join("service.log")).map_err(no_log)?;
+    let dependencies = args.dependencies()?;
+    let no_log = |source| {
+        let doing = format!(
+            "cannot create the log of the service in {}",
+            args.directory().display()
+        );
+        Failure::system(doing, &source).hint("choose another directory with --report")
+    };
+    let log = ServiceLog::create(args.directory()).map_err(no_log)?;
     let options = args.verdict.options();
     let plan = CrashTestPlan {
         command: CommandSpec {
             words: args.command.clone(),
             variables: run::variables(&spec),
-            stdout: StdoutTarget::File(log.try_clone().map_err(no_log)?),
+            stdout: StdoutTarget::File(log.file.try_clone().map_err(no_log)?),
             group: ProcessGroup::New,
         },
         topics: args.topics(&feed, &options.rules),
         feed,
         options,
-        only: args.only.clone(),
+        rounds: RoundChoice {
+            only: args.only.clone(),
+            also: args.also.clone(),
+        },
+        dependencies,
+        reset: args.reset.clone(),
+        timeout: args.timeout.unwrap_or(STEP_TIMEOUT),
     };
-    let played = async {
-        printer.print_progress("starting the service");
-        let mut test = CrashTest::start(&plan, &handle, &spec).await?;
-        while let Some(round) = test.next_round() {
-            let line = printer
-                .draws_progress()
-                .then(|| spinner().with_message(round.to_string()));
-            line.as_ref()
-                .inspect(|line| line.enable_steady_tick(SPINNER_FRAME));
-            let result = test.execute_round(round).await?;
-            drop(line);
-            if !matches!(result.status, RoundStatus::NotApplicable(_)) {
-                printer.print_progress(progress_line(&result, printer.stderr));
-            }
+    printer.print_progress("starting the service");
+    let report = match CrashTest::start(&plan, &handle, &spec).await {
+        Ok(test) => {
+            args.verdict.remove_old_report()?;
+            run_rounds(printer, test).await
         }
-        test.finish().await
+        Err(error) => Err(error),
     };
-    let report = played.await;
-    let output = last_output(&log).unwrap_or_default();
-    let mut report = report.map_err(|error| failure(error, &output))?;
+    let mut report = match report {
+        Ok(report) => report,
+        Err(error) => {
+            return Err(failure(
+                error,
+                &log,
+                &handle.traffic().await.unwrap_or_default(),
+            ));
+        }
+    };
     if let Some(result) = &mut report.recording.crash_test {
         // The doubt about a round whose fault missed may come from the traffic of other rounds.
         result.repeat = repeat(
@@ -175,12 +201,48 @@ async fn test(
                 .filter(|worst| worst.status.ends_the_test())
                 .map(|worst| worst.round),
         );
-        result.output = output;
+        result.output = log.tail().unwrap_or_default();
     }
     Ok(report)
 }
 
+async fn run_rounds(
+    printer: &Printer,
+    mut test: CrashTest<'_>,
+) -> Result<ApplicationReport, CrashTestError> {
+    while let Some(round) = test.next_round() {
+        let line = printer
+            .draws_progress()
+            .then(|| spinner().with_message(round.to_string()));
+        line.as_ref()
+            .inspect(|line| line.enable_steady_tick(SPINNER_FRAME));
+        let result = test.execute_round(round).await?;
+        drop(line);
+        if !matches!(result.status, RoundStatus::NotApplicable(_)) {
+            printer.print_progress(progress_line(&result, printer.stderr));
+        }
+    }
+    test.finish().await
+}
+
 impl Args {
+    fn directory(&self) -> &Path {
+        self.verdict
+            .report
+            .as_deref()
+            .expect("`run` has set the default")
+    }
+
+    fn dependencies(&self) -> Result<Vec<Dependency>, Failure> {
+        let parsed = self
+            .dependency
+            .iter()
+            .map(|text| Dependency::parse(text, environment::variable));
+        parsed.collect::<Result<_, _>>().map_err(|error| {
+            Failure::usage(error.to_string()).hint("export the variable and give its name, or let the service connect to port 5433 with --dependency 5433:5432")
+        })
+    }
+
     fn complete_from(&mut self, project: &Project) -> Result<(), Failure> {
         let lacks_feed = |args: &Self| args.feed.is_empty() && args.feed_command.is_none();
         if lacks_feed(self) {
@@ -189,6 +251,11 @@ impl Args {
         if self.verdict.expect.is_empty() {
             self.verdict.expect.clone_from(&project.expect);
         }
+        if self.dependency.is_empty() {
+            self.dependency.clone_from(&project.dependencies);
+        }
+        self.reset = self.reset.take().or_else(|| project.reset.clone());
+        self.timeout = self.timeout.or(project.timeout);
         if lacks_feed(self) || self.verdict.expect.is_empty() {
             return Err(Failure::usage("crash-test needs a feed and a rule").hint("such as --feed orders --expect 'orders -> invoices', or the table [crash-test] in chronik.toml"));
         }
@@ -285,54 +352,34 @@ fn samples(file: &str) -> Result<Vec<String>, Failure> {
 }
 
 fn progress_line(result: &RoundResult, style: Style) -> String {
-    let word = format!("{:<7}", result.status.name());
+    let word = format!("{:<8}", result.status.name());
     let word = match result.status.conclusion() {
-        Conclusion::Pass => style.green(&word),
+        Conclusion::Pass if result.status == RoundStatus::Passed => style.green(&word),
         Conclusion::Fail => style.red(&word),
         _ => style.yellow(&word),
     };
     format!(
-        "  {word} {:<32} {:>5.1} s",
+        "  {word} {:<31} {:>5.1} s",
         result.round.to_string(),
         result.took.as_secs_f64()
     )
-}
-
-/// A file without a name is never left behind.
-fn unlinked_file(path: &Path) -> std::io::Result<File> {
-    let file = File::options()
-        .create_new(true)
-        .read(true)
-        .append(true)
-        .open(path)?;
-    std::fs::remove_file(path)?;
-    Ok(file)
-}
-
-fn last_output(mut file: &File) -> std::io::Result<Vec<String>> {
-    let mut bytes = Vec::new();
-    file.seek(SeekFrom::Start(
-        file.metadata()?.len().saturating_sub(OUTPUT_BYTES),
-    ))?;
-    file.take(OUTPUT_BYTES).read_to_end(&mut bytes)?;
-    Ok(console::strip_ansi_codes(&String::from_utf8_lossy(&bytes))
-        .lines()
-        .map(str::to_owned)
-        .collect())
 }
 
 /// This command, for one round.
 fn repeat(round: Option<ApplicationFault>) -> String {
     let mut words: Vec<String> = std::env::args_os()
         .skip(1)
-        .map(|word| word.to_string_lossy().into_owned())
+        .map(|word| without_passwords(&word.to_string_lossy()))
         .collect();
     if let Some(round) = round {
         let service = words.split_off(words.iter().position(|word| word == "--").unwrap_or(0));
-        while let Some(at) = words.iter().position(|word| word == "--only") {
+        while let Some(at) = words
+            .iter()
+            .position(|word| word == "--only" || word == "--also")
+        {
             words.drain(at..at + 2);
         }
-        words.retain(|word| !word.starts_with("--only="));
+        words.retain(|word| !word.starts_with("--only=") && !word.starts_with("--also="));
         words.extend(
             [String::from("--only"), round.to_string()]
                 .into_iter()
@@ -341,38 +388,4 @@ fn repeat(round: Option<ApplicationFault>) -> String {
     }
     let line = shlex::try_join(words.iter().map(String::as_str));
     format!("chronik-dev {}", line.expect("an argument has no NUL"))
-}
-
-fn failure(error: CrashTestError, output: &[String]) -> Failure {
-    let hint = match error {
-        CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) => {
-            return error.into();
-        }
-        CrashTestError::Cluster(_) | CrashTestError::Check(_) => {
-            return Failure::new(Exit::Inconclusive, "INCONCLUSIVE", error.to_string());
-        }
-        CrashTestError::Feed(_) => "give JSON samples that fit the schema: --feed TOPIC=FILE",
-        CrashTestError::OldOutputs(_) => "delete the outputs of earlier runs, and print no heading",
-        CrashTestError::Runner(RunnerError::Process(_)) | CrashTestError::Process(_) => {
-            "chronik-dev doctor looks for the usual causes"
-        }
-        CrashTestError::Runner(RunnerError::Spawn { .. }) => {
-            "give the program and its arguments as separate words after --"
-        }
-        CrashTestError::Exited(_) => {
-            "the service must keep running; `chronik-dev run --faults` tests a command that ends"
-        }
-        CrashTestError::NotConnected => {
-            "let it connect to $KAFKA_BOOTSTRAP_SERVERS, or use --port-base 9092 for a fixed address"
-        }
-        CrashTestError::NotFetching => {
-            "does it subscribe to the topic of --feed, with the security protocol of the cluster? --topic creates other topics that it needs"
-        }
-    };
-    let last = &output[output.len().saturating_sub(OUTPUT_LINES)..];
-    let failure =
-        Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string()).hint(hint);
-    last.iter()
-        .map(|line| format!("| {}", escape(line)))
-        .fold(failure, Failure::fact)
 }

@@ -1,0 +1,168 @@
+//! Makes unique records from a sample, without changing the types or the shapes of its ids.
+
+use bytes::Bytes;
+use chronik_client::json_record::InputRecord;
+use serde_json::{Value, json};
+
+/// The last group of a UUID has this length. It also fits the ends of other long ids, such as a ULID.
+const RANDOM_TAIL: usize = 12;
+const MIN_RANDOM_ID: usize = 20;
+
+pub struct Sample {
+    record: InputRecord,
+    /// The value, if it is a JSON object.
+    object: Option<Value>,
+}
+
+impl Sample {
+    /// A line is a value, unless it is a record with a key or headers as `consume --format json` prints it.
+    pub fn parse(line: &str) -> Self {
+        let record = InputRecord::from_json(line.as_bytes())
+            .ok()
+            .filter(|record| record.key.is_some() || !record.headers.is_empty() || record.is_copy)
+            .unwrap_or_else(|| InputRecord {
+                value: Some(line.to_owned().into()),
+                ..InputRecord::default()
+            });
+        let value = serde_json::from_slice(record.value.as_deref().unwrap_or_default());
+        Self {
+            object: value.ok().filter(Value::is_object),
+            record,
+        }
+    }
+
+    /// A key in the shape of the sample's key, or else of the string in `id_field`. `None` without either.
+    pub fn key(&self, id_field: Option<&str>, number: u64) -> Option<Bytes> {
+        let Some(key) = &self.record.key else {
+            return Some(with_number(self.text_at(id_field?)?, number).into());
+        };
+        let text = str::from_utf8(key)
+            .ok()
+            .filter(|text| !text.contains(char::is_control));
+        Some(match text {
+            Some(text) => with_number(text, number).into(),
+            // Kafka's serializers write integers as big-endian bytes.
+            None => [
+                &key[..key.len().saturating_sub(4)],
+                &(number as u32).to_be_bytes(),
+            ]
+            .concat()
+            .into(),
+        })
+    }
+
+    /// The value and the headers, with `number` in these fields and in each header that repeats one of them or the key.
+    pub fn record(&self, fields: &[&str], number: u64) -> InputRecord {
+        let key = self.record.key.iter().flat_map(|key| str::from_utf8(key));
+        let ids: Vec<_> = fields
+            .iter()
+            .filter_map(|path| self.text_at(path))
+            .chain(key)
+            .collect();
+        let mut headers = self.record.headers.clone();
+        for value in headers.iter_mut().flat_map(|(_, value)| value) {
+            if let Some(id) = ids.iter().find(|id| id.as_bytes() == value) {
+                *value = with_number(id, number).into();
+            }
+        }
+        let object = self.object.clone().filter(|_| !fields.is_empty());
+        let value = object.map(|object| numbered(object, fields, number).to_string().into());
+        InputRecord {
+            value: value.or_else(|| self.record.value.clone()),
+            headers,
+            ..InputRecord::default()
+        }
+    }
+
+    fn text_at(&self, path: &str) -> Option<&str> {
+        path.split('.')
+            .try_fold(self.object.as_ref()?, Value::get)?
+            .as_str()
+    }
+}
+
+fn numbered(mut object: Value, fields: &[&str], number: u64) -> Value {
+    for path in fields {
+        let field = path.split('.').try_fold(&mut object, |parent, name| {
+            Some(parent.as_object_mut()?.entry(name).or_insert(json!({})))
+        });
+        match field {
+            Some(Value::String(id)) => *id = with_number(id, number),
+            Some(other) => *other = number.into(),
+            None => {}
+        }
+    }
+    object
+}
+
+/// Puts `number` at the end of a long random id, or in place of the last digits of another one, or else appends it.
+fn with_number(id: &str, number: u64) -> String {
+    // A key may be JSON.
+    let (id, closing) = id.split_at(id.trim_end_matches(['"', '}', ' ']).len());
+    let random = id
+        .bytes()
+        .rev()
+        .take_while(u8::is_ascii_alphanumeric)
+        .count();
+    if id.len() >= MIN_RANDOM_ID && random >= RANDOM_TAIL && !closing.starts_with('}') {
+        let start = &id[..id.len() - RANDOM_TAIL];
+        return format!("{start}{number:0RANDOM_TAIL$}{closing}");
+    }
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let (with_digits, rest) = id.split_at(id.rfind(is_digit).map_or(id.len(), |last| last + 1));
+    let (start, digits) = with_digits.split_at(with_digits.trim_end_matches(is_digit).len());
+    let width = if digits.starts_with('0') {
+        digits.len()
+    } else {
+        0
+    };
+    format!("{start}{number:0width$}{rest}{closing}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_field_of_a_rule_gets_the_number() {
+        let value = |line, fields| Sample::parse(line).record(fields, 7).value.unwrap();
+        assert_eq!(
+            value(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"]),
+            r#"{"a":"x7","b":{"id":7},"c":1}"#
+        );
+        assert_eq!(value("no JSON", &["id"]), "no JSON");
+    }
+
+    #[test]
+    fn an_id_keeps_its_shape() {
+        for (sample, numbered) in [
+            (
+                "0b9f6c1e-5d0a-4c57-9a34-2f6f3d1e8a77",
+                "0b9f6c1e-5d0a-4c57-9a34-000000000042",
+            ),
+            ("ORD-2026-0001", "ORD-2026-0042"),
+            ("123", "42"),
+            ("größe", "größe42"),
+            (r#"{"id":100}"#, r#"{"id":42}"#),
+            (r#"{"id":"a"}"#, r#"{"id":"a42"}"#),
+        ] {
+            assert_eq!(with_number(sample, 42), numbered);
+        }
+    }
+
+    #[test]
+    fn a_sample_can_have_a_key_and_headers() {
+        let sample = Sample::parse(
+            r#"{"key":"c-1","value":{"id":"e1"},"headers":{"event":"e1","type":"v1"}}"#,
+        );
+        assert_eq!(sample.key(Some("id"), 7).unwrap(), "c-7");
+        let record = sample.record(&["id"], 7);
+        assert_eq!(record.value.unwrap(), r#"{"id":"e7"}"#);
+        let headers: Vec<_> = record
+            .headers
+            .into_iter()
+            .filter_map(|(_, value)| value)
+            .collect();
+        assert_eq!(headers, ["e7", "v1"]);
+    }
+}

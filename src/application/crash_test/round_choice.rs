@@ -1,0 +1,232 @@
+//! Decides which round comes next, and why one cannot run. It does no I/O.
+
+use std::collections::BTreeSet;
+
+use chronik_supervisor::FaultApi;
+
+use crate::fault::{ApplicationFault, InputFault};
+use crate::round::{RoundResult, RoundStatus};
+
+/// The rounds that the user has named.
+#[derive(Debug, Clone, Default)]
+pub struct RoundChoice {
+    /// They replace the default rounds after the first, unless this is empty.
+    pub only: Vec<ApplicationFault>,
+    pub also: Vec<ApplicationFault>,
+}
+
+/// What the test has learned about the service so far.
+#[derive(Debug, Default)]
+pub struct ServiceFacts {
+    /// The APIs that it has used with success.
+    pub steps: BTreeSet<FaultApi>,
+    pub input: InputKind,
+    pub has_one_partition: bool,
+    pub dependencies: DependencyUse,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub enum InputKind {
+    #[default]
+    Plain,
+    WithSchema,
+    /// The user's command writes it.
+    Command,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub enum DependencyUse {
+    #[default]
+    NoneNamed,
+    /// No message has passed the relay of the dependency with this address.
+    Bypassed(String),
+    Relayed,
+}
+
+impl RoundChoice {
+    /// `None` after the last round, and after one that ends the test.
+    pub fn next(&self, facts: &ServiceFacts, done: &[RoundResult]) -> Option<ApplicationFault> {
+        if done.iter().any(|result| result.status.ends_the_test()) {
+            return None;
+        }
+        // A step may show up late, so rounds are skipped last.
+        remaining(done)
+            .filter(|round| self.includes(*round, facts))
+            .min_by_key(|round| facts.obstacle(*round).is_some())
+    }
+
+    fn includes(&self, round: ApplicationFault, facts: &ServiceFacts) -> bool {
+        let is_default = match round {
+            ApplicationFault::NoFault => return true,
+            ApplicationFault::Input(_) => false,
+            ApplicationFault::Write(_) | ApplicationFault::DependencyOutage => {
+                facts.dependencies != DependencyUse::NoneNamed
+            }
+            _ => true,
+        };
+        (is_default && self.only.is_empty())
+            || self.only.contains(&round)
+            || self.also.contains(&round)
+    }
+
+    /// A round of `--only` must run, or the verdict is unknown.
+    pub(super) fn judge(&self, round: ApplicationFault, status: RoundStatus) -> RoundStatus {
+        match status {
+            RoundStatus::NotApplicable(why) | RoundStatus::NotTested(why)
+                if self.only.contains(&round) =>
+            {
+                RoundStatus::Missed(why)
+            }
+            other => other,
+        }
+    }
+}
+
+/// The rounds without a result, in their order.
+pub fn remaining(done: &[RoundResult]) -> impl Iterator<Item = ApplicationFault> {
+    let all = ApplicationFault::of_crash_test().into_iter();
+    all.filter(|round| done.iter().all(|result| result.round != *round))
+}
+
+impl ServiceFacts {
+    pub fn has_committed(&self) -> bool {
+        [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
+            .iter()
+            .any(|step| self.steps.contains(step))
+    }
+
+    /// The status of a round that cannot run; `None` if it can.
+    pub fn obstacle(&self, round: ApplicationFault) -> Option<RoundStatus> {
+        use ApplicationFault::{
+            AbortedInput, DependencyOutage, Input, NoOffsets, SecondInstance, Write,
+        };
+        use RoundStatus::{Missed, NotApplicable, NotTested};
+        let step = round.required_api();
+        let lacks_commit =
+            (round == NoOffsets || step == Some(FaultApi::OffsetCommit)) && !self.has_committed();
+        if lacks_commit && self.steps.contains(&FaultApi::JoinGroup) {
+            return Some(NotTested("the service joined a group and committed nothing; if it commits rarely, raise --timeout".into()));
+        }
+        if let Some(step) = step.filter(|step| !self.steps.contains(step)) {
+            return Some(NotApplicable(format!("the service has no {step} step")));
+        }
+        Some(match round {
+            NoOffsets if lacks_commit => NotApplicable("the service commits no offsets".into()),
+            AbortedInput | Input(_) if self.input == InputKind::Command => {
+                NotTested("only --feed writes such records".into())
+            }
+            Input(InputFault::UnknownSchema) if self.input == InputKind::Plain => {
+                NotApplicable("the input has no schema".into())
+            }
+            SecondInstance if self.has_one_partition => {
+                NotTested("the input has one partition; give it more with --topic NAME:3".into())
+            }
+            Write(_) | DependencyOutage => match &self.dependencies {
+                DependencyUse::NoneNamed => NotTested("it needs --dependency".into()),
+                DependencyUse::Bypassed(address) => Missed(format!(
+                    "nothing passed the relay to {address}: does the service use the variable or the first port of --dependency?"
+                )),
+                DependencyUse::Relayed => return None,
+            },
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::time::Duration;
+
+    use super::*;
+
+    fn sink() -> ServiceFacts {
+        ServiceFacts {
+            steps: [FaultApi::JoinGroup, FaultApi::Fetch, FaultApi::OffsetCommit].into(),
+            ..ServiceFacts::default()
+        }
+    }
+
+    /// The result of each chosen round, if all pass that can run.
+    fn results(choice: &RoundChoice, facts: &ServiceFacts) -> BTreeMap<String, &'static str> {
+        let mut done = Vec::new();
+        while let Some(round) = choice.next(facts, &done) {
+            let status = choice.judge(round, facts.obstacle(round).unwrap_or(RoundStatus::Passed));
+            done.push(RoundResult {
+                round,
+                status,
+                took: Duration::ZERO,
+            });
+        }
+        done.iter()
+            .map(|result| (result.round.to_string(), result.status.name()))
+            .collect()
+    }
+
+    #[test]
+    fn a_step_that_the_service_lacks_does_not_apply_but_a_missing_commit_is_untested() {
+        let mut facts = sink();
+        facts.steps.remove(&FaultApi::OffsetCommit);
+        let of_member = results(&RoundChoice::default(), &facts);
+        assert_eq!(of_member["retry-produce"], "skipped");
+        assert_eq!(of_member["retry-offset-commit"], "untested");
+        facts.steps.remove(&FaultApi::JoinGroup);
+        assert_eq!(
+            results(&RoundChoice::default(), &facts)["retry-offset-commit"],
+            "skipped"
+        );
+    }
+
+    #[test]
+    fn bad_inputs_run_only_on_request() {
+        let mut choice = RoundChoice::default();
+        assert!(!results(&choice, &sink()).contains_key("tombstone"));
+        choice
+            .also
+            .push(ApplicationFault::Input(InputFault::Tombstone));
+        let results = results(&choice, &sink());
+        assert_eq!([results["tombstone"], results["sigterm"]], ["pass"; 2]);
+    }
+
+    #[test]
+    fn a_dependency_that_the_service_bypasses_makes_its_rounds_unknown() {
+        let result = |dependencies| {
+            results(
+                &RoundChoice::default(),
+                &ServiceFacts {
+                    dependencies,
+                    ..sink()
+                },
+            )
+            .remove("failed-write")
+        };
+        assert_eq!(result(DependencyUse::NoneNamed), None);
+        assert_eq!(result(DependencyUse::Relayed), Some("pass"));
+        assert_eq!(
+            result(DependencyUse::Bypassed("db:1".into())),
+            Some("unknown")
+        );
+    }
+
+    #[test]
+    fn a_round_of_only_that_cannot_run_is_unknown() {
+        let choice = RoundChoice {
+            only: vec![ApplicationFault::Retry(FaultApi::Produce)],
+            also: Vec::new(),
+        };
+        assert_eq!(
+            results(&choice, &sink()).into_values().collect::<Vec<_>>(),
+            ["pass", "unknown"]
+        );
+    }
+
+    #[test]
+    fn no_round_follows_a_failed_one() {
+        let failed = RoundResult {
+            round: ApplicationFault::NoFault,
+            status: RoundStatus::Failed(String::new()),
+            took: Duration::ZERO,
+        };
+        assert_eq!(RoundChoice::default().next(&sink(), &[failed]), None);
+    }
+}

@@ -1,0 +1,86 @@
+//! The words for the rounds of `crash-test`, and for what they have not tested.
+
+use indexmap::IndexMap;
+
+use super::format::format_count;
+use super::{Section, THIS_RUN};
+use crate::fault::ApplicationFault;
+use crate::finding::{Finding, FindingKind};
+use crate::round::{CrashTestResult, RoundResult, RoundStatus};
+use crate::{LOG_MARK, last_error};
+
+/// A line of the service's log is cut after this many characters.
+const MAX_LOG_LINE: usize = 200;
+
+/// The names of the rounds, for each status with its reason.
+fn by_status<'a>(
+    rounds: impl Iterator<Item = &'a RoundResult>,
+) -> IndexMap<&'a RoundStatus, Vec<String>> {
+    let mut names = IndexMap::<_, Vec<_>>::new();
+    for result in rounds {
+        names
+            .entry(&result.status)
+            .or_default()
+            .push(result.round.to_string());
+    }
+    names
+}
+
+fn is_untested(result: &RoundResult) -> bool {
+    matches!(result.status, RoundStatus::NotTested(_))
+}
+
+pub fn all_rounds(test: &CrashTestResult) -> Section<'static> {
+    let done = by_status(test.rounds.iter().filter(|result| !is_untested(result)));
+    let facts = done.into_iter().map(|(status, names)| match status {
+        RoundStatus::Passed => (status.name(), format_count(names.len() as u64, "round")),
+        _ => (
+            status.name(),
+            format!("{}: {}", names.join(", "), status.reason()),
+        ),
+    });
+    let mut facts: Vec<_> = facts.collect();
+    let (optional, others): (Vec<&ApplicationFault>, _) = test
+        .not_run
+        .iter()
+        .partition(|round| matches!(round, ApplicationFault::Input(_)));
+    if !others.is_empty() {
+        facts.push(("not run", format_count(others.len() as u64, "other round")));
+    }
+    if !optional.is_empty() {
+        let names: Vec<_> = optional.iter().map(ToString::to_string).collect();
+        facts.push((
+            "not run",
+            format!("bad inputs, which need --also {}", names.join(",")),
+        ));
+    }
+    Section::of_facts("rounds", facts)
+}
+
+pub fn untested(test: &CrashTestResult) -> Vec<Finding> {
+    let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
+    let stores = test.untested_stores.iter().map(|side| {
+        finding(format!(
+            "no fault was seen to hit a write to the database or files of {side}"
+        ))
+        .detail("if the service reaches them over TCP, name that port with --dependency")
+    });
+    let rounds = by_status(test.rounds.iter().filter(|result| is_untested(result))).into_iter();
+    let rounds = rounds.map(|(status, names)| {
+        finding(format!("could not test {}", names.join(", "))).detail(status.reason())
+    });
+    stores.chain(rounds).collect()
+}
+
+/// The last error that the service has printed in the last round.
+pub fn last_logged_error(test: &CrashTestResult) -> Option<String> {
+    let begins_round = |line: &String| line.starts_with(LOG_MARK) && line.contains(": round ");
+    let lines = test
+        .output
+        .rsplit(begins_round)
+        .next()?
+        .iter()
+        .map(String::as_str);
+    let error = last_error(lines.filter(|line| !line.starts_with(LOG_MARK)))?;
+    Some(error.chars().take(MAX_LOG_LINE).collect())
+}

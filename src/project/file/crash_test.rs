@@ -1,0 +1,53 @@
+//! The table `[crash-test]`.
+
+use chronik_model::parse_duration;
+use serde::Deserialize;
+
+use super::{Mistake, ProjectFile};
+use crate::Project;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "a table")]
+pub struct CrashTestKeys {
+    feed: Vec<String>,
+    feed_command: Option<String>,
+    expect: Vec<String>,
+    dependencies: Vec<String>,
+    reset: Option<String>,
+    timeout: Option<String>,
+}
+
+impl ProjectFile {
+    /// A project that has only these keys.
+    pub(super) fn crash_test(&self, keys: CrashTestKeys) -> Result<Project, Mistake> {
+        if keys.feed_command.is_some() && !keys.feed.is_empty() {
+            return Err(self.mistake(
+                &["crash-test", "feed"],
+                "feed and feed_command exclude each other",
+            ));
+        }
+        if !keys.dependencies.is_empty() {
+            self.require_trust(&["crash-test", "dependencies"])?;
+        }
+        let command =
+            |key, text: Option<String>| text.map(|text| self.command(key, &text)).transpose();
+        let timeout = keys.timeout.as_deref().map(parse_duration).transpose();
+        Ok(Project {
+            feed: keys
+                .feed
+                .iter()
+                .map(|feed| self.feed(feed))
+                .collect::<Result<_, _>>()?,
+            feed_command: command("feed_command", keys.feed_command)?,
+            expect: keys
+                .expect
+                .iter()
+                .map(|rule| self.rule(rule))
+                .collect::<Result<_, _>>()?,
+            dependencies: keys.dependencies,
+            reset: command("reset", keys.reset)?,
+            timeout: timeout.map_err(|error| self.mistake(&["crash-test", "timeout"], error))?,
+            ..Project::default()
+        })
+    }
+}

@@ -1,0 +1,59 @@
+//! What `run` and `crash-test` do to the user's service, its input and its dependencies.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceFault {
+    Kill,
+    /// SIGTERM.
+    Stop,
+    /// The service has exited by itself.
+    Exit,
+    SecondInstance,
+    /// The test joins the group of the service.
+    ExtraMember,
+    Pause,
+    Resume,
+    BadInput,
+    /// With the dependency's own port.
+    Dependency(u16, DependencyFault),
+}
+
+/// A number counts the messages that the service has sent for its latest input, from 1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DependencyFault {
+    HoldMessage(u32),
+    HoldResponse(u32),
+    FailMessage(u32),
+    LoseResponse(u32),
+    HoldAll,
+    Down,
+    Up,
+}
+
+impl fmt::Display for ServiceFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Self::Dependency(port, fault) = self {
+            return write!(f, "{fault} port {port}");
+        }
+        f.write_str("app-")?;
+        self.serialize(f)
+    }
+}
+
+impl fmt::Display for DependencyFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::HoldMessage(number) => write!(f, "hold message {number} to"),
+            Self::HoldResponse(number) => write!(f, "hold response {number} from"),
+            Self::FailMessage(number) => write!(f, "fail message {number} to"),
+            Self::LoseResponse(number) => write!(f, "lose response {number} from"),
+            Self::HoldAll => f.write_str("hold all messages to"),
+            Self::Down => f.write_str("cut off"),
+            Self::Up => f.write_str("restore"),
+        }
+    }
+}

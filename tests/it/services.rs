@@ -1,0 +1,169 @@
+//! `crash-test` on services with a store, a port or a start script. `compat/run services` has a real database.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::crash_test::{DEPENDENCY_ROUNDS, SINK, SINK_RULE, crash_test, crash_test_with, results};
+use crate::support::user::User;
+
+/// Serves lines `FILE ID`: adds the id to the file unless it is there, and answers `new` or `old`.
+fn serve_store(mut client: &TcpStream, directory: &Path) -> Option<()> {
+    for line in BufReader::new(client).lines().map_while(Result::ok) {
+        let (name, id) = line.split_once(' ')?;
+        let path = directory.join(name);
+        let mut file = File::options().create(true).append(true).open(&path).ok()?;
+        let is_new = fs::read_to_string(&path).ok()?.lines().all(|old| old != id);
+        if is_new {
+            file.write_all(format!("{id}\n").as_bytes()).ok()?;
+        }
+        client
+            .write_all(if is_new { b"new\n" } else { b"old\n" })
+            .ok()?;
+    }
+    None
+}
+
+/// Tests a sink that reads all records at each start, and runs `write` for each. It exits if its store fails.
+fn test_sink(write: &str, rounds: &str) -> (i32, Value) {
+    let user = User::new();
+    let directory = user.path("tmp");
+    let script = format!(
+        r#"exec 3<>/dev/tcp/127.0.0.1/$STORE || exit
+        add() {{ echo "$1 $id" >&3 && read answer <&3 || exit; }}
+        while read id; do {write}; done < <($BIN consume a --from-beginning --follow --format '{{key}}')"#
+    );
+    fs::write(directory.join("sink"), script).unwrap();
+    let store = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = store.local_addr().unwrap().port().to_string();
+    std::thread::spawn(move || {
+        for client in store.incoming().flatten() {
+            serve_store(&client, &directory);
+        }
+    });
+    let options = [
+        "--feed=a",
+        "--expect=a => exec:cat ids",
+        "--dependency=STORE",
+        "--only",
+        rounds,
+    ];
+    crash_test_with(&user, &options, "bash sink", &[("STORE", &port)])
+}
+
+#[test]
+fn a_correct_sink_passes_the_rounds_that_hit_its_store() {
+    let rounds: Vec<_> = DEPENDENCY_ROUNDS.iter().map(|(round, _)| *round).collect();
+    let (code, verdict) = test_sink("add ids", &rounds.join(","));
+    assert_eq!((code, results(&verdict)), (0, vec!["pass"; 6]), "{verdict}");
+    assert_eq!(verdict["data"]["partial"], false, "{verdict}");
+    let faults = verdict["data"]["faults"].to_string();
+    for (round, evidence) in DEPENDENCY_ROUNDS {
+        assert!(faults.contains(evidence), "{round}: {faults}");
+    }
+}
+
+#[test]
+fn a_sink_fails_if_a_kill_between_its_two_writes_repeats_the_first() {
+    let write = "grep -qsx $id seen || { echo $id >> ids; add seen; }";
+    let (code, verdict) = test_sink(write, "kill-before-write");
+    assert_eq!(
+        (code, results(&verdict)),
+        (1, vec!["pass", "fail"]),
+        "{verdict}"
+    );
+}
+
+#[test]
+fn a_store_whose_writes_no_fault_has_hit_is_no_plain_pass() {
+    let options = ["--feed=a", SINK_RULE, "--only=no-fault", "--strict"];
+    let (code, verdict) = crash_test(&User::new(), &options[..3], SINK);
+    let text = verdict["data"]["text"].as_str().unwrap();
+    assert_eq!(code, 0, "{text}");
+    for words in [
+        "PASS, BUT NOT FULLY TESTED",
+        "--dependency",
+        "--also repeated-input",
+    ] {
+        assert!(text.contains(words), "{text}");
+    }
+    assert_eq!(crash_test(&User::new(), &options, SINK).0, 7);
+}
+
+#[test]
+fn a_failed_test_can_be_repeated_and_its_report_survives_a_failed_start() {
+    let user = User::new();
+    let options = [
+        "--feed=a",
+        "--expect=a => exec:PASSWORD=secret cat ids",
+        "--only=repeated-input",
+        "--report=out",
+        "--reset=rm -f ids",
+    ];
+    assert_eq!(crash_test(&user, &options, SINK).0, 1);
+    assert_eq!(crash_test(&user, &options[..4], SINK).0, 5);
+    for name in [
+        "report.html",
+        "junit.xml",
+        "recording.msgpack",
+        "service.log.old",
+    ] {
+        let bytes = fs::read(user.path("tmp/out").join(name)).unwrap();
+        let text = String::from_utf8_lossy(&bytes);
+        assert!(
+            text.contains("repeated-input") && !text.contains("secret"),
+            "{name}"
+        );
+    }
+    assert_eq!(crash_test(&user, &options, SINK).0, 1);
+}
+
+#[test]
+fn the_test_joins_the_group_of_a_service_that_cannot_run_twice() {
+    let script = format!("[ $CHRONIK_INSTANCE = 1 ] && {SINK}");
+    let options = [
+        "--feed=a",
+        SINK_RULE,
+        "--only=second-instance,frozen-instance",
+    ];
+    let (code, verdict) = crash_test(&User::new(), &options, &script);
+    assert_eq!((code, results(&verdict)), (0, vec!["pass"; 3]), "{verdict}");
+    assert!(
+        verdict["data"]["faults"]
+            .to_string()
+            .contains("app-extra-member")
+    );
+}
+
+#[test]
+fn a_service_behind_a_start_script_finishes_its_shutdown() {
+    let user = User::new();
+    let script = format!("(trap 'sleep 1; touch closed' TERM; {SINK}); true");
+    let (code, verdict) = crash_test(&user, &["--feed=a", SINK_RULE, "--only=no-fault"], &script);
+    assert_eq!(code, 0, "{verdict}");
+    assert!(user.path("tmp/closed").exists());
+}
+
+#[test]
+fn a_feed_command_that_fails_is_run_again() {
+    let feed = "--feed-command=[ $FEED_FIRST != 1 ] && $BIN produce a -k $FEED_FIRST --count 1";
+    let (code, verdict) = crash_test(&User::new(), &[feed, SINK_RULE, "--only=no-fault"], SINK);
+    assert_eq!(code, 0, "{verdict}");
+}
+
+#[test]
+fn a_failed_start_names_the_request_that_the_broker_has_refused() {
+    // CreateTopics v1 without a client id and without topics.
+    let request = r"\0\0\0\023\0\023\0\1\0\0\0\1\377\377\0\0\0\0\0\0\0\0\0";
+    let script = format!(
+        r#"bash -c 'exec 3<>/dev/tcp/127.0.0.1/${{BOOTSTRAP_SERVERS##*:}}; printf "{request}" >&3; cat <&3'"#
+    );
+    let (code, error) = crash_test(&User::new(), &["--feed=a", SINK_RULE], &script);
+    assert!(
+        code == 5 && error.to_string().contains("refused CreateTopics v1"),
+        "{error}"
+    );
+}

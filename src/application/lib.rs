@@ -150,10 +150,12 @@ pub async fn verdict(
     let first_ends = reader.high_watermarks(&options.rules).await?;
     loop {
         let is_busy = waits && !reader.wait_until_quiet(&options.rules, deadline).await?;
-        let traffic = handle.traffic().await?;
+        let mut traffic = handle.traffic().await?;
         let is_connected = traffic.open_connections > 0;
         let mut topics = Topics::default();
-        reader.update(&mut topics, &traffic, &options.rules).await?;
+        reader
+            .update(&mut topics, &mut traffic, &options.rules)
+            .await?;
         if is_busy && is_connected {
             topics.input_ends.clone_from(&first_ends);
         }

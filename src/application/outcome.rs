@@ -8,7 +8,7 @@ use chronik_protocol::records::{
     BatchHeader, Marker, Record, RecordError, TransactionResult, records,
 };
 use chronik_registry::client::Decoder;
-use chronik_supervisor::traffic::{Partition, digest};
+use chronik_supervisor::traffic::{DeletedLog, Partition, digest};
 use serde::{Deserialize, Serialize};
 
 use super::rule::{Side, key_text};
@@ -25,6 +25,8 @@ pub struct Topics {
     pub input_ends: BTreeMap<Partition, i64>,
     /// The offsets of the records that `crash-test` has repeated or made unreadable. They need no output.
     pub bad_inputs: BTreeMap<Partition, BTreeSet<i64>>,
+    /// Whether one of those is unreadable. Its output may have any id, or none.
+    pub has_unreadable_input: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -102,6 +104,21 @@ impl PartitionLog {
             gaps_below: 0,
             open: BTreeMap::new(),
         }
+    }
+
+    /// Fails if a batch cannot be decoded. The topic's configs are gone, so each gap counts as compacted.
+    pub fn of_deleted(copy: &DeletedLog) -> Result<Self, RecordError> {
+        let start = copy.offsets.start;
+        let mut log = Self {
+            end: start,
+            is_complete: start == 0 && !copy.has_later_writes,
+            ..Self::new(std::iter::empty())
+        };
+        for batch in &copy.batches {
+            log.add_batch("", batch, &Decoder::default())?;
+        }
+        log.removed_below = start.max(log.gaps_below);
+        Ok(log)
     }
 
     /// Adds the next fetched batch to this copy of the partition's log. Fails if the batch cannot be decoded.

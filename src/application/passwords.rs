@@ -4,16 +4,26 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The password of a URL, and the value of a key or an option such as `PGPASSWORD=`. A reference to a variable is none.
-static PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
-    let in_url = r"(://[^\s:/@]*:)[^\s/$][^\s/]*(@)";
-    let after_key = r#"((?:(?i:password|_pwd|_auth)=|--pass(?:word)? |mysql .*? -p|redis-cli(?: .*?)? -a )['"]?)[^\s$'"][^\s&;'"]*"#;
-    Regex::new(&format!("{in_url}|{after_key}")).expect("the pattern is valid")
+/// What precedes a password in a command.
+const KEYS: &str = r"(?i:password|pwd|_auth|token|secret)=|--pass(?:word)? |Bearer |mysql(?: .*?)? -p|redis-cli(?: .*?)? -a |curl(?: .*?)? (?:-u|--user) [^\s:]*:";
+
+/// Each has the text before and after the password as its two groups. A reference to a variable is no password.
+static FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
+    [
+        r"(://[^\s:/@]*:)[^\s/$][^\s/]*(@)",
+        r"(\w:)[^\s/$]\S*(@tcp\()",
+        &format!("((?:{KEYS})')[^']*(')"),
+        &format!(r#"((?:{KEYS})")[^$"][^"]*(")"#),
+        &format!(r#"({KEYS})[^\s$'"][^\s&;'"]*()"#),
+    ]
+    .map(|form| Regex::new(form).expect("the pattern is valid"))
 });
 
 /// Replaces each password of a usual form by `***`.
 pub fn without_passwords(text: &str) -> String {
-    PASSWORD.replace_all(text, "${1}${3}***${2}").into_owned()
+    FORMS.iter().fold(text.to_owned(), |text, form| {
+        form.replace_all(&text, "${1}***${2}").into_owned()
+    })
 }
 
 #[cfg(test)]
@@ -28,10 +38,14 @@ mod tests {
             "redis-cli -p 6379 -a SECRET keys x",
             "PGPASSWORD='SECRET' psql -p5432",
             "jdbc:postgresql://localhost/shop?password=SECRET&ssl=true",
+            "mysql -pSECRET shop",
+            "service app:SECRET@tcp(db:3306)/shop",
+            "curl -u app:SECRET -H 'Authorization: Bearer SECRET'",
             "mysql -u app -pSECRET shop",
             "PGPASSWORD=$PASSWORD psql postgres://app:$PASSWORD@localhost",
         ] {
             assert_eq!(without_passwords(command), command.replace("SECRET", "***"));
         }
+        assert_eq!(without_passwords("Pwd='a&b c' x"), "Pwd='***' x");
     }
 }

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 /// The beginning of our own lines in the log of a service.
 pub const LOG_MARK: &str = "--- chronik-dev";
+pub(crate) const ROUND_MARK: &str = "start of round";
 
 /// How to start the user's command.
 pub struct CommandSpec {
@@ -138,13 +139,14 @@ impl<'a> Runner<'a> {
         Ok(self.handle.inject(fault, None).await?.id)
     }
 
-    /// Adds a line to the command's log file, if it has one.
+    /// Adds a line to the command's log file, if it has one. It writes at once, so that the line precedes its effects.
     pub fn mark(&self, event: &str) {
         if let StdoutTarget::File(log) = &self.command.stdout {
             let seconds = (now_ms() - self.started_ms) as f64 / 1e3;
             let line = format!("{LOG_MARK} {seconds:.2} s: {event}\n");
             // The verdict does not depend on the log.
-            drop({ log }.write_all(line.as_bytes()));
+            let mut log: &std::fs::File = log;
+            drop(log.write_all(line.as_bytes()));
         }
     }
 }

@@ -127,9 +127,15 @@ impl TopicReader {
     pub async fn update(
         &self,
         topics: &mut Topics,
-        traffic: &Traffic,
+        traffic: &mut Traffic,
         rules: &[Rule],
     ) -> Result<(), ScenarioError> {
+        // A report does not keep the contents of records.
+        for (partition, copy) in traffic.deleted_logs.drain(..) {
+            topics
+                .logs
+                .extend(PartitionLog::of_deleted(&copy).map(|log| (partition, log)));
+        }
         self.list(rules.iter().map(|rule| &rule.input), topics, traffic.now)
             .await?;
         poll_until("the topics can be read", self.limit, async || {

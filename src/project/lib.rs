@@ -71,6 +71,7 @@ pub struct Project {
     pub feed_command: Option<String>,
     pub expect: Vec<Rule>,
     pub dependencies: Vec<String>,
+    pub also: Vec<String>,
     pub reset: Option<String>,
     pub timeout: Option<Duration>,
 }

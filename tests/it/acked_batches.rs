@@ -31,7 +31,7 @@ fn records_of_a_deleted_topic_are_no_loss_but_those_of_a_lost_disk_are() {
     fill();
     user.ok(&["topic", "delete", "orders"]);
     let verdict = user.ok(&["verdict"]);
-    assert!(!verdict.contains("deleted"), "{verdict}");
+    assert!(!verdict.contains("not checked"), "{verdict}");
     fill();
     let broker = format!(
         "chronik {}, storage.sync=simulated",
@@ -174,4 +174,6 @@ async fn a_late_commit_tears_the_next_transaction_of_the_older_protocol() {
             .ok_or(text)
     })
     .await;
+    user.ok(&["topic", "delete", "ledger"]);
+    user.expect("chronik-dev verdict", 1, "committed by the cluster");
 }

@@ -50,9 +50,8 @@ pub fn find_orphan_outputs<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a
     });
     let (aborted, others): (Vec<_>, _) =
         extra.partition(|output| inputs.aborted.contains_key(output.id));
-    // A bad input may have an output with any id.
     let others = non_empty(others)
-        .filter(|_| matching.rule.exactly_once && matching.topics.bad_inputs.is_empty())
+        .filter(|_| matching.rule.exactly_once && !matching.topics.has_unreadable_input)
         .map(RuleProblem::WithoutInput);
     others.or(non_empty(aborted).map(RuleProblem::OfAbortedInput))
 }

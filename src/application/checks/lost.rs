@@ -1,11 +1,8 @@
 //! An acked batch must be at its offset, whatever its `acks`, unless retention, compaction or the user has removed it.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
 
-use chronik_supervisor::traffic::{
-    BatchResult, LastRead, Partition, ProducerEpoch, SentBatch, Traffic,
-};
+use chronik_supervisor::traffic::{BatchResult, Partition, ProducerEpoch, SentBatch, Traffic};
 
 use super::non_empty;
 use super::problem::{BatchPart, ClientProblem};
@@ -14,35 +11,14 @@ use crate::outcome::PartitionLog;
 
 /// By partition and base offset: the batch that was last acked there. If a broker has assigned an offset twice, the
 /// earlier batch is lost, even if the log no longer shows that, or the two have equal records.
-pub struct LastAcks<'a>(HashMap<LogKey<'a>, BTreeMap<i64, &'a SentBatch>>);
-
-/// A topic that is deleted and created again has new logs.
-#[derive(PartialEq, Eq, Hash)]
-struct LogKey<'a> {
-    partition: &'a Partition,
-    deleted_at: Option<Duration>,
-}
-
-impl<'a> LogKey<'a> {
-    fn of(batch: &'a SentBatch) -> Self {
-        Self {
-            partition: &batch.partition,
-            deleted_at: read_before_deletion(batch).map(|read| read.at),
-        }
-    }
-}
-
-/// `None` if the topic still exists, or could not be read before its deletion.
-fn read_before_deletion(batch: &SentBatch) -> Option<LastRead> {
-    batch.last_read.filter(|_| batch.first_digest.is_none())
-}
+pub struct LastAcks<'a>(HashMap<&'a Partition, BTreeMap<i64, &'a SentBatch>>);
 
 impl<'a> LastAcks<'a> {
     pub fn new(traffic: &'a Traffic) -> Self {
         let mut acks = HashMap::<_, BTreeMap<_, _>>::new();
         for batch in &traffic.batches {
             if let Some(offset) = required_offset(batch) {
-                acks.entry(LogKey::of(batch))
+                acks.entry(&batch.partition)
                     .or_default()
                     .insert(offset, batch);
             }
@@ -52,7 +28,7 @@ impl<'a> LastAcks<'a> {
 
     fn is_overwritten(&self, batch: &SentBatch, offset: i64) -> bool {
         let end = offset.saturating_add(batch.records.into());
-        let below_end = self.0[&LogKey::of(batch)].range(..end).rev();
+        let below_end = self.0[&batch.partition].range(..end).rev();
         let mut overlapping = below_end
             .take_while(|(start, other)| start.saturating_add(other.records.into()) > offset);
         overlapping.any(|(_, other)| other.sent > batch.ended && !is_retry(other, batch))
@@ -60,9 +36,9 @@ impl<'a> LastAcks<'a> {
 }
 
 /// By producer, partition and sequence number: the first batch that a broker may have stored.
-pub struct FirstUses<'a>(HashMap<(ProducerEpoch, &'a Partition, i32), &'a SentBatch>);
+pub struct FirstBatchBySequence<'a>(HashMap<(ProducerEpoch, &'a Partition, i32), &'a SentBatch>);
 
-impl<'a> FirstUses<'a> {
+impl<'a> FirstBatchBySequence<'a> {
     pub fn new(batches: impl DoubleEndedIterator<Item = &'a SentBatch>) -> Self {
         let not_rejected = batches.rev().filter(|batch| {
             batch.first_digest.is_some()
@@ -97,9 +73,9 @@ fn is_retry(later: &SentBatch, batch: &SentBatch) -> bool {
 
 /// The offset at which a log must have the batch. The ack of a duplicate may have none.
 pub fn required_offset(batch: &SentBatch) -> Option<i64> {
-    batch.acked_offset().filter(|offset| {
-        *offset >= 0 && (batch.first_digest.is_some() || batch.last_read.is_some())
-    })
+    batch
+        .acked_offset()
+        .filter(|offset| *offset >= 0 && batch.first_digest.is_some())
 }
 
 /// Returns the batches that were dropped as repeated, the other lost ones, and those whose topic is gone although
@@ -111,15 +87,15 @@ pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<Client
         let Some(offset) = required_offset(batch) else {
             continue;
         };
-        let log = producer.topics.logs.get(&batch.partition);
-        let is_lost = read_before_deletion(batch).map(|read| read.is_lost);
-        match is_lost.or_else(|| Some(lacks(log?, batch, offset))) {
+        match producer.topics.logs.get(&batch.partition) {
             None => without_topic.push(BatchPart::whole(batch)),
-            Some(false) if !acks.is_overwritten(batch, offset) => {}
-            Some(_) => lost.push(BatchPart::whole(batch)),
+            Some(log) if lacks(log, batch, offset) || acks.is_overwritten(batch, offset) => {
+                lost.push(BatchPart::whole(batch));
+            }
+            Some(_) => {}
         }
     }
-    let sequences = FirstUses::new(producer.batches.iter().copied());
+    let sequences = FirstBatchBySequence::new(producer.batches.iter().copied());
     let (reused, lost): (Vec<_>, Vec<_>) = lost
         .into_iter()
         .partition(|part| sequences.is_reuse(part.batch));
@@ -136,7 +112,6 @@ pub fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<ClientProblem
     let deleted = producer.batches.iter().filter(|batch| {
         batch.acked_offset().is_some()
             && batch.first_digest.is_none()
-            && batch.last_read.is_none()
             && traffic.deleted_topics.contains(&*batch.partition.topic)
     });
     non_empty(deleted.copied().map(BatchPart::whole)).map(ClientProblem::TopicDeleted)

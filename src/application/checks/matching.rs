@@ -70,7 +70,7 @@ impl<'a> Occurrences<'a> {
                 });
             }
         }
-        if !topics.bad_inputs.is_empty() {
+        if topics.has_unreadable_input {
             // A service may pass a bad record on, for example to a dead-letter topic.
             all.unreadable = 0;
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use chronik_supervisor::traffic::{IncidentKind, Partition};
 use chronik_supervisor::{DependencyFault, Fault, ServiceFault};
 
-use super::lost::FirstUses;
+use super::lost::FirstBatchBySequence;
 use super::matching::{Matching, Occurrence};
 use super::problem::{Doubt, Repair, RuleProblem};
 use super::{non_empty, stuck};
@@ -123,7 +123,7 @@ fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
         return Some(Repair::Outbox);
     }
     let batches = &matching.times.traffic.batches;
-    let sequences = FirstUses::new(batches.iter());
+    let sequences = FirstBatchBySequence::new(batches.iter());
     if batches.iter().any(|batch| sequences.is_reuse(batch)) {
         // The finding about the producer has the cause.
         return None;
@@ -138,7 +138,7 @@ fn repair_of_write(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Rep
     }
     let times = &matching.times;
     let committed = times.first_commit_past(input)?.at;
-    let faults = times
+    let mut faults = times
         .traffic
         .faults
         .iter()
@@ -154,7 +154,7 @@ fn repair_of_write(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Rep
         .next_back()
         .filter(|period| is_restart(&period.fault));
     let Fault::Application(ServiceFault::Dependency(_, fault)) =
-        { faults }.rfind(|period| !is_restart(&period.fault))?.fault
+        faults.rfind(|period| !is_restart(&period.fault))?.fault
     else {
         return None;
     };

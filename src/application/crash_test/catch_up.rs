@@ -77,7 +77,7 @@ impl CrashTest<'_> {
     }
 
     pub(super) async fn check(&mut self) -> Result<ApplicationReport> {
-        let traffic = self.handle.traffic().await?;
+        let mut traffic = self.handle.traffic().await?;
         let mut options = self.plan.options.clone();
         if !options.strict {
             // The rounds show whether these lose anything.
@@ -86,7 +86,7 @@ impl CrashTest<'_> {
                 .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
         }
         self.reader
-            .update(&mut self.topics, &traffic, &options.rules)
+            .update(&mut self.topics, &mut traffic, &options.rules)
             .await?;
         let report = ApplicationReport::new(Recording {
             broker: crate::describe_broker(self.spec),

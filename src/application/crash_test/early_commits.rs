@@ -12,7 +12,7 @@ use crate::finding::FindingKind;
 use crate::round::RoundStatus;
 
 /// The holds for any service, and for one whose traffic has shown an early commit.
-const HOLDS: usize = 16;
+const MIN_HOLDS: usize = 16;
 const MAX_HOLDS: usize = 200;
 /// The records that wait for a fast and for a slow service.
 const BACKLOG: u64 = 200;
@@ -46,7 +46,7 @@ impl CrashTest<'_> {
                 self.restart().await?;
                 break;
             }
-            if count >= HOLDS && self.service.early_commits == EarlyCommits::NotSeen {
+            if count >= MIN_HOLDS && self.service.early_commits == EarlyCommits::NotSeen {
                 break;
             }
             let hold = self.arm(effect(FaultApi::Produce)).await?;

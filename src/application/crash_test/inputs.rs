@@ -1,7 +1,7 @@
 //! The rounds that change the input of the service: bad records, aborted transactions and expired offsets.
 
 use chronik_client::admin::CoordinatorOf;
-use chronik_scenarios::poll_until;
+use chronik_scenarios::{poll_until, unmet};
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId, ServiceFault};
 
 use super::faults::missed;
@@ -30,6 +30,7 @@ impl CrashTest<'_> {
                     .extend(*start..end);
             }
         }
+        self.topics.has_unreadable_input |= fault != InputFault::Repeated;
         self.runner.record(ServiceFault::BadInput).await?;
         self.feed_each_partition().await?;
         Ok(RoundStatus::Passed)
@@ -81,9 +82,21 @@ impl CrashTest<'_> {
     }
 
     async fn wait_for_feed(&mut self) -> Result<()> {
-        self.wait(Load::Idle, self.step_timeout(), |test| test.feed.is_idle())
-            .await
-            .map(drop)
+        // The user's command may need the service, which is held up or down now.
+        let is_command = self.plan.feed.command.is_some();
+        let within = if is_command {
+            self.plan.options.settle
+        } else {
+            self.step_timeout()
+        };
+        if self
+            .wait(Load::Idle, within, |test| test.feed.is_idle())
+            .await?
+            || is_command
+        {
+            return Ok(());
+        }
+        Err(unmet!("the feed did not end").into())
     }
 
     pub(super) async fn start_without_offsets(&mut self) -> Result<RoundStatus> {

@@ -1,4 +1,4 @@
-//! The rounds with two instances of the service. They count only if the second one gets a partition.
+//! The rounds in which the service loses partitions: to a second instance, or else to a member that the test adds.
 //!
 //! A round has two parts. The service must catch up between them, or the second part could repair what the first broke.
 
@@ -71,7 +71,7 @@ impl CrashTest<'_> {
             if status.ends_the_test() {
                 return Ok(status);
             }
-            if let Err(why) = self.join_and_leave(work).await? {
+            if let Some(why) = self.join_and_leave(work).await? {
                 return Ok(RoundStatus::Missed(format!(
                     "the test could not join the group ({why}), and {obstacle}"
                 )));
@@ -80,13 +80,10 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    /// The inner error says why no partition has moved.
-    async fn join_and_leave(
-        &mut self,
-        work: ServiceWork,
-    ) -> Result<std::result::Result<(), Unmet>> {
+    /// Returns why no partition has moved; `None` if one has.
+    async fn join_and_leave(&mut self, work: ServiceWork) -> Result<Option<Unmet>> {
         let Some(member) = self.extra_member().await? else {
-            return Ok(Err(unmet!("no member has an input")));
+            return Ok(Some(unmet!("no member has an input")));
         };
         let group = member.group.clone();
         let state = member.state.subscribe();
@@ -107,9 +104,7 @@ impl CrashTest<'_> {
         self.remove_member(&group, &id).await?;
         self.pass_time(Load::Steady, self.heartbeat_interval())
             .await?;
-        Ok(has_revoked(self)
-            .then_some(())
-            .ok_or_else(|| failure.unwrap_or_else(|| unmet!("no partition moved"))))
+        Ok((!has_revoked(self)).then(|| failure.unwrap_or_else(|| unmet!("no partition moved"))))
     }
 
     /// A member for the first group that has an input assigned.

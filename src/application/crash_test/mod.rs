@@ -36,13 +36,13 @@ use self::feed::Feed;
 use self::round_choice::remaining;
 use self::service::Service;
 use self::wait_limits::WaitLimits;
-use super::fault::{ApplicationFault, WriteFault};
+use super::fault::ApplicationFault;
 use super::finding::FindingKind;
 use super::outcome::Topics;
 use super::report::ApplicationReport;
 use super::round::{CrashTestResult, RoundResult, RoundStatus};
 use super::rule::{Rule, Side};
-use super::runner::{CommandSpec, Runner, RunnerError};
+use super::runner::{CommandSpec, ROUND_MARK, Runner, RunnerError};
 use super::topics::TopicReader;
 use super::{Recording, VerdictOptions};
 
@@ -210,7 +210,7 @@ impl<'a> CrashTest<'a> {
         if let Some(status) = self.facts().obstacle(round) {
             return Ok(status);
         }
-        self.runner.mark(&format!("round {round}"));
+        self.runner.mark(&format!("{ROUND_MARK} {round}"));
         let began = Instant::now();
         let fed_before = self.feed.last;
         let injected = self.inject(round).await?;
@@ -225,7 +225,7 @@ impl<'a> CrashTest<'a> {
                 began.elapsed().saturating_sub(WARM_UP) / (self.feed.last - fed_before) as u32;
             self.measure_commit_interval().await?;
             if !self.has_committed() {
-                // The load of that wait may have shown why.
+                // A service that rebalances for ever has fallen behind meanwhile.
                 status = self.catch_up().await?;
             }
         } else if status == RoundStatus::Passed && self.has_second_instance() {
@@ -289,12 +289,7 @@ impl<'a> CrashTest<'a> {
             rounds: self.rounds,
             ..CrashTestResult::default()
         };
-        // Otherwise the list of the rounds that did not run states this limit.
-        if !result
-            .not_run
-            .contains(&ApplicationFault::Write(WriteFault::KillAfter))
-            && result.worst().is_none()
-        {
+        if result.worst().is_none() {
             result.untested_stores = self.untested_stores.into_iter().collect();
         }
         let report = ApplicationReport::new(self.recording);

@@ -38,7 +38,7 @@ pub enum InputKind {
 pub enum DependencyUse {
     #[default]
     NoneNamed,
-    /// No message has passed the relay of the dependency with this address.
+    /// No message has passed a relay. The address is that of the first dependency.
     Bypassed(String),
     Relayed,
 }

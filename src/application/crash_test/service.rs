@@ -14,7 +14,7 @@ use super::dependency::DependencyRelay;
 use super::early_commits::EarlyCommits;
 use super::{CrashTest, CrashTestError, Load, Result};
 
-/// The variables from which Node, Go, Spring Boot, Quarkus, Micronaut and ASP.NET services usually take their HTTP port.
+/// The variables from which services usually take their HTTP port. The second is that of Spring Boot.
 const PORT_VARIABLES: [&str; 5] = [
     "PORT",
     "SERVER_PORT",
@@ -35,7 +35,7 @@ pub struct Service {
     /// How long the first start took; `None` until then.
     pub start_time: Option<Duration>,
     /// Whether the relays know the messages that it sends without any input.
-    pub has_been_idle: bool,
+    pub has_learned_idle_messages: bool,
     pub early_commits: EarlyCommits,
     pub second: SecondInstance,
 }

@@ -17,7 +17,6 @@ impl CrashTest<'_> {
             .logs
             .keys()
             .filter(|partition| self.recording.is_input(partition));
-        let mut relayed = self.plan.dependencies.iter().zip(&self.relays);
         ServiceFacts {
             steps: self.activity.steps.clone(),
             has_one_partition: inputs.clone().next().is_some()
@@ -27,10 +26,12 @@ impl CrashTest<'_> {
                 None if self.feed.has_schema() => InputKind::WithSchema,
                 None => InputKind::Plain,
             },
-            dependencies: match relayed.find(|(_, relay)| !relay.is_used()) {
-                Some((dependency, _)) => DependencyUse::Bypassed(dependency.address()),
-                None if self.relays.is_empty() => DependencyUse::NoneNamed,
-                None => DependencyUse::Relayed,
+            dependencies: match self.plan.dependencies.first() {
+                None => DependencyUse::NoneNamed,
+                Some(_) if self.relays.iter().any(|relay| relay.message_count() > 0) => {
+                    DependencyUse::Relayed
+                }
+                Some(first) => DependencyUse::Bypassed(first.address()),
             },
         }
     }

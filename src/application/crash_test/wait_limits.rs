@@ -7,8 +7,6 @@ use crate::finding::FindingKind;
 
 /// The default of `--timeout`: above the 60 s between the commits of Kafka Connect.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(75);
-/// The longest wait for the output of an input that no commit covers, as in an outbox that is polled.
-const POLL_TIMEOUT: Duration = Duration::from_secs(45);
 /// The messages of a record are each held for a commit interval, as long as that adds up to less than this.
 const MAX_TOTAL_HOLD: Duration = Duration::from_secs(45);
 /// The longest wait without a new output: above the default timeout of a transaction, and the check for it.
@@ -65,7 +63,7 @@ impl WaitLimits {
                 PENDING_TIMEOUT.max(self.timeout)
             }
             FindingKind::StuckGroup => BACKLOG * self.time_per_record,
-            FindingKind::MissingOutput if self.has_command_input => POLL_TIMEOUT,
+            FindingKind::MissingOutput if self.has_command_input => self.timeout,
             _ => Duration::ZERO,
         };
         least

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chronik_supervisor::{DependencyFault, ServiceFault};
 
-use super::dependency::{HeldMessage, HoldScope};
+use super::dependency::{DependencyRelay, HeldMessage, HoldScope};
 use super::faults::MOMENT;
 use super::{CrashTest, Load, Result};
 use crate::fault::WriteFault;
@@ -38,9 +38,21 @@ struct WriteAttempt {
 
 enum AttemptResult {
     Hit,
+    /// The rules have not held.
+    Ended(RoundStatus),
     /// The message came, and had no response to hit.
     NoResponse,
     NoMessage,
+}
+
+impl AttemptResult {
+    fn unless_ended(self, status: RoundStatus) -> Self {
+        if status.ends_the_test() {
+            Self::Ended(status)
+        } else {
+            self
+        }
+    }
 }
 
 impl CrashTest<'_> {
@@ -55,7 +67,7 @@ impl CrashTest<'_> {
     }
 
     async fn learn_idle_messages(&mut self) -> Result<RoundStatus> {
-        if std::mem::replace(&mut self.service.has_been_idle, true) {
+        if std::mem::replace(&mut self.service.has_learned_idle_messages, true) {
             return Ok(RoundStatus::Passed);
         }
         let status = self.wait_for_rules().await?;
@@ -81,21 +93,22 @@ impl CrashTest<'_> {
         };
         let mut has_hit = false;
         while attempt.message <= MAX_MESSAGES {
-            let (result, status) = self.hit_one_record(attempt).await?;
-            match result {
-                _ if status.ends_the_test() => return Ok(status),
+            match self.hit_one_record(attempt).await? {
+                AttemptResult::Ended(status) => return Ok(status),
                 AttemptResult::NoMessage => break,
                 AttemptResult::NoResponse => {}
                 AttemptResult::Hit => has_hit = true,
             }
             attempt.message += 1;
         }
-        has_hit |= matches!(self.hit_batch(attempt).await?, AttemptResult::Hit);
+        match self.hit_batch(attempt).await? {
+            AttemptResult::Hit => has_hit = true,
+            AttemptResult::NoMessage => has_hit = false,
+            AttemptResult::NoResponse | AttemptResult::Ended(_) => {}
+        }
         let address = self.plan.dependencies[dependency].address();
         let status = if !has_hit {
-            RoundStatus::Missed(format!(
-                "no record caused a message to {address} that the fault could hit"
-            ))
+            self.missed_dependency(dependency)
         } else if attempt.message > MAX_MESSAGES {
             RoundStatus::NotTested(format!(
                 "only the first {MAX_MESSAGES} messages of a record to {address} were hit; try a smaller sample in --feed"
@@ -106,24 +119,24 @@ impl CrashTest<'_> {
         Ok(status.or_worse(self.catch_up().await?))
     }
 
-    async fn hit_one_record(
-        &mut self,
-        attempt: WriteAttempt,
-    ) -> Result<(AttemptResult, RoundStatus)> {
+    async fn hit_one_record(&mut self, attempt: WriteAttempt) -> Result<AttemptResult> {
         let mut held = self.relays[attempt.dependency]
             .hold_message(attempt.message, HoldScope::AllConnections);
         self.feed.push(1)?;
         let is_held = |_: &Self| !held.is_empty();
+        // The query of a rule could wait for a lock of the held transaction.
+        self.wait(Load::Idle, MOMENT, is_held).await?;
         let status = self.wait_for_rules_or(is_held).await?;
         // Messages can follow the output, such as the one that marks it as sent.
         self.wait(Load::Idle, MOMENT, is_held).await?;
         held.close();
         let Some(message) = held.try_recv().ok().filter(|_| !status.ends_the_test()) else {
             self.heal_network().await?;
-            return Ok((AttemptResult::NoMessage, status));
+            return Ok(AttemptResult::NoMessage.unless_ended(status));
         };
+        self.relays.iter().for_each(DependencyRelay::pause);
         let result = self.hit(message, attempt).await?;
-        Ok((result, self.catch_up().await?))
+        Ok(result.unless_ended(self.catch_up().await?))
     }
 
     /// Hits a message in the middle of many records. `last` is the attempt that was too late for a single one.
@@ -136,7 +149,12 @@ impl CrashTest<'_> {
         let mut held =
             self.relays[attempt.dependency].hold_message(attempt.message, HoldScope::OneConnection);
         self.feed.push_to_each_partition()?;
-        let within = self.plan.options.settle.max(3 * self.commit_interval);
+        let is_used = last.message > 1;
+        let within = if is_used {
+            self.step_timeout()
+        } else {
+            self.plan.options.settle.max(3 * self.commit_interval)
+        };
         self.wait(Load::Steady, within, |_| !held.is_empty())
             .await?;
         held.close();
@@ -218,19 +236,31 @@ impl CrashTest<'_> {
 
     /// Cuts off one dependency after the other, under load.
     pub(super) async fn cut_off_dependencies(&mut self) -> Result<RoundStatus> {
+        let mut status = RoundStatus::Passed;
         for dependency in 0..self.relays.len() {
+            let messages = self.relays[dependency].message_count();
             self.record_for(dependency, DependencyFault::Down).await?;
             self.relays[dependency].cut_off();
             self.pass_time(Load::Steady, OUTAGE.max(self.commit_interval) + MOMENT)
                 .await?;
             self.relays[dependency].heal();
             self.record_for(dependency, DependencyFault::Up).await?;
-            let status = self.catch_up().await?;
+            status = status.or_worse(self.catch_up().await?);
             if status.ends_the_test() {
-                return Ok(status);
+                break;
+            }
+            if self.relays[dependency].message_count() == messages {
+                status = self.missed_dependency(dependency);
             }
         }
-        Ok(RoundStatus::Passed)
+        Ok(status)
+    }
+
+    fn missed_dependency(&self, dependency: usize) -> RoundStatus {
+        let address = self.plan.dependencies[dependency].address();
+        RoundStatus::Missed(format!(
+            "the records caused no message to {address} in time: check --dependency, or raise --timeout"
+        ))
     }
 
     /// Delays the messages to all dependencies until the network is healed, so that the service has unfinished work.

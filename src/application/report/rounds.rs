@@ -4,9 +4,10 @@ use indexmap::IndexMap;
 
 use super::format::format_count;
 use super::{Section, THIS_RUN};
-use crate::fault::ApplicationFault;
+use crate::fault::{ApplicationFault, WriteFault};
 use crate::finding::{Finding, FindingKind};
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
+use crate::runner::ROUND_MARK;
 use crate::{LOG_MARK, last_error};
 
 /// A line of the service's log is cut after this many characters.
@@ -59,11 +60,19 @@ pub fn all_rounds(test: &CrashTestResult) -> Section<'static> {
 
 pub fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
+    let remedy = if test
+        .not_run
+        .contains(&ApplicationFault::Write(WriteFault::KillAfter))
+    {
+        "add kill-after-write to --only"
+    } else {
+        "if the service reaches them over TCP, name that port with --dependency"
+    };
     let stores = test.untested_stores.iter().map(|side| {
         finding(format!(
             "no fault was seen to hit a write to the database or files of {side}"
         ))
-        .detail("if the service reaches them over TCP, name that port with --dependency")
+        .detail(remedy)
     });
     let rounds = by_status(test.rounds.iter().filter(|result| is_untested(result))).into_iter();
     let rounds = rounds.map(|(status, names)| {
@@ -74,7 +83,7 @@ pub fn untested(test: &CrashTestResult) -> Vec<Finding> {
 
 /// The last error that the service has printed in the last round.
 pub fn last_logged_error(test: &CrashTestResult) -> Option<String> {
-    let begins_round = |line: &String| line.starts_with(LOG_MARK) && line.contains(": round ");
+    let begins_round = |line: &String| line.starts_with(LOG_MARK) && line.contains(ROUND_MARK);
     let lines = test
         .output
         .rsplit(begins_round)

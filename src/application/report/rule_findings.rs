@@ -221,7 +221,7 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
     let input = &matching.rule.input;
     let output = matching.rule.output_text();
     match doubt {
-        Doubt::NoInput => format!("{input} has no records, or there is no such topic"),
+        Doubt::NoInput => format!("{input} has no records, or there is no such topic at the end"),
         Doubt::UnreadableInput => format!(
             "{input} has {} without that key or field; TOPIC.FIELD names a JSON field",
             format_count(matching.inputs.unreadable, "record")

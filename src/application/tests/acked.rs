@@ -2,7 +2,7 @@
 
 use chronik_protocol::records::BatchBuilder;
 use chronik_registry::client::Decoder;
-use chronik_supervisor::traffic::{LastRead, ProducerEpoch, TransactionEnd};
+use chronik_supervisor::traffic::{ProducerEpoch, TransactionEnd};
 
 use super::*;
 use crate::finding::FindingKind::TornTransaction;
@@ -59,25 +59,6 @@ fn a_topic_that_is_gone_without_a_deletion_does_not_pass() {
         .acked("a")
         .with(|run| run.topics.logs.clear())
         .finds(&[Undecided]);
-}
-
-#[test]
-fn a_batch_must_be_in_its_topic_until_that_is_deleted() {
-    let deleted = |run: Recording, seconds, is_lost| {
-        run.sent("a", AT_START).last(|batch| {
-            let at = Duration::from_secs(seconds);
-            batch.first_digest = None;
-            batch.last_read = Some(LastRead { at, is_lost });
-            batch.producer = Some(ProducerEpoch {
-                id: batch.sent.as_micros() as i64,
-                epoch: 0,
-            });
-        })
-    };
-    deleted(run(), 50, false).finds(&[]);
-    deleted(run(), 50, true).finds(&[Lost]);
-    deleted(deleted(run(), 50, false), 60, false).finds(&[]);
-    deleted(deleted(run(), 50, false), 50, false).finds(&[Lost]);
 }
 
 #[test]

@@ -123,7 +123,6 @@ impl Run {
             idempotent: true,
             transactional: false,
             producer: Some(chronik_supervisor::traffic::ProducerEpoch { id: 1, epoch: 0 }),
-            last_read: None,
             sequence: letters.bytes().next().map_or(0, i32::from),
             first_digest: letters.bytes().next().map(u64::from),
             sent: now,

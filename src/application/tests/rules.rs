@@ -335,6 +335,7 @@ fn a_bad_input_may_be_skipped_or_passed_on_but_the_next_record_must_arrive() {
     let first_is_bad = || {
         fetched_two("in => out|dead")
             .with(|run| run.topics.bad_inputs = [(partition("in"), [0].into())].into())
+            .with(|run| run.topics.has_unreadable_input = true)
     };
     first_is_bad().acked("b").committed(2).finds(&[]);
     first_is_bad()

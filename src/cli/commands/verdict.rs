@@ -25,7 +25,7 @@ use crate::cli::output::render::Style;
 pub const RECORDING_EXTENSION: &str = "msgpack";
 const RECORDING: &str = "recording.msgpack";
 const JUNIT: &str = "junit.xml";
-const PAGE: &str = "report.html";
+pub const PAGE: &str = "report.html";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -286,7 +286,7 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
 fn limits(report: &ApplicationReport) -> Vec<&'static str> {
     let mut limits = Vec::new();
     if report.has(FindingKind::DeletedTopic) {
-        limits.push("some records in deleted topics were not checked for loss");
+        limits.push("some records in deleted topics were not checked");
     }
     if report.has(FindingKind::NotChecked) && report.rules.is_empty() {
         limits.push("processing was not checked: see --expect");

@@ -13,6 +13,7 @@ pub struct CrashTestKeys {
     feed_command: Option<String>,
     expect: Vec<String>,
     dependencies: Vec<String>,
+    also: Vec<String>,
     reset: Option<String>,
     timeout: Option<String>,
 }
@@ -45,6 +46,7 @@ impl ProjectFile {
                 .map(|rule| self.rule(rule))
                 .collect::<Result<_, _>>()?,
             dependencies: keys.dependencies,
+            also: keys.also,
             reset: command("reset", keys.reset)?,
             timeout: timeout.map_err(|error| self.mistake(&["crash-test", "timeout"], error))?,
             ..Project::default()

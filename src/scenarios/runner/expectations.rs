@@ -230,7 +230,8 @@ pub fn missed_deadline(
     timeout: Duration,
     last_status: String,
 ) -> Expectation {
-    let condition = format!("{condition} within {} s", timeout.as_secs_f64());
+    let seconds = timeout.as_millis() as f64 / 1e3;
+    let condition = format!("{condition} within {seconds} s");
     Expectation {
         began: Some(Micros::of(ended_at.duration().saturating_sub(timeout))),
         ..Expectation::broken(ended_at, &condition, last_status)

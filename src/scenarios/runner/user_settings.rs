@@ -15,6 +15,7 @@ const SAFE_RETENTION: Duration = Duration::from_hours(1);
 const SAFE_RETENTION_BYTES: u64 = 1 << 30;
 /// The load would need minutes to fill several larger segments.
 const MAX_SEGMENT_BYTES: u128 = 1 << 20;
+const MAX_RETENTION_CHECK: Duration = Duration::from_secs(5);
 const SEGMENT_BYTES_KEY: &str = "log.segment.bytes";
 /// Minimum number of segments that each partition seals in a run with small segments.
 const SEALED: u64 = 5;
@@ -54,16 +55,19 @@ fn rejection(key: &str, value: &str) -> Option<&'static str> {
 /// Why a new cluster does not get this setting; `None` if it does.
 fn conflict(key: &str, value: &str) -> Option<&'static str> {
     let is_below = |safe| value.parse::<u128>().is_ok_and(|number| number < safe);
+    let is_above = |most| value.parse::<u128>().is_ok_and(|number| number > most);
     let expires_early = match key {
         "log.retention.ms" => is_below(SAFE_RETENTION.as_millis()),
         "log.retention.minutes" => is_below((SAFE_RETENTION.as_secs() / 60).into()),
         "log.retention.bytes" => is_below(SAFE_RETENTION_BYTES.into()),
-        SEGMENT_BYTES_KEY
-            if value
-                .parse()
-                .is_ok_and(|bytes: u128| bytes > MAX_SEGMENT_BYTES) =>
-        {
+        SEGMENT_BYTES_KEY if is_above(MAX_SEGMENT_BYTES) => {
             return Some("scenarios do not fill segments above 1 MiB");
+        }
+        "log.retention.check.interval.ms" if is_above(MAX_RETENTION_CHECK.as_millis()) => {
+            return Some("scenarios wait only seconds for records to expire");
+        }
+        "group.consumer.session.timeout.ms" if is_above(MEMBER_TIMEOUTS.session.as_millis()) => {
+            return Some("scenarios wait only seconds for a session to expire");
         }
         "delete.topic.enable" if value == "false" => return Some("scenarios delete topics"),
         _ => return rejection(key, value),
@@ -85,7 +89,7 @@ fn missing_test(key: &str, value: &str, scenario: Scenario, nodes: usize) -> Opt
                 .parse()
                 .is_ok_and(|replicas: usize| replicas < nodes.min(3)) =>
         {
-            "a fault hits the coordinator only by chance"
+            "a run fails if a fault hits the coordinator, and passes only by chance"
         }
         "unclean.leader.election.enable" if value == "true" && !scenario.shrinks_isr => {
             NEEDS_SHRUNK_ISR
@@ -177,6 +181,7 @@ mod tests {
             ("group.min.session.timeout.ms", "10000", "6000"),
             ("group.max.session.timeout.ms", "1000", "6000"),
             ("log.segment.bytes", "1073741824", "1048576"),
+            ("log.retention.check.interval.ms", "300000", "1000"),
             ("delete.topic.enable", "false", "true"),
         ];
         for (key, conflicting, harmless) in cases {

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +36,9 @@ pub struct Traffic {
     pub faults: Vec<FaultPeriod>,
     /// When clients closed their connections, by the number of the connection.
     pub closed: BTreeMap<u64, Duration>,
+    /// Each by its real name, and by the name that its events have got at the deletion.
     pub deleted_topics: BTreeSet<String>,
+    pub deleted_logs: Vec<(Partition, DeletedLog)>,
     /// Whether a client has asked to change configs. Any topic may then have been compacted for a while.
     #[serde(default)]
     pub has_altered_configs: bool,
@@ -79,20 +82,21 @@ pub struct SentBatch {
     /// The sequence number of the first record; -1 without idempotence.
     pub sequence: i32,
     /// The [`digest`] of the first record. `None` if no log has to keep the batch: it has no record that can be decoded,
-    /// or a client has asked to delete the topic.
+    /// or its topic was deleted without a copy.
     pub first_digest: Option<u64>,
-    /// `None` unless the batch was looked for when a client asked to delete its topic.
-    pub last_read: Option<LastRead>,
     pub sent: Duration,
     pub ended: Duration,
     pub result: BatchResult,
 }
 
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub struct LastRead {
-    /// When the read began. It tells apart the topics that have had one name.
-    pub at: Duration,
-    pub is_lost: bool,
+/// A log as it was when a client asked to delete its topic.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct DeletedLog {
+    /// From the log start offset to the high watermark.
+    pub offsets: Range<i64>,
+    pub batches: Vec<Bytes>,
+    /// Whether batches may have been stored after the copy.
+    pub has_later_writes: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use regex::Regex;
 pub use relay::{DependencyRelay, HeldMessage, HoldScope};
 
 const LOCALHOST: &str = "localhost";
+const LOOPBACK: &str = "127.0.0.1";
 /// By the beginning of the scheme of a URL.
 const DEFAULT_PORTS: [(&str, u16); 9] = [
     ("postgres", 5432),
@@ -23,10 +24,11 @@ const DEFAULT_PORTS: [(&str, u16); 9] = [
     ("http", 80),
 ];
 
-/// A URL; `port=5432` with an optional `host=` before it; `HOST:PORT`, also after `@` or `(`; a port alone.
-static ADDRESS_FORMS: LazyLock<[Regex; 4]> = LazyLock::new(|| {
+/// A URL; `port=5432` with an optional `host=` after or before it; `HOST:PORT`, also after `@` or `(`; a port alone.
+static ADDRESS_FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
     [
         r"(?<scheme>[a-z0-9+]+)://(?:[^/;]*@)?(?<host>[\w.-]+|\[[\w:]+\])(?::(?<port>\d+))?(?:[/?;]|$)",
+        r"(?i)\bport=(?<port>\d+).*\b(?:host|server)=(?<host>[\w.-]+)",
         r"(?i)(?:\b(?:host|server)=(?<host>[\w.-]+).*)?\bport=(?<port>\d+)",
         r"^(?:.*[@(])?(?<host>[\w.-]+|\[[\w:]+\]):(?<port>\d+)(?:[/),]|$)",
         r"^(?<port>\d+)$",
@@ -101,9 +103,13 @@ impl Dependency {
         };
         let mut before = value[..place.start].to_owned();
         before.extend(place.is_empty().then_some(':'));
+        let mut after = value[place.end..].to_owned();
         // A certificate may be for the name localhost.
         if let Some(host) = host.filter(|host| host.as_str() != LOCALHOST) {
-            before.replace_range(host.range(), "127.0.0.1");
+            match host.start().checked_sub(place.end) {
+                Some(start) => after.replace_range(start..start + host.len(), LOOPBACK),
+                None => before.replace_range(host.range(), LOOPBACK),
+            }
         }
         Some(Self {
             host: host.map_or(LOCALHOST, |host| host.as_str()).to_owned(),
@@ -111,7 +117,7 @@ impl Dependency {
             redirect: Redirect::Variable {
                 name: name.to_owned(),
                 before,
-                after: value[place.end..].to_owned(),
+                after,
             },
         })
     }
@@ -157,6 +163,7 @@ mod tests {
     fn only_the_address_in_a_variable_changes() {
         for (value, address, redirected) in [
             ("5432", "localhost:5432", "7"),
+            ("port=5 host=db", "db:5", "port=7 host=127.0.0.1"),
             ("cache:6379", "cache:6379", "127.0.0.1:7"),
             (
                 "postgres://u:5432@db:5432/x",

@@ -32,7 +32,7 @@ const MAX_CONNECTIONS: usize = 1024;
 const MAX_MESSAGE_TIMES: usize = 1 << 20;
 /// Bytes that follow within this time belong together, such as the head and the body of an HTTP request, or a statement
 /// and its COMMIT.
-const TOGETHER: Duration = Duration::from_millis(50);
+const MAX_MESSAGE_GAP: Duration = Duration::from_millis(50);
 
 pub struct DependencyRelay {
     /// The port on which the relay listens.
@@ -68,6 +68,7 @@ struct RelayState {
     idle: IdleMessages,
     /// Resets the present connections.
     reset: CancellationToken,
+    message_count: u64,
     /// Unix times in ms.
     message_times: Vec<i64>,
 }
@@ -81,7 +82,7 @@ enum RelayMode {
     Count {
         left: u32,
         scope: HoldScope,
-        test: oneshot::Sender<HeldMessage>,
+        reply: oneshot::Sender<HeldMessage>,
     },
 }
 
@@ -89,7 +90,9 @@ enum RelayMode {
 struct ConnectionState {
     /// When the service last sent bytes; `None` after a response.
     unanswered_at: Option<Instant>,
-    /// When it last sent a message that an idle service does not send.
+    /// Whether the last message is one that an idle service does not send.
+    is_working: bool,
+    /// When such a message last got a response.
     worked_at: Option<Instant>,
     wants_response: Option<oneshot::Sender<HeldResponse>>,
 }
@@ -99,7 +102,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn is_recent(time: Option<Instant>) -> bool {
-    time.is_some_and(|time| time.elapsed() < TOGETHER)
+    time.is_some_and(|time| time.elapsed() < MAX_MESSAGE_GAP)
 }
 
 impl DependencyRelay {
@@ -109,7 +112,10 @@ impl DependencyRelay {
         let first = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, dependency.relay_port()))?;
         let port = first.local_addr()?.port();
         // Some clients try only `::1` for localhost, and some hosts have no IPv6.
-        let second = std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port));
+        let second = match std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+            other => other.ok(),
+        };
         let listeners = second.into_iter().chain([first]).map(|listener| {
             let _entered = runtime.handle().enter();
             listener.set_nonblocking(true)?;
@@ -131,8 +137,8 @@ impl DependencyRelay {
         })
     }
 
-    pub fn is_used(&self) -> bool {
-        !lock(&self.shared.state).message_times.is_empty()
+    pub fn message_count(&self) -> u64 {
+        lock(&self.shared.state).message_count
     }
 
     /// The Unix times in ms of the messages so far.
@@ -147,11 +153,11 @@ impl DependencyRelay {
 
     /// Holds the message with this number, counted from 1 and from now on, without those of an idle service.
     pub fn hold_message(&self, number: u32, scope: HoldScope) -> oneshot::Receiver<HeldMessage> {
-        let (test, held) = oneshot::channel();
+        let (reply, held) = oneshot::channel();
         lock(&self.shared.state).mode = RelayMode::Count {
             left: number,
             scope,
-            test,
+            reply,
         };
         held
     }
@@ -177,8 +183,8 @@ impl DependencyRelay {
 impl HeldMessage {
     /// Delivers the message, and holds its response. The channel closes if the connection ends without one.
     pub fn forward(self) -> oneshot::Receiver<HeldResponse> {
-        let (test, response) = oneshot::channel();
-        drop(self.0.send(test));
+        let (reply, response) = oneshot::channel();
+        drop(self.0.send(reply));
         response
     }
 }
@@ -238,8 +244,8 @@ impl SharedState {
                 drop(self.is_paused.subscribe().wait_for(|paused| !paused).await);
                 let held = self.count(&bytes, &mut lock(connection));
                 if let Some(decision) = held {
-                    let test = decision.await.map_err(io::Error::other)?;
-                    lock(connection).wants_response = Some(test);
+                    let reply = decision.await.map_err(io::Error::other)?;
+                    lock(connection).wants_response = Some(reply);
                 }
             }
             lock(connection).unanswered_at = Some(Instant::now());
@@ -258,33 +264,33 @@ impl SharedState {
         connection: &mut ConnectionState,
     ) -> Option<oneshot::Receiver<oneshot::Sender<HeldResponse>>> {
         let mut state = lock(&self.state);
+        state.message_count += 1;
         if state.message_times.len() < MAX_MESSAGE_TIMES {
             state.message_times.push(now_ms());
         }
         if matches!(state.mode, RelayMode::LearnIdle) {
             state.idle.insert(message);
         }
-        if !state.idle.contains(message) {
-            connection.worked_at = Some(Instant::now());
-        } else if !is_recent(connection.worked_at) {
+        connection.is_working = !state.idle.contains(message);
+        if !connection.is_working && !is_recent(connection.worked_at) {
             return None;
         }
         match std::mem::take(&mut state.mode) {
             RelayMode::Count {
                 left: ..=1,
                 scope,
-                test,
+                reply,
             } => {
                 let (decide, decision) = oneshot::channel();
                 self.is_paused
                     .send_replace(scope == HoldScope::AllConnections);
-                return test.send(HeldMessage(decide)).ok().map(|()| decision);
+                return reply.send(HeldMessage(decide)).ok().map(|()| decision);
             }
-            RelayMode::Count { left, scope, test } => {
+            RelayMode::Count { left, scope, reply } => {
                 state.mode = RelayMode::Count {
                     left: left - 1,
                     scope,
-                    test,
+                    reply,
                 }
             }
             other => state.mode = other,
@@ -294,12 +300,19 @@ impl SharedState {
 }
 
 impl ConnectionState {
+    fn note_response(&mut self) {
+        self.unanswered_at = None;
+        if self.is_working {
+            self.worked_at = Some(Instant::now());
+        }
+    }
+
     /// The rest of a message whose response the test waits for must pass, however late it is.
     fn begins_message(&self) -> bool {
         let is_awaited = self
             .wants_response
             .as_ref()
-            .is_some_and(|test| !test.is_closed());
+            .is_some_and(|reply| !reply.is_closed());
         !is_awaited && !is_recent(self.unanswered_at)
     }
 }
@@ -311,14 +324,15 @@ async fn forward_responses(
 ) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(BUFFER_BYTES);
     while server.read_buf(&mut bytes).await? > 0 {
-        lock(connection).unanswered_at = None;
-        let test = lock(connection).wants_response.take();
+        lock(connection).note_response();
+        let reply = lock(connection).wants_response.take();
         let (held, dropped) = oneshot::channel();
-        if test.is_some_and(|test| {
-            test.send(HeldResponse {
-                _reset_on_drop: held,
-            })
-            .is_ok()
+        if reply.is_some_and(|reply| {
+            reply
+                .send(HeldResponse {
+                    _reset_on_drop: held,
+                })
+                .is_ok()
         }) {
             dropped.await.map_err(io::Error::other)?;
         }

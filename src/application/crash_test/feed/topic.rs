@@ -111,7 +111,7 @@ impl<'a> FedTopic<'a> {
     }
 
     /// A key that does not fit its schema is reported when its record is written.
-    fn tombstone(&self, key: Bytes) -> InputRecord {
+    fn with_encoded_key(&self, key: Bytes) -> InputRecord {
         let plain = InputRecord {
             key: Some(key),
             ..InputRecord::default()
@@ -120,7 +120,7 @@ impl<'a> FedTopic<'a> {
     }
 
     fn partition(&self, number: u64) -> u32 {
-        self.tombstone(self.key(number))
+        self.with_encoded_key(self.key(number))
             .choose_partition(0, self.producer.partition_count())
     }
 
@@ -160,7 +160,7 @@ impl<'a> FedTopic<'a> {
             InputFault::Tombstone => None,
         };
         // A tombstone for a key in use could rightly delete an output.
-        let key = self.tombstone(self.own_key(number)).key;
+        let key = self.with_encoded_key(self.own_key(number)).key;
         self.queue(
             number,
             &InputRecord {

@@ -49,8 +49,9 @@ const SPINNER_FRAME: Duration = Duration::from_millis(100);
 CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It is killed and started
 again many times. The first round that fails ends the test, and is explained in report/report.html.
 A feed and a rule are required, as options or in the table [crash-test] of chronik.toml.
-Its output is in report/service.log. Each instance has a number in $CHRONIK_INSTANCE and a free port in
-$CHRONIK_INSTANCE_PORT; the second one also has that port in $PORT and $SERVER_PORT.
+The output of CMD is in report/service.log.
+Each instance has a number in $CHRONIK_INSTANCE and a free port in $CHRONIK_INSTANCE_PORT;
+the second one also has that port in $PORT and $SERVER_PORT.
 
 Exit codes:
   0  all rounds that apply have passed; the last line says if some could not be tested
@@ -177,10 +178,7 @@ async fn test(
     };
     printer.print_progress("starting the service");
     let report = match CrashTest::start(&plan, &handle, &spec).await {
-        Ok(test) => {
-            args.verdict.remove_old_report()?;
-            run_rounds(printer, test).await
-        }
+        Ok(test) => run_rounds(printer, test).await,
         Err(error) => Err(error),
     };
     let mut report = match report {
@@ -246,13 +244,20 @@ impl Args {
     fn complete_from(&mut self, project: &Project) -> Result<(), Failure> {
         let lacks_feed = |args: &Self| args.feed.is_empty() && args.feed_command.is_none();
         if lacks_feed(self) {
-            (self.feed, self.feed_command) = (project.feed.clone(), project.feed_command.clone());
+            self.feed.clone_from(&project.feed);
+            self.feed_command.clone_from(&project.feed_command);
         }
         if self.verdict.expect.is_empty() {
             self.verdict.expect.clone_from(&project.expect);
         }
         if self.dependency.is_empty() {
             self.dependency.clone_from(&project.dependencies);
+        }
+        if self.also.is_empty() && self.only.is_empty() {
+            let rounds = project.also.iter().map(|name| round_of_crash_test(name));
+            self.also = rounds
+                .collect::<Result<_, _>>()
+                .map_err(|why| Failure::usage(format!("`also` in chronik.toml: {why}")))?;
         }
         self.reset = self.reset.take().or_else(|| project.reset.clone());
         self.timeout = self.timeout.or(project.timeout);
@@ -371,6 +376,11 @@ fn repeat(round: Option<ApplicationFault>) -> String {
         .skip(1)
         .map(|word| without_passwords(&word.to_string_lossy()))
         .collect();
+    for index in 1..words.len() {
+        if words[index - 1].starts_with('-') && words[index - 1].ends_with("password") {
+            words[index] = "***".into();
+        }
+    }
     if let Some(round) = round {
         let service = words.split_off(words.iter().position(|word| word == "--").unwrap_or(0));
         while let Some(at) = words

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use crate::cli::commands::verdict::set_aside;
+use crate::cli::commands::verdict::{PAGE, set_aside};
 
 const NAME: &str = "service.log";
 /// A report has this much of the end of the service's output.
@@ -20,6 +20,20 @@ impl ServiceLog {
     pub fn create(directory: &Path) -> io::Result<Self> {
         let path = directory.join(NAME);
         fs::create_dir_all(directory)?;
+        let modified = |name| {
+            directory
+                .join(name)
+                .metadata()
+                .and_then(|file| file.modified())
+                .ok()
+        };
+        if modified(PAGE).is_some()
+            && modified(NAME) > modified(PAGE)
+            && path.with_added_extension("old").exists()
+        {
+            // It is from a failed start, and the log of the report is set aside already.
+            fs::remove_file(&path)?;
+        }
         set_aside(&path)?;
         let file = File::options()
             .create(true)

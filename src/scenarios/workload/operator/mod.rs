@@ -198,6 +198,15 @@ impl Operator {
                 .recorder
                 .record_failed_check("acked offsets increase", why);
         }
+        // A broker with LogAppendTime has replaced the timestamp (KIP-32).
+        let results = answer
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses);
+        let appended = results
+            .map(|result| result.log_append_time_ms)
+            .find(|time| *time >= 0);
+        record.timestamp = appended.unwrap_or(record.timestamp);
         record.offset = offset;
         acked.records.insert(offset, record);
         Ok(())

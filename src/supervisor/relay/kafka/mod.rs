@@ -6,11 +6,11 @@
 //!              connection   reads frames, keeps their order, applies the faults
 //!              rewrite      error responses, and the addresses of brokers
 //!              observer     turns messages into the events of `traffic`
-//!              last_read    looks for the acked batches of a topic before its deletion
+//!              deleted_topics  copies the logs of a topic before its deletion
 //! ```
 
 mod connection;
-mod last_read;
+mod deleted_topics;
 mod observer;
 pub mod recorder;
 mod rewrite;

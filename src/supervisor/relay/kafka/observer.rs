@@ -410,7 +410,6 @@ impl ObservedRequest<'_> {
                 .as_ref()
                 .map(digest)
                 .filter(|_| !recorder.was_deleted_since(&partition.topic, self.sent)),
-            last_read: None,
             partition,
             sent: self.sent,
             ended: recorder.now(),

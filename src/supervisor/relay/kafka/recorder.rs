@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use chronik_client::producer::now_ms;
 use chronik_model::NodeId;
 
+use super::deleted_topics::TopicCopy;
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
-    Partition, SentBatch, Traffic, TransactionEnd,
+    Partition, Traffic, TransactionEnd,
 };
 use crate::api::{Fault, FaultId};
 
@@ -34,6 +35,9 @@ pub struct TrafficRecorder {
     client_numbers: HashMap<String, usize>,
     /// By topic: the time of its last deletion.
     deleted_at: HashMap<String, Duration>,
+    /// By topic, until its deletion has succeeded.
+    pub(super) topic_copies: HashMap<String, TopicCopy>,
+    pub(super) copied_bytes: usize,
     bytes: usize,
 }
 
@@ -51,6 +55,8 @@ impl SharedRecorder {
             deleted_at: HashMap::new(),
             fetched: HashMap::new(),
             committed: HashMap::new(),
+            topic_copies: HashMap::new(),
+            copied_bytes: 0,
             bytes: 0,
         })))
     }
@@ -94,6 +100,8 @@ impl TrafficRecorder {
             clients: old.clients,
             ..Traffic::default()
         };
+        self.topic_copies.clear();
+        self.copied_bytes = 0;
         self.fetched.clear();
         self.committed.clear();
     }
@@ -216,33 +224,28 @@ impl TrafficRecorder {
         });
     }
 
-    /// The batches that were acked before a time, since the last deletion of `topic`.
-    pub fn acked_batches(
-        &mut self,
-        topic: &str,
-        before: Duration,
-    ) -> impl Iterator<Item = &mut SentBatch> {
-        self.traffic.batches.iter_mut().filter(move |batch| {
-            *batch.partition.topic == *topic
-                && batch.ended < before
-                && batch.first_digest.is_some()
-                && batch.acked_offset().is_some()
-        })
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
     }
 
-    /// Records that a client has deleted a topic. Its batches so far need not be in any log.
+    /// Records that a client has deleted a topic.
     pub fn record_deletion(&mut self, topic: &str) {
-        self.record(2 * topic.len(), |traffic| {
-            traffic.deleted_topics.insert(topic.to_owned());
-        });
+        let copy = self.topic_copies.remove(topic).unwrap_or_default();
+        self.record(4 * topic.len(), |_| {});
         if self.traffic.full_at.is_none() {
-            self.deleted_at.insert(topic.to_owned(), self.now());
+            self.traffic.now = self.now();
+            self.deleted_at.insert(topic.to_owned(), self.traffic.now);
+            copy.add_to(&mut self.traffic, topic);
         }
         for batch in &mut self.traffic.batches {
             batch
                 .first_digest
                 .take_if(|_| *batch.partition.topic == *topic);
         }
+        self.fetched
+            .retain(|(_, partition), _| *partition.topic != *topic);
+        self.committed
+            .retain(|(_, partition), _| *partition.topic != *topic);
     }
 
     /// Whether a batch that was sent at this time may have gone to a topic that is now deleted.

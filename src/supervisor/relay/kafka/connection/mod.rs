@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use self::frame_reader::FrameReader;
 pub use self::late_request::LateRequests;
 use self::late_request::{LateDelivery, LateRequest};
-use super::last_read;
+use super::deleted_topics;
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
 use super::recorder::SharedRecorder;
 use super::rewrite::{self, Rejection};
@@ -214,7 +214,7 @@ impl ClientConnection {
                     return Ok(Some(late));
                 }
                 if let RequestKind::DeleteTopics(request) = &body {
-                    last_read::record(request, &self.route.brokers, &self.route.recorder).await;
+                    deleted_topics::copy(request, &self.route.brokers, &self.route.recorder).await;
                 }
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);

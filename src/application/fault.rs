@@ -115,7 +115,7 @@ impl InputFault {
 
     fn description(self) -> &'static str {
         match self {
-            Self::Repeated => "Each input partition had one record twice.",
+            Self::Repeated => "Each input partition had a copy of a record.",
             Self::Malformed => "Each input partition had a record that cannot be parsed.",
             Self::Tombstone => "Each input partition had a record without a value.",
             Self::UnknownSchema => "Each input partition had a record with an unknown schema id.",
@@ -206,7 +206,10 @@ impl ApplicationFault {
                 format!("One {step} request got a retriable error, and later ones succeeded.")
             }
             Self::Write(fault) => fault.description().into(),
-            Self::Input(fault) => fault.description().into(),
+            Self::Input(fault) => format!(
+                "{} The service must skip it, or send it to a dead-letter topic.",
+                fault.description()
+            ),
             Self::DependencyOutage => "The dependency was unreachable for some seconds.".into(),
             Self::Sigterm => "The service got SIGTERM while it was processing records.".into(),
             Self::AbortedInput => "The input had records of an aborted transaction.".into(),

@@ -78,6 +78,7 @@ impl FindingKind {
             | Self::RepeatedOutput
             | Self::UnexpectedOutput
             | Self::OutOfOrder
+            | Self::RebalanceLoop
             | Self::StuckGroup
             | Self::EarlyCommit => Severity::Error,
             Self::NoTraffic | Self::Pending | Self::NoFault | Self::Undecided => Severity::Unknown,
@@ -126,6 +127,8 @@ pub enum FindingKind {
     UnexpectedOutput,
     #[value(skip)]
     OutOfOrder,
+    #[value(skip)]
+    RebalanceLoop,
     StuckGroup,
     AbortedInput,
     Duplicate,

@@ -19,7 +19,7 @@ pub struct Matching<'a> {
     pub outputs: Occurrences<'a>,
     pub times: RecordTimes<'a>,
     pub topics: &'a Topics,
-    recording: &'a Recording,
+    pub recording: &'a Recording,
 }
 
 /// A record of a topic, or a line that a command has printed.

@@ -243,10 +243,7 @@ fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
 }
 
 fn rebalance_loop(matching: &Matching<'_>, waiting: Occurrence<'_>) -> Option<usize> {
-    let traffic = matching.times.traffic;
-    let partition = waiting.partition?;
-    let since = stuck::readable_since(traffic, matching.topics, partition, waiting.offset)?;
-    stuck::rebalance_loop(traffic, partition, since.max(last_output(matching)))
+    stuck::rebalance_loop(matching.times.traffic, waiting.partition?)
 }
 
 fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration> {

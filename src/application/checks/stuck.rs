@@ -141,9 +141,9 @@ pub fn longest_stall(
     (longest >= STUCK_AFTER.max(median_interval(&commits).saturating_mul(3))).then_some(longest)
 }
 
-/// The number of rebalances of a consumer that keeps joining its group after `since`, without a fault and without a
-/// commit. `None` unless that has gone on for 30 s.
-pub fn rebalance_loop(traffic: &Traffic, partition: &Partition, since: Duration) -> Option<usize> {
+/// The number of rebalances of a consumer that keeps joining its group and fetching the same records, without a fault and
+/// without a commit. `None` unless that has gone on for 30 s. New outputs are no excuse: each replay is longer than the last.
+pub fn rebalance_loop(traffic: &Traffic, partition: &Partition) -> Option<usize> {
     let reader = traffic
         .fetches
         .iter()
@@ -159,13 +159,22 @@ pub fn rebalance_loop(traffic: &Traffic, partition: &Partition, since: Duration)
         .rfind(|commit| commit.client == reader);
     let from = fault_ends
         .chain(commit.map(|commit| commit.at))
-        .fold(since, Duration::max);
+        .fold(Duration::ZERO, Duration::max);
     let joins = traffic.incidents.iter().filter(|incident| {
         incident.client == reader && incident.kind == IncidentKind::Rebalance && incident.at > from
     });
     let joins: Vec<_> = joins.map(|join| join.at).collect();
     let length = joins.last()?.saturating_sub(joins[0]);
-    (joins.len() >= MIN_LOOP_REBALANCES && length >= STUCK_AFTER).then_some(joins.len())
+    let mut fetches = traffic
+        .fetches
+        .iter()
+        .filter(|fetch| fetch.client == reader && fetch.records > 0 && fetch.at > from);
+    let first = fetches.next()?;
+    let replays = fetches.filter(|fetch| {
+        fetch.partition == first.partition && fetch.offsets.contains(&first.offsets.start)
+    });
+    (joins.len().min(replays.count() + 1) >= MIN_LOOP_REBALANCES && length >= STUCK_AFTER)
+        .then_some(joins.len())
 }
 
 fn median_interval(times: &[Duration]) -> Duration {

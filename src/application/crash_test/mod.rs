@@ -194,7 +194,7 @@ impl<'a> CrashTest<'a> {
                 "the service stayed connected after its command was killed, as in a container"
                     .into(),
             ),
-            other => self.plan.rounds.judge(round, other),
+            other => other,
         };
         let result = RoundResult {
             round,
@@ -208,7 +208,7 @@ impl<'a> CrashTest<'a> {
 
     async fn run_round(&mut self, round: ApplicationFault) -> Result<RoundStatus> {
         if let Some(status) = self.facts().obstacle(round) {
-            return Ok(status);
+            return Ok(self.plan.rounds.judge(round, status));
         }
         self.runner.mark(&format!("{ROUND_MARK} {round}"));
         let began = Instant::now();

@@ -57,7 +57,9 @@ impl WaitLimits {
     pub fn for_finding(&self, kind: FindingKind) -> Duration {
         let least = match kind {
             // No later output repairs these.
-            FindingKind::RepeatedOutput | FindingKind::OutOfOrder => return Duration::ZERO,
+            FindingKind::RepeatedOutput | FindingKind::OutOfOrder | FindingKind::RebalanceLoop => {
+                return Duration::ZERO;
+            }
             FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT.max(self.for_step()),
             FindingKind::StuckGroup if self.commit_interval.is_none() => {
                 PENDING_TIMEOUT.max(self.timeout)

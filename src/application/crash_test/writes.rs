@@ -1,7 +1,8 @@
 //! The rounds that hit the messages between the service and its dependencies.
 //!
 //! The idle service gets one record, and the fault hits the first message that this causes. The next record gets it at
-//! the second message, and so on, until a record is done with fewer. A last attempt hits a batch of records.
+//! the second message, and so on, until a record is done with fewer. Each sample has its turn, because the service may
+//! handle each in another way. A last attempt hits a batch of records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,6 +19,8 @@ use crate::topics::run_command;
 
 /// Enough for two new connections with TLS and a password, and a transaction on each.
 const MAX_MESSAGES: u32 = 32;
+/// Each message of each sample costs two restarts.
+const MAX_SAMPLES: u64 = 8;
 /// Pings that are rarer than this seldom fall among the messages of a record.
 const IDLE_WATCH: Duration = Duration::from_millis(1200);
 /// A message may have no response, or wait for a lock of a connection that is held.
@@ -92,37 +95,45 @@ impl CrashTest<'_> {
             load: Load::Idle,
         };
         let mut has_hit = false;
-        while attempt.message <= MAX_MESSAGES {
-            match self.hit_one_record(attempt).await? {
-                AttemptResult::Ended(status) => return Ok(status),
-                AttemptResult::NoMessage => break,
-                AttemptResult::NoResponse => {}
-                AttemptResult::Hit => has_hit = true,
+        let samples = self.feed.sample_count();
+        let mut is_complete = samples <= MAX_SAMPLES;
+        for sample in 0..samples.min(MAX_SAMPLES) {
+            for message in 1..=MAX_MESSAGES {
+                attempt.message = message;
+                match self.hit_one_record(sample, attempt).await? {
+                    AttemptResult::Ended(status) => return Ok(status),
+                    AttemptResult::NoMessage => break,
+                    AttemptResult::NoResponse => {}
+                    AttemptResult::Hit => has_hit = true,
+                }
+                is_complete &= message < MAX_MESSAGES;
             }
-            attempt.message += 1;
         }
         match self.hit_batch(attempt).await? {
             AttemptResult::Hit => has_hit = true,
             AttemptResult::NoMessage => has_hit = false,
             AttemptResult::NoResponse | AttemptResult::Ended(_) => {}
         }
-        let address = self.plan.dependencies[dependency].address();
         let status = if !has_hit {
             self.missed_dependency(dependency)
-        } else if attempt.message > MAX_MESSAGES {
-            RoundStatus::NotTested(format!(
-                "only the first {MAX_MESSAGES} messages of a record to {address} were hit; try a smaller sample in --feed"
-            ))
-        } else {
+        } else if is_complete {
             RoundStatus::Passed
+        } else {
+            RoundStatus::NotTested(format!(
+                "faults hit only the first {MAX_MESSAGES} messages of the first {MAX_SAMPLES} samples; give --feed one small sample of each kind"
+            ))
         };
         Ok(status.or_worse(self.catch_up().await?))
     }
 
-    async fn hit_one_record(&mut self, attempt: WriteAttempt) -> Result<AttemptResult> {
+    async fn hit_one_record(
+        &mut self,
+        sample: u64,
+        attempt: WriteAttempt,
+    ) -> Result<AttemptResult> {
         let mut held = self.relays[attempt.dependency]
             .hold_message(attempt.message, HoldScope::AllConnections);
-        self.feed.push(1)?;
+        self.feed.push_sample(sample)?;
         let is_held = |_: &Self| !held.is_empty();
         // The query of a rule could wait for a lock of the held transaction.
         self.wait(Load::Idle, MOMENT, is_held).await?;

@@ -83,6 +83,13 @@ pub fn untested(test: &CrashTestResult) -> Vec<Finding> {
 
 /// The last error that the service has printed in the last round.
 pub fn last_logged_error(test: &CrashTestResult) -> Option<String> {
+    if matches!(
+        test.rounds.last()?.round,
+        ApplicationFault::SecondInstance | ApplicationFault::FrozenInstance
+    ) {
+        // It would often be that of a second instance that could not start.
+        return None;
+    }
     let begins_round = |line: &String| line.starts_with(LOG_MARK) && line.contains(ROUND_MARK);
     let lines = test
         .output

@@ -35,8 +35,8 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
             stories(FindingKind::StuckGroup, &inputs, &what).detail(STUCK_ADVICE)
         }
         RuleProblem::RebalanceLoop { inputs, rebalances } => {
-            let what = format!("stuck: {rebalances} rebalances without a commit or a new output");
-            stories(FindingKind::StuckGroup, &inputs, &what).detail(REBALANCE_LOOP_ADVICE)
+            let what = format!("stuck: {rebalances} rebalances without a commit");
+            stories(FindingKind::RebalanceLoop, &inputs, &what).detail(REBALANCE_LOOP_ADVICE)
         }
         RuleProblem::Pending(inputs) => {
             let what = "pending: neither processed nor committed";
@@ -53,9 +53,10 @@ pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
                 .examples(outputs.iter().map(|pair| repetition(times, pair)))
                 .with_advice(repair.map(advice))
         }
-        RuleProblem::WithoutInput(outputs) => without_input(matching, &outputs),
-        RuleProblem::OfAbortedInput(outputs) => without_input(matching, &outputs)
-            .detail("the input is in an aborted transaction: set isolation.level=read_committed"),
+        RuleProblem::WithoutInput(outputs) => {
+            without_input(matching, FindingKind::UnexpectedOutput, &outputs)
+        }
+        RuleProblem::OfAbortedInput(outputs) => of_aborted_input(matching, &outputs),
         RuleProblem::OutOfOrder { outputs, repair } => {
             let examples = outputs
                 .iter()
@@ -107,12 +108,27 @@ fn about_inputs(matching: &Matching<'_>, kind: FindingKind, count: usize, what: 
 }
 
 /// Only `=>` forbids such outputs.
-fn without_input(Matching { rule, .. }: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Finding {
-    let kind = if rule.exactly_once {
+fn of_aborted_input(matching: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Finding {
+    let is_allowed = matching
+        .recording
+        .options
+        .allowed
+        .contains(&FindingKind::AbortedInput);
+    let kind = if matching.rule.exactly_once && !is_allowed {
         FindingKind::UnexpectedOutput
     } else {
         FindingKind::AbortedInput
     };
+    without_input(matching, kind, outputs)
+        .detail("the input is in an aborted transaction: set isolation.level=read_committed")
+        .detail("kafka-go ignores that; if no producer uses transactions, --allow aborted-input")
+}
+
+fn without_input(
+    Matching { rule, .. }: &Matching<'_>,
+    kind: FindingKind,
+    outputs: &[Occurrence<'_>],
+) -> Finding {
     let message = format!(
         "{} of {} without a committed input",
         format_count(outputs.len() as u64, "record"),

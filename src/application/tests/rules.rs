@@ -309,7 +309,7 @@ fn a_group_is_stuck_if_its_remaining_member_never_fetches_the_partition_of_a_sto
 fn a_consumer_that_rebalances_for_30_seconds_without_a_commit_is_stuck() {
     use chronik_supervisor::traffic::{Incident, IncidentKind};
     let rejoin = |run: Run, _| {
-        run.alive_for(11).with(|run| {
+        run.fetched(0, 2).alive_for(10).with(|run| {
             let at = run.traffic.now;
             run.traffic.incidents.push(Incident {
                 client: 0,
@@ -319,7 +319,7 @@ fn a_consumer_that_rebalances_for_30_seconds_without_a_commit_is_stuck() {
         })
     };
     let looping = |times| (0..times).fold(fetched_two("in -> out").acked("a"), rejoin);
-    let report = looping(4).finds(&[StuckGroup]);
+    let report = looping(4).finds(&[FindingKind::RebalanceLoop]);
     assert!(
         report.findings[0]
             .details

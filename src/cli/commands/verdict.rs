@@ -285,6 +285,9 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
 /// What a reader of the last line would otherwise take for checked.
 fn limits(report: &ApplicationReport) -> Vec<&'static str> {
     let mut limits = Vec::new();
+    if report.recording.traffic.was_cleared {
+        limits.push("only the time since the last reset was checked");
+    }
     if report.has(FindingKind::DeletedTopic) {
         limits.push("some records in deleted topics were not checked");
     }

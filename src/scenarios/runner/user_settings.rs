@@ -16,12 +16,17 @@ const SAFE_RETENTION_BYTES: u64 = 1 << 30;
 /// The load would need minutes to fill several larger segments.
 const MAX_SEGMENT_BYTES: u128 = 1 << 20;
 const MAX_RETENTION_CHECK: Duration = Duration::from_secs(5);
+/// A small part of the time in which a group must be served.
+const MAX_REBALANCE_DELAY: Duration = Duration::from_millis(500);
+/// With the members that a fault has left behind.
+const MAX_MEMBERS: u128 = 16;
 const SEGMENT_BYTES_KEY: &str = "log.segment.bytes";
 /// Minimum number of segments that each partition seals in a run with small segments.
 const SEALED: u64 = 5;
+const NEEDS_COMPACTION: &str = "chaos waits only seconds for compaction";
 const NEEDS_SHRUNK_ISR: &str = "only the scenario unclean-election kills the last in-sync replica";
 
-/// Why a correct broker with this setting rejects the scenario's clients; `None` if it does not.
+/// Why a correct broker with this setting rejects or delays the scenario's clients; `None` if it does not.
 fn rejection(key: &str, value: &str) -> Option<&'static str> {
     let number = value.parse::<u128>().ok();
     let is_below = |needed| number.is_some_and(|number| number < needed);
@@ -35,6 +40,13 @@ fn rejection(key: &str, value: &str) -> Option<&'static str> {
             is_below(2 * MAX_BATCH_BYTES as u128),
             "scenarios write larger batches",
         ),
+        "group.initial.rebalance.delay.ms" => (
+            number > Some(MAX_REBALANCE_DELAY.as_millis()),
+            "scenarios expect a new group to start at once",
+        ),
+        "group.max.size" | "group.consumer.max.size" => {
+            (is_below(MAX_MEMBERS), "scenarios have larger groups")
+        }
         "transaction.max.timeout.ms" => (
             is_below(TRANSACTION_TIMEOUT.as_millis()),
             "scenarios ask for a longer transaction timeout",
@@ -68,6 +80,11 @@ fn conflict(key: &str, value: &str) -> Option<&'static str> {
         }
         "group.consumer.session.timeout.ms" if is_above(MEMBER_TIMEOUTS.session.as_millis()) => {
             return Some("scenarios wait only seconds for a session to expire");
+        }
+        "log.cleaner.enable" if value == "false" => return Some(NEEDS_COMPACTION),
+        "log.cleaner.min.compaction.lag.ms" if is_above(0) => return Some(NEEDS_COMPACTION),
+        "group.coordinator.rebalance.protocols" if !value.contains("consumer") => {
+            return Some("chaos has groups of both protocols");
         }
         "delete.topic.enable" if value == "false" => return Some("scenarios delete topics"),
         _ => return rejection(key, value),
@@ -182,6 +199,10 @@ mod tests {
             ("group.max.session.timeout.ms", "1000", "6000"),
             ("log.segment.bytes", "1073741824", "1048576"),
             ("log.retention.check.interval.ms", "300000", "1000"),
+            ("group.initial.rebalance.delay.ms", "3000", "0"),
+            ("group.max.size", "2", "1000"),
+            ("log.cleaner.enable", "false", "true"),
+            ("log.cleaner.min.compaction.lag.ms", "60000", "0"),
             ("delete.topic.enable", "false", "true"),
         ];
         for (key, conflicting, harmless) in cases {

@@ -46,6 +46,8 @@ pub struct Traffic {
     pub unread_connections: u64,
     /// The requests of an unsupported version for which a node has closed the connection, such as `CreateTopics v1`.
     pub refused_requests: BTreeSet<String>,
+    /// Whether `reset` has discarded earlier traffic.
+    pub was_cleared: bool,
     /// When the recording reached its size limit and stopped.
     pub full_at: Option<Duration>,
 }

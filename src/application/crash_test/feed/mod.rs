@@ -91,13 +91,27 @@ impl<'a> Feed<'a> {
     /// Queues input records for the application under test, enough to send each of the user's sample values at least
     /// once. Fails if a producer's buffer is full.
     pub fn push_each_sample(&mut self) -> Result<()> {
-        self.push(
-            self.topics
-                .iter()
-                .map(|topic| topic.samples.len() as u64)
-                .max()
-                .unwrap_or(0),
-        )
+        self.push(self.sample_count())
+    }
+
+    /// The number of samples of the topic that has the most; 1 without any.
+    pub fn sample_count(&self) -> u64 {
+        self.topics
+            .iter()
+            .map(|topic| topic.samples.len() as u64)
+            .fold(1, u64::max)
+    }
+
+    /// Queues one record of the sample with this index. Fails if a producer's buffer is full.
+    pub fn push_sample(&mut self, index: u64) -> Result<()> {
+        // Each topic takes its samples in turn, so all begin again at a common multiple.
+        let counts: BTreeSet<_> = self
+            .topics
+            .iter()
+            .map(|topic| topic.samples.len().max(1) as u64)
+            .collect();
+        self.last = self.last.next_multiple_of(counts.into_iter().product()) + index;
+        self.push(1)
     }
 
     /// Queues enough records that every partition of every input topic gets at least one. Fails if a producer's buffer

@@ -96,6 +96,7 @@ impl TrafficRecorder {
             started_ms: old.started_ms,
             open_connections: old.open_connections,
             unread_connections: old.unread_connections,
+            was_cleared: true,
             full_at: old.full_at,
             clients: old.clients,
             ..Traffic::default()

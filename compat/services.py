@@ -1,4 +1,4 @@
-"""Runs `crash-test` on the sinks of examples/postgres, each with a PostgreSQL server of its own. RUNS=N repeats them."""
+"""Runs `crash-test` on the sinks of examples/postgres, each with its own PostgreSQL server. RUNS=N repeats them."""
 
 import json
 import os

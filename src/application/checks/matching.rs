@@ -127,6 +127,16 @@ impl<'a> Matching<'a> {
         }
     }
 
+    /// The outputs of the rule that no input has reached.
+    pub fn unused_outputs(&self) -> impl Iterator<Item = &Side> {
+        self.rule.outputs.iter().filter(|side| {
+            let own = Occurrences::new(std::slice::from_ref(side), self.topics);
+            own.committed
+                .keys()
+                .all(|id| !self.inputs.committed.contains_key(id))
+        })
+    }
+
     /// Whether two different input records have the same id, so that an output record with that id cannot be traced to
     /// one input record.
     pub fn has_ambiguous_ids(&self) -> bool {

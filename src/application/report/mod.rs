@@ -192,6 +192,13 @@ impl ApplicationReport {
             own.dedup_by(|later, first| later.message == first.message);
             rules.push(RuleSummary::new(&matching, &own));
             findings.extend(own);
+            if recording
+                .crash_test
+                .as_ref()
+                .is_some_and(|test| test.worst().is_none())
+            {
+                findings.extend(matching.unused_outputs().map(rounds::unused_output));
+            }
         }
         findings.extend(recording.crash_test.iter().flat_map(rounds::untested));
         for finding in &mut findings {
@@ -266,9 +273,13 @@ impl ApplicationReport {
             .findings
             .iter()
             .partition(|finding| finding.kind == FindingKind::NotTested);
-        let (severe, mut others): (Vec<_>, _) = found
+        let (mut severe, mut others): (Vec<_>, _) = found
             .into_iter()
             .partition(|finding| finding.severity <= Severity::Unknown);
+        if self.conclusion() == Conclusion::Fail {
+            // The test has not waited for these inputs.
+            severe.retain(|finding| finding.kind != FindingKind::Pending);
+        }
         others.retain(|finding| finding.kind != FindingKind::ConsumedAgain);
         others.dedup_by_key(|finding| finding.kind);
         let mut sections = Vec::new();

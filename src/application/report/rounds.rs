@@ -7,6 +7,7 @@ use super::{Section, THIS_RUN};
 use crate::fault::{ApplicationFault, WriteFault};
 use crate::finding::{Finding, FindingKind};
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
+use crate::rule::Side;
 use crate::runner::ROUND_MARK;
 use crate::{LOG_MARK, last_error};
 
@@ -79,6 +80,12 @@ pub fn untested(test: &CrashTestResult) -> Vec<Finding> {
         finding(format!("could not test {}", names.join(", "))).detail(status.reason())
     });
     stores.chain(rounds).collect()
+}
+
+pub fn unused_output(side: &Side) -> Finding {
+    let message = format!("no sample went to {side}, so no fault hit a write there");
+    Finding::new(FindingKind::NotTested, THIS_RUN, message)
+        .detail("give --feed TOPIC=FILE a sample for each output of the rule")
 }
 
 /// The last error that the service has printed in the last round.

@@ -219,7 +219,7 @@ fn advice(repair: Repair) -> &'static str {
             "a record can come again: store its id with a unique key, and ignore a conflict"
         }
         Repair::OneTransaction => {
-            "it came again, and was skipped: put all writes for a record into one transaction"
+            "it came again, and was skipped: mark a record as seen in the transaction of its output, or after it"
         }
         Repair::RetryWrite => {
             "if a write fails, repeat it or exit; do not commit its offset or a later one"

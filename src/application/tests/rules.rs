@@ -345,3 +345,17 @@ fn a_bad_input_may_be_skipped_or_passed_on_but_the_next_record_must_arrive() {
         .finds(&[]);
     first_is_bad().committed(2).finds(&[MissingOutput]);
 }
+
+#[test]
+fn a_crash_test_is_partial_unless_each_output_of_a_rule_gets_a_record() {
+    let first_is_dead = || {
+        fetched_two("in -> out|dead")
+            .stored("dead", "a")
+            .with(|run| run.crash_test = Some(CrashTestResult::default()))
+    };
+    first_is_dead().acked("b").finds(&[]);
+    let report = first_is_dead()
+        .stored("dead", "b")
+        .finds(&[FindingKind::NotTested]);
+    assert!(report.is_partial_pass());
+}

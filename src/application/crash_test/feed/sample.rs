@@ -51,7 +51,8 @@ impl Sample {
         })
     }
 
-    /// The value and the headers, with `number` in these fields and in each header that repeats one of them or the key.
+    /// The value and the headers, with `number` in these fields and in each header that repeats one of them or the key,
+    /// or that is the id of the event.
     pub fn record(&self, fields: &[&str], number: u64) -> InputRecord {
         let key = self.record.key.iter().flat_map(|key| str::from_utf8(key));
         let ids: Vec<_> = fields
@@ -60,9 +61,11 @@ impl Sample {
             .chain(key)
             .collect();
         let mut headers = self.record.headers.clone();
-        for value in headers.iter_mut().flat_map(|(_, value)| value) {
-            if let Some(id) = ids.iter().find(|id| id.as_bytes() == value) {
-                *value = with_number(id, number).into();
+        for (name, value) in &mut headers {
+            if let Some(Ok(text)) = value.as_deref().map(str::from_utf8)
+                && (ids.contains(&text) || names_event_id(name))
+            {
+                *value = Some(with_number(text, number).into());
             }
         }
         let object = self.object.clone().filter(|_| !fields.is_empty());
@@ -79,6 +82,14 @@ impl Sample {
             .try_fold(self.object.as_ref()?, Value::get)?
             .as_str()
     }
+}
+
+/// Services drop a record that repeats such a header. Other ids, such as that of a tenant, must stay.
+fn names_event_id(header: &[u8]) -> bool {
+    let name = String::from_utf8_lossy(header)
+        .to_lowercase()
+        .replace(['-', '_'], "");
+    ["id", "ceid", "eventid", "messageid", "idempotencykey"].contains(&name.trim_start_matches('x'))
 }
 
 fn numbered(mut object: Value, fields: &[&str], number: u64) -> Value {
@@ -153,7 +164,7 @@ mod tests {
     #[test]
     fn a_sample_can_have_a_key_and_headers() {
         let sample = Sample::parse(
-            r#"{"key":"c-1","value":{"id":"e1"},"headers":{"event":"e1","type":"v1"}}"#,
+            r#"{"key":"c-1","value":{"id":"e1"},"headers":{"event":"e1","type":"v1","ce_id":"a1"}}"#,
         );
         assert_eq!(sample.key(Some("id"), 7).unwrap(), "c-7");
         let record = sample.record(&["id"], 7);
@@ -163,6 +174,6 @@ mod tests {
             .into_iter()
             .filter_map(|(_, value)| value)
             .collect();
-        assert_eq!(headers, ["e7", "v1"]);
+        assert_eq!(headers, ["e7", "v1", "a7"]);
     }
 }

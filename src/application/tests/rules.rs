@@ -319,15 +319,15 @@ fn a_consumer_that_rebalances_for_30_seconds_without_a_commit_is_stuck() {
         })
     };
     let looping = |times| (0..times).fold(fetched_two("in -> out").acked("a"), rejoin);
-    let report = looping(4).finds(&[FindingKind::RebalanceLoop]);
+    let report = looping(4).finds(&[FindingKind::RebalanceLoop, ConsumedAgain]);
     assert!(
         report.findings[0]
             .details
             .concat()
             .contains("max.poll.interval.ms")
     );
-    looping(3).finds(&[Pending]);
-    looping(4).committed(1).finds(&[Pending]);
+    looping(3).finds(&[Pending, ConsumedAgain]);
+    looping(4).committed(1).finds(&[Pending, ConsumedAgain]);
 }
 
 #[test]

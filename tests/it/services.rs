@@ -167,3 +167,18 @@ fn a_failed_start_names_the_request_that_the_broker_has_refused() {
         "{error}"
     );
 }
+
+#[test]
+fn a_service_that_drops_the_repeats_of_a_sample_gets_a_hint_instead_of_a_verdict() {
+    let user = User::new();
+    fs::write(user.path("tmp/samples"), r#"{"email":"a"}"#).unwrap();
+    let (code, error) = crash_test(
+        &user,
+        &["--feed=a=samples", "--expect=a -> exec:head -1 ids"],
+        SINK,
+    );
+    assert!(
+        code == 5 && error.to_string().contains("unique field"),
+        "{error}"
+    );
+}

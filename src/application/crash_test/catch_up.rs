@@ -6,7 +6,7 @@ use chronik_scenarios::checker::Conclusion;
 use tokio::time::Instant;
 
 use super::early_commits::EarlyCommits;
-use super::{CrashTest, Load, Result};
+use super::{CrashTest, CrashTestError, Load, Result};
 use crate::Recording;
 use crate::finding::{FindingKind, Severity};
 use crate::report::ApplicationReport;
@@ -57,6 +57,12 @@ impl CrashTest<'_> {
                 exits = self.service.exits;
             }
             let status = self.decision(&report, since.elapsed());
+            if status.is_some()
+                && self.rounds.is_empty()
+                && self.has_one_output_for_each_sample(&report)
+            {
+                return Err(CrashTestError::RepeatedSamples);
+            }
             self.recording = report.recording;
             if let Some(status) = status {
                 return Ok(status);
@@ -74,6 +80,20 @@ impl CrashTest<'_> {
             .await?;
         }
         Ok(RoundStatus::Passed)
+    }
+
+    /// The feed repeats the other fields of a sample, and a correct service may take one of them for the id.
+    fn has_one_output_for_each_sample(&self, report: &ApplicationReport) -> bool {
+        self.plan
+            .feed
+            .topics
+            .values()
+            .any(|samples| !samples.is_empty())
+            && report.has(FindingKind::MissingOutput)
+            && report
+                .rules
+                .iter()
+                .any(|rule| rule.done == self.feed.sample_count())
     }
 
     pub(super) async fn check(&mut self) -> Result<ApplicationReport> {

@@ -79,6 +79,10 @@ pub enum CrashTestError {
     NotConnected(Duration),
     #[error("the service connected, but fetched no input within {} s", .0.as_secs())]
     NotFetching(Duration),
+    #[error(
+        "only one record of each sample has an output, so the service may drop the others as duplicates"
+    )]
+    RepeatedSamples,
     #[error("cannot reset the store: {0}")]
     Reset(ScenarioError),
     #[error("cannot feed the service: {0}")]

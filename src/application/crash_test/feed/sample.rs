@@ -68,8 +68,18 @@ impl Sample {
                 *value = Some(with_number(text, number).into());
             }
         }
+        let names = self
+            .object
+            .iter()
+            .filter_map(Value::as_object)
+            .flat_map(|object| object.keys());
+        // In a value, `id` often names an entity that the service looks up.
+        let event_ids = names.map(String::as_str).filter(|name| {
+            *name != "id" && names_event_id(name.as_bytes()) && !fields.contains(name)
+        });
+        let fields: Vec<_> = event_ids.chain(fields.iter().copied()).collect();
         let object = self.object.clone().filter(|_| !fields.is_empty());
-        let value = object.map(|object| numbered(object, fields, number).to_string().into());
+        let value = object.map(|object| numbered(object, &fields, number).to_string().into());
         InputRecord {
             value: value.or_else(|| self.record.value.clone()),
             headers,
@@ -84,9 +94,9 @@ impl Sample {
     }
 }
 
-/// Services drop a record that repeats such a header. Other ids, such as that of a tenant, must stay.
-fn names_event_id(header: &[u8]) -> bool {
-    let name = String::from_utf8_lossy(header)
+/// Services drop a record that repeats such a header or field. Other ids, such as that of a tenant, must stay.
+fn names_event_id(name: &[u8]) -> bool {
+    let name = String::from_utf8_lossy(name)
         .to_lowercase()
         .replace(['-', '_'], "");
     ["id", "ceid", "eventid", "messageid", "idempotencykey"].contains(&name.trim_start_matches('x'))
@@ -141,6 +151,7 @@ mod tests {
             value(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"]),
             r#"{"a":"x7","b":{"id":7},"c":1}"#
         );
+        assert_eq!(value(r#"{"eventId":"e1"}"#, &[]), r#"{"eventId":"e7"}"#);
         assert_eq!(value("no JSON", &["id"]), "no JSON");
     }
 

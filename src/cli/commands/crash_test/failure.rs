@@ -26,6 +26,9 @@ pub fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Fa
         CrashTestError::OldOutputs(_) => {
             "empty the store with --reset COMMAND, and print no heading"
         }
+        CrashTestError::RepeatedSamples => {
+            "name the unique field in the rule, or write unique records with --feed-command"
+        }
         CrashTestError::Reset(_) => {
             "the command of --reset must also succeed before the first test"
         }

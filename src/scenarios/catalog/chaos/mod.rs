@@ -76,6 +76,9 @@ const SIZE: usize = 2048;
 
 /// In this many rounds a new member joins each group. More members would only add load.
 const ROUNDS_WITH_NEW_MEMBER: usize = 3;
+/// The faults of a round can make all its requests for moves fail, and on a busy machine one round fills a short run.
+/// So a run continues past its duration, up to this many rounds, until a replica has moved.
+const MAX_ROUNDS_WITHOUT_MOVE: usize = 6;
 
 const OLD_METADATA: &str = "a node without a link to the metadata leader waits for new metadata";
 const CUT_FOLLOWER: &str =
@@ -114,7 +117,8 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let transactional = transactional_clients(&payments, &invoices);
     let mut has_moved = false;
     for number in 0.. {
-        if run.now().since(began) >= run.plan.lasting {
+        let needs_move = !has_moved && number < MAX_ROUNDS_WITHOUT_MOVE;
+        if run.now().since(began) >= run.plan.lasting && !needs_move {
             break;
         }
         if number < ROUNDS_WITH_NEW_MEMBER {

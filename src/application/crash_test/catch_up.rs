@@ -13,7 +13,7 @@ use crate::report::ApplicationReport;
 use crate::round::RoundStatus;
 
 /// The time between two checks of the rules. It grows while a service makes no progress.
-const CHECK_EVERY: Duration = Duration::from_millis(100);
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 /// A service that exits this often without a new output does not recover.
 const MAX_EXITS: u32 = 5;
 

@@ -15,7 +15,7 @@ pub struct RoundChoice {
     pub also: Vec<ApplicationFault>,
 }
 
-/// What the test has learned about the service so far.
+/// The observed properties of the service, which decide whether a round applies.
 #[derive(Debug, Default)]
 pub struct ServiceFacts {
     /// The APIs that it has used with success.

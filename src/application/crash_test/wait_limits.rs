@@ -14,7 +14,7 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(100);
 /// The records that a round may leave to a slow service, which may handle them as one batch.
 const BACKLOG: u32 = 250;
 
-/// What is known about the pace of a service.
+/// The observed pace of a service, and the timeouts of the user.
 #[derive(Debug, Default)]
 pub struct WaitLimits {
     /// The shortest wait for a step, which the user chooses.

@@ -62,6 +62,9 @@ impl CrashTest<'_> {
     pub(super) async fn hit_writes(&mut self, fault: WriteFault) -> Result<RoundStatus> {
         let mut status = self.learn_idle_messages().await?;
         for dependency in 0..self.relays.len() {
+            if dependency > 0 && !status.ends_the_test() {
+                status = status.or_worse(self.catch_up().await?);
+            }
             if !status.ends_the_test() {
                 status = status.or_worse(self.hit_each_message(dependency, fault).await?);
             }
@@ -114,7 +117,7 @@ impl CrashTest<'_> {
             AttemptResult::NoMessage => has_hit = false,
             AttemptResult::NoResponse | AttemptResult::Ended(_) => {}
         }
-        let status = if !has_hit {
+        Ok(if !has_hit {
             self.missed_dependency(dependency)
         } else if is_complete {
             RoundStatus::Passed
@@ -122,8 +125,7 @@ impl CrashTest<'_> {
             RoundStatus::NotTested(format!(
                 "faults hit only the first {MAX_MESSAGES} messages of the first {MAX_SAMPLES} samples; give --feed one small sample of each kind"
             ))
-        };
-        Ok(status.or_worse(self.catch_up().await?))
+        })
     }
 
     async fn hit_one_record(

@@ -176,7 +176,7 @@ def write_page():
 # Differences from Apache Kafka
 
 `compat/run differential` sends random sequences of requests to one node and to Apache Kafka 4.4, and compares what
-a client observes. These differences are deliberate. The [README](../README.md#what-differs-from-apache-kafka) has
+a client observes. These differences are deliberate. [limits.md](limits.md) has
 those of a cluster, and the features that the broker lacks.
 
 """

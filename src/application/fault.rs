@@ -1,10 +1,14 @@
 //! The faults of `run --faults` and `crash-test`. A name means the same fault in both commands.
 
 use std::fmt;
+use std::time::Duration;
 
 use chronik_supervisor::{ClientEffect, FaultApi, RequestFilter};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
+
+/// The default of Apache Kafka's `broker.session.timeout.ms`.
+pub(crate) const KAFKA_OUTAGE: Duration = Duration::from_secs(9);
 
 /// The steps that most often hide a loss come first.
 const STEPS: [FaultApi; 6] = [

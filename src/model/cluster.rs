@@ -1,12 +1,13 @@
 //! The description of a cluster that is stored in its directory: identity, ports and settings.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
 use super::security::Security;
-use super::{ClusterId, Engine, NodeId, Settings};
+use super::{ClusterId, ContainerAddresses, Engine, HostPort, NodeId, Settings, defaults};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -157,6 +158,9 @@ pub struct ClientListener {
     pub ports: Vec<u16>,
     /// Whether the nodes advertise their own ports, so that a client that starts at one of them passes no relay.
     pub can_be_bypassed: bool,
+    /// Empty unless this is the listener for containers.
+    #[serde(default)]
+    pub dialed: ContainerAddresses,
 }
 
 impl ClientListener {
@@ -168,21 +172,68 @@ impl ClientListener {
             host: address.to_string(),
             ports: Vec::new(),
             can_be_bypassed: false,
+            dialed: ContainerAddresses::default(),
         }
     }
 
     /// Returns the bootstrap servers for clients of this listener, as `HOST:PORT,HOST:PORT`. Each address belongs to a
     /// relay in front of a broker.
     pub fn bootstrap(&self) -> String {
+        if let Some(address) = self.dialed.kafka.first() {
+            return address.to_string();
+        }
         let addresses = self
             .ports
             .iter()
             .map(|port| format!("{}:{port}", self.host));
         addresses.collect::<Vec<_>>().join(",")
     }
+
+    /// The ports that any running node serves.
+    pub fn bootstrap_ports(&self) -> BTreeSet<u16> {
+        self.dialed
+            .kafka
+            .iter()
+            .map(|address| address.port)
+            .collect()
+    }
+
+    /// The names by which clients may reach this listener.
+    pub fn hosts(&self) -> BTreeSet<String> {
+        let dialed = self.dialed.all().map(|address| address.host.clone());
+        dialed
+            .chain([self.host.clone(), self.address.to_string()])
+            .collect()
+    }
 }
 
 impl ClusterSpec {
+    /// The addresses of the Schema Registry for containers. Empty without a registry or a listener for containers.
+    pub fn container_registry_addresses(&self) -> Vec<HostPort> {
+        let Some((listener, mut port)) = self.containers.as_ref().zip(self.ports.0[0].registry)
+        else {
+            return Vec::new();
+        };
+        if !listener.dialed.schema_registry.is_empty() {
+            return listener.dialed.schema_registry.clone();
+        }
+        if listener.address.is_unspecified() {
+            port = port.saturating_add(defaults::WILDCARD_PORT_OFFSET);
+        }
+        vec![HostPort {
+            host: listener.host.clone(),
+            port,
+        }]
+    }
+
+    /// The ports of [`Self::container_registry_addresses`].
+    pub fn container_registry_ports(&self) -> BTreeSet<u16> {
+        self.container_registry_addresses()
+            .iter()
+            .map(|address| address.port)
+            .collect()
+    }
+
     /// The environment variables for SASL, TLS and the Schema Registry, as far as these are on.
     pub fn feature_variables(&self) -> Vec<(&'static str, String)> {
         let registry = self.ports.0[0]

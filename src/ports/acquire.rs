@@ -1,5 +1,6 @@
 //! Finds a free port plan for a new cluster.
 
+use chronik_model::Service;
 use chronik_model::defaults::{PORT_BASE, PORT_MOVE};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,8 @@ pub enum PlanPolicy {
     Asked(u16),
     /// A random base port, for ephemeral clusters.
     Random,
+    /// A random base port, but the browser page is at 9095, or a multiple of 10 above it.
+    RandomExceptPage,
 }
 
 #[derive(Debug)]
@@ -54,6 +57,7 @@ pub fn acquire(
             let moved_by = base - PORT_BASE;
             Ok(AcquiredPorts { lease, moved_by })
         }
+        PlanPolicy::RandomExceptPage => with_usual_page(locks, node_count, layout),
         PlanPolicy::Random => {
             let highest = highest_base(node_count)?.min(RANDOM_TO - 1);
             let bases = (0..RANDOM_TRIES).map(|_| random_base(highest));
@@ -61,6 +65,25 @@ pub fn acquire(
             Ok(AcquiredPorts { lease, moved_by: 0 })
         }
     }
+}
+
+fn with_usual_page(
+    locks: &PortLocks,
+    node_count: usize,
+    layout: &PortLayout,
+) -> Result<AcquiredPorts, LeaseError> {
+    let pages = (PORT_BASE + Service::Search as u16..RANDOM_FROM).step_by(PORT_MOVE.into());
+    for page in pages.filter(|page| !layout.is_chosen(*page) && !layout.avoided.contains(page)) {
+        let layout = PortLayout {
+            page: Some(page),
+            ..layout.clone()
+        };
+        match acquire(locks, node_count, &layout, PlanPolicy::Random) {
+            Err(LeaseError::Taken(taken)) if taken.port == page => {}
+            acquired => return acquired,
+        }
+    }
+    acquire(locks, node_count, layout, PlanPolicy::Random)
 }
 
 fn first_free(

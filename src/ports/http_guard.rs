@@ -1,6 +1,8 @@
 //! Accepts requests from local tools and pages only. A foreign `Host` (DNS rebinding) or `Origin`
 //! is rejected.
 
+use std::collections::BTreeSet;
+
 use base64::prelude::{BASE64_STANDARD, Engine};
 use chronik_model::security::{OWN_MECHANISM, Security};
 use http::{HeaderMap, Request, StatusCode, header};
@@ -32,12 +34,26 @@ pub fn is_local(headers: &HeaderMap) -> bool {
         && origin.is_none_or(|origin| origin.strip_prefix("http://").is_some_and(local_authority))
 }
 
+/// Whether a request comes from a program that has dialed one of `hosts`, or a name that only containers resolve. DNS
+/// rebinding needs a public name, which has a dot, and a page cannot write without an `Origin`.
+pub fn is_from_container(headers: &HeaderMap, hosts: &BTreeSet<String>) -> bool {
+    let authority = headers
+        .get(header::HOST)
+        .and_then(|host| host.to_str().ok());
+    let is_known =
+        |name: &str| !name.contains('.') || name.ends_with(".internal") || hosts.contains(name);
+    authority.map(host_of).is_some_and(is_known) && !headers.contains_key(header::ORIGIN)
+}
+
 fn local_authority(authority: &str) -> bool {
-    let name = match authority.rsplit_once(':') {
+    matches!(host_of(authority), "localhost" | "127.0.0.1" | "[::1]")
+}
+
+fn host_of(authority: &str) -> &str {
+    match authority.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => authority,
-    };
-    matches!(name, "localhost" | "127.0.0.1" | "[::1]")
+    }
 }
 
 /// Whether a request has the Basic credentials (RFC 7617) that the cluster requires, if it requires any.
@@ -71,6 +87,26 @@ mod tests {
             headers.insert(header::ORIGIN, origin.parse().unwrap());
         }
         headers
+    }
+
+    #[test]
+    fn a_container_may_use_its_own_names_but_a_web_page_may_not() {
+        let hosts = BTreeSet::from(["registry.test".to_owned()]);
+        for host in [
+            "registry:8081",
+            "registry.test",
+            "host.docker.internal:8081",
+        ] {
+            assert!(is_from_container(&headers(host, None), &hosts), "{host}");
+            assert!(
+                !is_from_container(&headers(host, Some("null")), &hosts),
+                "{host}"
+            );
+        }
+        assert!(!is_from_container(
+            &headers("evil.example:8081", None),
+            &hosts
+        ));
     }
 
     #[test]

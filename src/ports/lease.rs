@@ -3,7 +3,6 @@
 use std::io;
 use std::net::Ipv4Addr;
 
-use chronik_model::defaults::WILDCARD_PORT_OFFSET;
 use chronik_model::{NodeId, PortPlan, Service};
 use chronik_platform::HOLDS_PORTS;
 use socket2::Socket;
@@ -74,23 +73,12 @@ impl PortLease {
         &self.plan
     }
 
-    /// Reserves a port on `ip` for each node's Kafka relay, and returns the ports in node order. Fails if a port is
-    /// taken or `ip` is not a local address.
-    ///
-    /// A relay normally uses the number of its node's Kafka port. The node itself occupies that port on loopback, so a
-    /// relay on 127.0.0.1 gets any free port, and a relay on 0.0.0.0 adds `WILDCARD_PORT_OFFSET`.
-    pub fn reserve_relays(&mut self, ip: Ipv4Addr) -> Result<Vec<u16>, BindError> {
-        let ports = self.plan.0.iter().map(|node| {
-            let wanted = match ip {
-                Ipv4Addr::LOCALHOST => 0,
-                Ipv4Addr::UNSPECIFIED => node.kafka + WILDCARD_PORT_OFFSET,
-                _ => node.kafka,
-            };
-            let (socket, port) = reserve_address(ip, wanted)?;
-            self.relays.extend(HOLDS_PORTS.then_some(socket));
-            Ok(port)
-        });
-        ports.collect()
+    /// Reserves a port on `ip` for a relay, and returns it. With port 0 the kernel chooses. Fails if the port is taken
+    /// or `ip` is not a local address.
+    pub fn reserve_relay(&mut self, ip: Ipv4Addr, port: u16) -> Result<u16, BindError> {
+        let (socket, port) = reserve_address(ip, port)?;
+        self.relays.extend(HOLDS_PORTS.then_some(socket));
+        Ok(port)
     }
 
     /// Sets SO_REUSEADDR on the sockets that reserve the ports, so that an external broker can bind them. This is

@@ -83,6 +83,8 @@ pub struct PortLayout {
     pub avoided: HashSet<u16>,
     /// The Kafka ports of the first nodes, if the user has chosen them one by one.
     pub kafka: Vec<u16>,
+    /// The search port of the first node, which has the browser page, if it does not move with the base port.
+    pub page: Option<u16>,
     pub registry: RegistryPort,
 }
 
@@ -93,6 +95,7 @@ impl From<SearchPortUse> for PortLayout {
             engine: Engine::Own,
             avoided: HashSet::new(),
             kafka: Vec::new(),
+            page: None,
             registry: RegistryPort::Off,
         }
     }
@@ -120,9 +123,11 @@ impl PortLayout {
         self.fixed_base_port(service).is_none() && !self.is_chosen(port)
     }
 
-    /// Whether the user has asked for just this port.
+    /// Whether the layout needs just this port.
     pub fn is_chosen(&self, port: u16) -> bool {
-        self.kafka.contains(&port) || self.registry == RegistryPort::Fixed(port)
+        self.kafka.contains(&port)
+            || self.registry == RegistryPort::Fixed(port)
+            || self.page == Some(port)
     }
 
     fn has(&self, service: Service) -> bool {
@@ -148,7 +153,8 @@ impl PortLayout {
                 .unwrap_or(port(Service::Kafka)),
             raft: port(Service::Raft),
             metrics: optional(Service::Metrics),
-            search: optional(Service::Search),
+            search: optional(Service::Search)
+                .map(|planned| self.page.filter(|_| position == 0).unwrap_or(planned)),
             replication: optional(Service::Replication),
             admin: optional(Service::Admin),
             registry: None,

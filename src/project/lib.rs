@@ -16,12 +16,14 @@ use std::time::Duration;
 
 use chronik_application::rule::Rule;
 use chronik_client::admin::NewTopic;
-use chronik_model::Settings;
+use chronik_model::{Settings, defaults};
+use chronik_ports::RegistryPort;
 use chronik_registry::schema::{Compatibility, SchemaSource};
 use chronik_supervisor::{ClusterName, Features, UserDirs, find};
 
 use self::file::ProjectFile;
-pub use self::import::{ImportError, ImportedSetup, VariableLookup, import};
+pub use self::file::containers::{ContainerInterface, ProjectContainers};
+pub use self::import::{ImportError, ImportedSetup, VariableLookup, compose_options, import};
 pub use self::mistake::{Mistake, MistakeKind, json_error_message};
 use self::seed::Seed;
 pub use self::setup::{ProjectSetup, SetupError, SetupWarning};
@@ -56,8 +58,9 @@ pub struct Project {
     pub engine: Option<String>,
     pub engine_home: Option<PathBuf>,
     pub port_base: Option<NonZeroU16>,
-    /// The Kafka port of each node, or empty.
+    /// The Kafka ports of the first nodes.
     pub ports: Vec<u16>,
+    pub containers: Option<ProjectContainers>,
     /// Each is `KEY=VALUE`.
     pub settings: Vec<String>,
     pub features: Features,
@@ -100,6 +103,53 @@ impl Project {
             |path| Ok(ProjectFile::read(path)?.parse(engine, overrides)?),
         )
     }
+
+    /// Drops all ports that the file fixes, so that the cluster can run beside another one. Returns whether it had any.
+    pub fn drop_fixed_ports(&mut self) -> bool {
+        let mut is_changed = self.port_base.take().is_some() || !self.ports.is_empty();
+        self.ports.clear();
+        if let Some(port @ RegistryPort::Fixed(_)) = &mut self.features.registry {
+            *port = RegistryPort::Planned;
+            is_changed = true;
+        }
+        if let Some(containers) = &mut self.containers {
+            is_changed |= std::mem::take(&mut containers.dialed)
+                .all()
+                .next()
+                .is_some();
+        }
+        is_changed
+    }
+
+    /// Drops the numbers of nodes and replicas that are too low for a failover, so that the defaults apply. Returns
+    /// whether the file had any.
+    pub fn allow_failover(&mut self) -> bool {
+        let mut is_changed = self
+            .nodes
+            .take_if(|count| prevents_failover(*count))
+            .is_some();
+        for topic in self.topics.values_mut() {
+            is_changed |= topic
+                .replication_factor
+                .take_if(|count| prevents_failover(*count))
+                .is_some();
+        }
+        let dropped = self.settings.extract_if(.., |setting| {
+            setting
+                .split_once('=')
+                .is_some_and(|(name, value)| is_low_replication_factor(name, value))
+        });
+        dropped.count() > 0 || is_changed
+    }
+}
+
+/// Whether this many nodes or replicas have no majority after the loss of one.
+fn prevents_failover(count: u16) -> bool {
+    count < defaults::NODES
+}
+
+fn is_low_replication_factor(setting: &str, value: &str) -> bool {
+    setting.ends_with(".replication.factor") && value.parse().is_ok_and(prevents_failover)
 }
 
 /// The name of the cluster of the project file at `path`. Validates only the name, so that a mistake in another key

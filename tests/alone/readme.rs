@@ -1,4 +1,4 @@
-//! Types the README from top to bottom.
+//! Types the README from top to bottom, and then the pages that continue it.
 //!
 //! Each command of a `console` block must succeed, and print the lines that
 //! the README shows. A block after a comment `<!-- not run: REASON -->` is left out.
@@ -6,6 +6,8 @@
 use regex::Regex;
 
 use crate::support::user::{User, base, describe_output};
+
+const PAGES: [&str; 4] = [include_str!("../../README.md"), include_str!("../../docs/tests.md"), include_str!("../../docs/scenarios.md"), include_str!("../../docs/tools.md")];
 
 #[derive(Debug, PartialEq)]
 struct Example<'a> {
@@ -51,7 +53,7 @@ fn the_readme_commands_succeed_when_run_from_top_to_bottom() {
     let user = User::new();
     let port = base();
     let search = format!("localhost:{}", port.parse::<u16>().unwrap() + 3);
-    let examples = examples(include_str!("../../README.md"));
+    let examples = PAGES.into_iter().flat_map(examples).collect::<Vec<_>>();
     assert!(examples.len() > 15, "{examples:?}");
     for Example { command, output } in examples {
         let own = command.replace(

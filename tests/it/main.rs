@@ -12,6 +12,8 @@ mod cli_snapshots;
 mod client_links;
 mod compaction;
 mod consume;
+#[cfg(target_os = "linux")]
+mod containers;
 mod crash_test;
 mod cuts;
 mod daily_commands;

@@ -270,12 +270,101 @@ fn the_init_command_imports_compose_and_properties_files() {
         insta::assert_snapshot!(
             name,
             user.script(&format!(
-                "chronik-dev init --from '{file}'; cat chronik.toml"
+                "cp '{file}' .; chronik-dev init --from {name}; cat chronik.*"
             ))
         );
         user.script(&format!(
-            "chronik-dev run --port-base {} -- true; rm chronik.toml",
+            "chronik-dev run --port-base {} --listen-containers=false -- true; rm chronik.*",
             base()
         ));
     }
+}
+
+#[test]
+fn an_import_writes_nothing_if_the_override_exists() {
+    let user = User::new();
+    user.file("compose.yml", "services: {kafka: {image: apache/kafka}}");
+    user.file("chronik.override.yml", "mine");
+    user.expect(
+        "chronik-dev init --from compose.yml",
+        5,
+        "chronik.override.yml exists",
+    );
+    assert_eq!(user.script("cat chronik.*"), "mine");
+}
+
+#[test]
+fn only_the_cluster_option_reaches_the_cluster_of_another_project() {
+    let user = User::new();
+    user.script("mkdir shop blog other");
+    for name in ["shop", "blog"] {
+        user.file(
+            &format!("{name}/chronik.toml"),
+            &format!(
+                "name = '{name}'\nnodes = 1\nport_base = {}\n[topics.orders]",
+                base()
+            ),
+        );
+    }
+    user.script("cd shop; chronik-dev up -d; chronik-dev produce orders --count 1");
+    user.expect("cd other; chronik-dev down", 5, "add --cluster shop");
+    for directory in ["blog", "other"] {
+        for command in [
+            "down --wipe",
+            "topic delete orders",
+            "topic truncate orders",
+            "reset",
+            "kill 1",
+            "produce orders --count 1",
+        ] {
+            user.expect(
+                &format!("cd {directory}; CHRONIK_CLUSTER=shop chronik-dev {command}"),
+                5,
+                "belongs to another project",
+            );
+        }
+    }
+    user.expect(
+        "cd blog; chronik-dev up -d; CHRONIK_CLUSTER=shop chronik-dev env --shell bash",
+        0,
+        "CHRONIK_CLUSTER='blog'",
+    );
+    let records =
+        user.script("cd blog; chronik-dev consume orders --from-beginning --cluster shop");
+    assert_eq!(records.lines().count(), 1);
+}
+
+#[test]
+fn the_run_command_starts_beside_the_running_cluster_of_its_project() {
+    let user = User::new();
+    user.file(
+        "chronik.toml",
+        &format!(
+            "nodes = 1\nports = [{}]\nschema_registry = {}",
+            base(),
+            base()
+        ),
+    );
+    user.script("chronik-dev up -d");
+    user.expect(
+        "chronik-dev run -- chronik-dev topic create own",
+        0,
+        "this cluster has others",
+    );
+    user.script(&format!("chronik-dev run --port-base {} -- true", base()));
+    user.expect("chronik-dev topic describe own", 5, "no topic");
+}
+
+#[test]
+fn a_fault_test_can_fail_over_in_a_project_with_one_node_and_one_replica() {
+    let user = project(
+        "nodes = 1\nsettings.default.replication.factor = 1\ntopics.orders.replication_factor = 1",
+        1,
+    );
+    let test = "chronik-dev reset && chronik-dev kill leader:orders/0 && chronik-dev produce orders --count 1";
+    user.expect(
+        &format!("chronik-dev run --settle 1s -- sh -c '{test}'"),
+        0,
+        "a failover needs 3 nodes",
+    );
 }

@@ -13,15 +13,13 @@ use nix::sys::signal::Signal;
 
 use super::dependency::DependencyRelay;
 use super::{CrashTest, Load, Result};
-use crate::fault::{ApplicationFault, lost_response, retriable_error};
+use crate::fault::{ApplicationFault, KAFKA_OUTAGE, lost_response, retriable_error};
 use crate::round::RoundStatus;
 
 /// The default of `auto.commit.interval.ms`.
 pub const AUTO_COMMIT: Duration = Duration::from_secs(5);
 /// Long enough for a client to react, or to send its next requests.
 pub const MOMENT: Duration = Duration::from_millis(400);
-/// The default of Apache Kafka's `broker.session.timeout.ms`.
-const KAFKA_OUTAGE: Duration = Duration::from_secs(9);
 
 /// A relay cannot see the buffers of a service, which may just have been flushed. Faults that need them are repeated.
 const ATTEMPTS: usize = 3;

@@ -13,11 +13,11 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{CommandRun, RequestedFault, add_injections};
-use crate::fault::{ApplicationFault, lost_response, retriable_error};
+use crate::fault::{ApplicationFault, KAFKA_OUTAGE, lost_response, retriable_error};
 use crate::topics::TopicReader;
 
 /// How long a killed leader stays down after the election.
@@ -146,8 +146,10 @@ impl FaultDriver<'_> {
             return Ok(None);
         };
         let ids = match fault {
-            ApplicationFault::LeaderKill => self.act(NodeAction::Kill, leader, DOWN).await,
-            ApplicationFault::LeaderPause => self.act(NodeAction::Pause, leader, BROKEN).await,
+            ApplicationFault::LeaderKill => self.fail_leader(NodeAction::Kill, leader, DOWN).await,
+            ApplicationFault::LeaderPause => {
+                self.fail_leader(NodeAction::Pause, leader, BROKEN).await
+            }
             ApplicationFault::LongOutage => {
                 self.act(NodeAction::Kill, Selector::Majority, LONG_OUTAGE)
                     .await
@@ -196,6 +198,26 @@ impl FaultDriver<'_> {
             | ApplicationFault::AppKill => unreachable!("{fault} is not a fault of the cluster"),
         };
         ids.map(Some)
+    }
+
+    /// A partition with one replica has no election to wait for. Its outage must still last as long as a failover.
+    async fn fail_leader(
+        &self,
+        action: NodeAction,
+        leader: Selector,
+        then_hold: Duration,
+    ) -> Result<Vec<FaultId>, ControlError> {
+        let spec = self.run.spec;
+        let failover = if spec.engine.has(Capability::OwnSettings) {
+            spec.settings.election_delay()
+        } else {
+            KAFKA_OUTAGE
+        };
+        let began = Instant::now();
+        let ids = self.act(action, leader, then_hold).await?;
+        self.hold((failover + then_hold).saturating_sub(began.elapsed()))
+            .await;
+        Ok(ids)
     }
 
     async fn act(

@@ -47,7 +47,11 @@ enum Shell {
 /// Prints a shell script that sets the environment variables with which clients connect to the cluster. Fails if the
 /// cluster's saved configuration cannot be loaded.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer)?;
+    let cluster = if args.unset {
+        args.cluster.exported(printer)?
+    } else {
+        args.cluster.choose_for_export(printer)?
+    };
     let variables = variables(&cluster.spec()?);
     let stopped = (!args.unset && cluster.is_stopped()).then(|| {
         let up = cluster.command_line("up -d");
@@ -89,6 +93,12 @@ pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let containers = spec.containers.iter();
     variables
         .extend(containers.map(|listener| ("CONTAINER_BOOTSTRAP_SERVERS", listener.bootstrap())));
+    let registries = spec.container_registry_addresses();
+    variables.extend(
+        registries
+            .first()
+            .map(|address| ("CONTAINER_SCHEMA_REGISTRY_URL", format!("http://{address}"))),
+    );
     variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
     variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
     variables.extend(spec.feature_variables());

@@ -3,14 +3,22 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use chronik_project::{ImportedSetup, TEMPLATE};
+use chronik_project::{ImportError, ImportedSetup, TEMPLATE, compose_options};
 use chronik_supervisor::escape;
-use serde_json::json;
+use serde::Serialize;
 
+use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment::{self, PROJECT_FILE};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::render;
+
+/// Compose does not read this name by itself, so a plain `docker compose up` works as before.
+const OVERRIDE_FILE: &str = "chronik.override.yml";
+/// File modes, before the umask.
+const SHARED: u32 = 0o666;
+const PRIVATE: u32 = 0o600;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -19,63 +27,106 @@ use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 Exit codes:
   0  written, even if parts of FILE are not supported
   2  usage error, or FILE describes no Kafka broker
-  5  chronik.toml exists, or a file cannot be read or written
+  5  chronik.toml or chronik.override.yml exists, or a file cannot be read or written
 
 Example:
   chronik-dev init --from docker-compose.yml"
 )]
 pub struct Args {
-    /// Take over the nodes, ports, settings and topics of a compose file or a server.properties
+    /// Take over the addresses, settings and topics of a compose file or a server.properties; repeat it for overrides
     #[arg(long, value_name = "FILE")]
-    from: Option<PathBuf>,
+    from: Vec<PathBuf>,
 }
 
-/// Writes chronik.toml in the working directory. Fails if it exists, or if the file of `--from` is unusable.
+#[derive(Default, Serialize)]
+struct InitResult {
+    file: &'static str,
+    /// Null unless a compose file was imported.
+    compose_override: Option<&'static str>,
+    /// The command that starts the remaining services; null if there are none.
+    compose_command: Option<String>,
+    /// This and the following are lines for people to read.
+    taken_over: Vec<String>,
+    in_containers: Vec<String>,
+    not_needed: Vec<String>,
+    not_supported: Vec<String>,
+}
+
+/// Writes chronik.toml in the working directory, and for a compose file an override. Fails if one of them exists, or if
+/// a file of `--from` is unusable; nothing is written then.
 pub fn run(args: &Args) -> CommandResult {
-    let imported = args.from.as_deref().map(import).transpose()?;
-    let has_passwords = imported
-        .as_ref()
-        .is_some_and(|setup| !setup.security.users.is_empty());
-    let text = imported
-        .as_ref()
-        .map_or_else(|| TEMPLATE.to_owned(), ImportedSetup::to_toml);
-    write_new(&text, if has_passwords { 0o600 } else { 0o666 })?;
-    let mut setup = imported.unwrap_or_default();
-    setup.warnings.extend(has_passwords.then(|| {
-        format!("{PROJECT_FILE} has the passwords of the users; check them before you commit it")
-    }));
-    let mut data = json!({ "file": PROJECT_FILE });
-    let mut lines = Vec::new();
-    for (key, entries) in [
-        ("taken_over", setup.summary_lines()),
-        ("not_needed", setup.not_needed.lines()),
-        ("not_supported", setup.not_supported.lines()),
-    ] {
-        if !entries.is_empty() {
-            lines.push(format!("{}:", key.replace('_', " ")));
+    if args.from.is_empty() {
+        write_new(PROJECT_FILE, TEMPLATE, SHARED)?;
+        return Ok(InitResult {
+            file: PROJECT_FILE,
+            ..InitResult::default()
         }
-        lines.extend(entries.iter().map(|entry| format!("  {}", escape(entry))));
-        data[key] = entries.into();
+        .outcome());
     }
-    lines.push(format!(
-        "wrote {PROJECT_FILE}; `chronik-dev up` starts its cluster"
-    ));
-    Ok(Outcome::new(data)
-        .with_text(lines.join("\n"))
-        .with_warnings(
-            setup
-                .warnings
-                .iter()
-                .map(|warning| escape(warning))
-                .collect(),
-        ))
+    let mut paths = args.from.clone();
+    paths.extend(default_override(&paths));
+    let mut setup = block_on(import(&paths))?;
+    write_files(&mut setup)?;
+    paths.push(OVERRIDE_FILE.into());
+    let result = InitResult {
+        file: PROJECT_FILE,
+        compose_override: setup.compose_override.as_ref().map(|_| OVERRIDE_FILE),
+        compose_command: (!setup.in_containers.is_empty())
+            .then(|| format!("docker compose {} up", compose_options(&paths))),
+        taken_over: setup.summary_lines(),
+        in_containers: setup.in_containers.lines(),
+        not_needed: setup.not_needed.lines(),
+        not_supported: setup.not_supported.lines(),
+    };
+    let warnings = setup.warnings.iter().map(|warning| escape(warning));
+    Ok(result.outcome().with_warnings(warnings.collect()))
 }
 
-fn import(path: &Path) -> Result<ImportedSetup, Failure> {
-    let content = fs::read(path)
-        .map_err(|source| Failure::system(format!("cannot read {}", path.display()), &source))?;
-    chronik_project::import(path, &content, environment::variable).map_err(|error| {
-        let failure = Failure::usage(format!("cannot import {}", path.display()))
+impl InitResult {
+    fn outcome(&self) -> Outcome {
+        let mut lines = Vec::new();
+        for (heading, entries) in [
+            ("taken over", &self.taken_over),
+            ("still in containers", &self.in_containers),
+            ("not needed", &self.not_needed),
+            ("not supported", &self.not_supported),
+        ] {
+            lines.extend((!entries.is_empty()).then(|| format!("{heading}:")));
+            lines.extend(entries.iter().map(|entry| format!("  {}", escape(entry))));
+        }
+        lines.push(format!(
+            "wrote {PROJECT_FILE}; `chronik-dev up -d` starts its cluster"
+        ));
+        lines.extend(
+            self.compose_override
+                .map(|file| match &self.compose_command {
+                    Some(command) => {
+                        format!("wrote {file}; then `{command}` starts the other containers")
+                    }
+                    None => format!("wrote {file}, which switches off all containers of the file"),
+                }),
+        );
+        Outcome::new(render::to_json(self)).with_text(lines.join("\n"))
+    }
+}
+
+/// The file that a plain `docker compose up` reads in addition to a file with a default name.
+fn default_override(paths: &[PathBuf]) -> Option<PathBuf> {
+    let [path] = paths else { return None };
+    path.file_stem()
+        .filter(|stem| *stem == "compose" || *stem == "docker-compose")?;
+    let candidates =
+        ["override.yml", "override.yaml"].map(|extension| path.with_extension(extension));
+    candidates.into_iter().find(|path| path.is_file())
+}
+
+async fn import(paths: &[PathBuf]) -> Result<ImportedSetup, Failure> {
+    let imported = chronik_project::import(paths, environment::variable).await;
+    imported.map_err(|error| {
+        if let ImportError::Unreadable { path, source } = &error {
+            return Failure::system(format!("cannot read {}", path.display()), source);
+        }
+        let failure = Failure::usage(format!("cannot import {}", paths[0].display()))
             .hint("name a compose file or a server.properties");
         error
             .to_string()
@@ -85,23 +136,40 @@ fn import(path: &Path) -> Result<ImportedSetup, Failure> {
     })
 }
 
-fn write_new(text: &str, mode: u32) -> Result<(), Failure> {
+fn write_files(setup: &mut ImportedSetup) -> Result<(), Failure> {
+    let has_passwords = !setup.security.users.is_empty();
+    setup.warnings.extend(has_passwords.then(|| {
+        format!("{PROJECT_FILE} has the passwords of the users; check them before you commit it")
+    }));
+    write_new(
+        PROJECT_FILE,
+        &setup.to_toml(),
+        if has_passwords { PRIVATE } else { SHARED },
+    )?;
+    match &setup.compose_override {
+        Some(text) if fs::read_to_string(OVERRIDE_FILE).ok().as_ref() != Some(text) => {
+            write_new(OVERRIDE_FILE, text, SHARED)
+                .inspect_err(|_| drop(fs::remove_file(PROJECT_FILE)))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn write_new(name: &str, text: &str, mode: u32) -> Result<(), Failure> {
     let written = File::options()
         .write(true)
         .create_new(true)
         .mode(mode)
-        .open(PROJECT_FILE)
+        .open(name)
         .and_then(|mut file| {
             file.write_all(text.as_bytes())
-                .inspect_err(|_| drop(fs::remove_file(PROJECT_FILE)))
+                .inspect_err(|_| drop(fs::remove_file(name)))
         });
     written.map_err(|source| match source.kind() {
-        ErrorKind::AlreadyExists => Failure::new(
-            Exit::Precondition,
-            "PRECONDITION",
-            format!("{PROJECT_FILE} exists"),
-        )
-        .hint("edit it, or move it away first"),
-        _ => Failure::system(format!("cannot write {PROJECT_FILE}"), &source),
+        ErrorKind::AlreadyExists => {
+            Failure::new(Exit::Precondition, "PRECONDITION", format!("{name} exists"))
+                .hint("edit it, or move it away first")
+        }
+        _ => Failure::system(format!("cannot write {name}"), &source),
     })
 }

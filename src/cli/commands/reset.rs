@@ -42,11 +42,15 @@ pub struct Args {
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.named_cluster()?;
     let spec = cluster.spec()?;
-    let project = Project::load(
+    let mut project = Project::load(
         project_file(args, &cluster, &spec)?,
         Some(spec.engine.name()),
         &settings_in_effect(&spec),
     )?;
+    if spec.ephemeral && spec.client_links.is_some() {
+        // The cluster of a fault test was started in this way.
+        project.allow_failover();
+    }
     let mut warnings = block_on(async {
         let handle = cluster.connect().await?;
         project::set_up(&project, &cluster, async |setup| {
@@ -85,7 +89,7 @@ fn project_file(
     if spec.ephemeral {
         return Ok(own);
     }
-    // CHRONIK_CLUSTER may be left over from an earlier `env`, so a name alone does not give the cluster to this project.
+    // A name alone does not give the cluster to this project.
     let is_unrelated = own.is_none() && here.is_some();
     if is_unrelated || (here.is_none() && !args.cluster.is_given()) {
         return Err(Failure::new(

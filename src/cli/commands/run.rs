@@ -20,6 +20,7 @@ use super::verdict::{self, VerdictArgs};
 use crate::cli::context::client_options::Timing;
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
+use crate::cli::context::container_options::ContainerArgs;
 use crate::cli::context::fault_names::fault_of_run;
 use crate::cli::context::launch;
 use crate::cli::context::runtime::block_on;
@@ -80,6 +81,8 @@ pub struct Args {
     verdict: VerdictArgs,
     #[command(flatten)]
     options: ClusterOptions,
+    #[command(flatten)]
+    containers: ContainerArgs,
     /// Command and its arguments
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -91,7 +94,11 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     args.verdict.remove_old_report()?;
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(remove_abandoned(&user_dirs()));
-    let project = args.options.load_project()?;
+    let mut project = args.options.load_project()?;
+    args.options.avoid_running_cluster(printer, &mut project);
+    if args.has_verdict() || args.like.is_some() {
+        args.options.allow_failover(printer, &mut project);
+    }
     let request = args.request(printer, &project)?;
     block_on(async {
         let (mut launched, ready) = launch::start_with_project(printer, &request, &project).await?;
@@ -144,6 +151,10 @@ fn keep_logs(printer: &Printer, dir: &ClusterDir) {
 }
 
 impl Args {
+    fn has_verdict(&self) -> bool {
+        !self.faults.is_empty() || self.verdict.any_given()
+    }
+
     fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
         let options = self.options.or_from(project);
         let engine = options.engine.selected_engine(printer)?.unwrap_or_default();
@@ -151,11 +162,10 @@ impl Args {
         self.check_faults(&engine, nodes)?;
         let like = self.like.and_then(|like| like.setting(printer, &engine));
         Ok(LaunchRequest {
-            features: options.features(&engine)?,
+            containers: self.containers.listener(printer, project, None)?,
             settings: options.settings(&engine, like)?,
-
-            client_links: !self.faults.is_empty() || self.verdict.any_given(),
-            ..options.temporary_launch_request(engine)
+            client_links: self.has_verdict(),
+            ..options.temporary_launch_request(engine)?
         })
     }
 

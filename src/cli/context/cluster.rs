@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use chronik_model::{Capability, ClusterSpec, NodeId, show_duration};
+use chronik_project::{file_of, refuse_other_project};
 use chronik_supervisor::{
     ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Fault, InjectedFault,
     Selector, UserDirs, find, leader_for, list, load_spec,
@@ -16,19 +17,20 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 
+const CLUSTER_VARIABLE: &str = "CHRONIK_CLUSTER";
+
+/// Decides which cluster a command means. Only `--cluster` reaches from one project into another, because
+/// `CHRONIK_CLUSTER` stays in a shell after `env`, wherever the user goes.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterNameArgs {
-    /// Cluster name [default: that of chronik.toml, or dev]
-    #[arg(long, value_name = "NAME", env = "CHRONIK_CLUSTER")]
+    /// Cluster name [default: $CHRONIK_CLUSTER, that of chronik.toml, or dev]
+    #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 }
 
 impl ClusterNameArgs {
-    /// Returns the cluster that a command acts on: the one named by `--cluster`, or else by `chronik.toml`. Fails if
-    /// that file is needed and yields no valid name.
-    ///
-    /// Without the option and the file, the default is `dev`. If `dev` does not exist and exactly one cluster is
-    /// running, returns that cluster and tells the user through `printer`.
+    /// Like [`Self::named_cluster`], for a command that deletes nothing. If the default `dev` does not exist, and
+    /// exactly one cluster without a project is running, returns that cluster and tells the user through `printer`.
     pub fn choose(&self, printer: &Printer) -> Result<Cluster, Failure> {
         let named = self.named_cluster()?;
         if self.is_given()
@@ -44,6 +46,7 @@ impl ClusterNameArgs {
             return Ok(named);
         }
         let name = running.remove(0).name;
+        refuse_foreign(&name)?;
         if printer.format == Format::Text {
             printer.print_progress(format!(
                 "using cluster {name}, the only one that is running"
@@ -52,21 +55,66 @@ impl ClusterNameArgs {
         Ok(Cluster { name })
     }
 
-    /// Returns the cluster that `--cluster` names. Without that option, the name comes from the project file
-    /// (`chronik.toml`), or defaults to `dev`. Fails if the project file is consulted and yields no valid name.
+    /// Returns the cluster that `--cluster`, `CHRONIK_CLUSTER` or the project file names, or else `dev`. Fails if that
+    /// name is invalid, or if it does not come from `--cluster` and the cluster belongs elsewhere.
     pub fn named_cluster(&self) -> Result<Cluster, Failure> {
-        let name = match &self.cluster {
-            Some(name) => name.clone(),
-            None => project::cluster_name()?
-                .unwrap_or_else(|| "dev".parse().expect("the name is valid")),
+        if let Some(name) = self.cluster.clone() {
+            return Ok(Cluster { name });
+        }
+        let name = match environment::variable(CLUSTER_VARIABLE) {
+            Some(text) => text
+                .parse()
+                .map_err(|why| Failure::usage(format!("{CLUSTER_VARIABLE}: {why}")))?,
+            None if let Some(name) = project::cluster_name()? => return Ok(Cluster { name }),
+            None => "dev".parse().expect("the name is valid"),
         };
+        refuse_foreign(&name)?;
         Ok(Cluster { name })
+    }
+
+    /// Like [`Self::choose`], but `env` replaces a variable that is left over from another project.
+    pub fn choose_for_export(&self, printer: &Printer) -> Result<Cluster, Failure> {
+        self.choose(printer).or_else(|refusal| {
+            let name = project::cluster_name()?.ok_or(refusal)?;
+            Ok(Cluster { name })
+        })
+    }
+
+    /// The cluster whose variables `env --unset` removes, in any directory.
+    pub fn exported(&self, printer: &Printer) -> Result<Cluster, Failure> {
+        let exported = environment::variable(CLUSTER_VARIABLE).and_then(|text| text.parse().ok());
+        let name = self.cluster.clone().or(exported);
+        name.map_or_else(|| self.choose(printer), |name| Ok(Cluster { name }))
     }
 
     /// Whether `--cluster` or its variable is set.
     pub fn is_given(&self) -> bool {
-        self.cluster.is_some()
+        self.cluster.is_some() || environment::variable(CLUSTER_VARIABLE).is_some()
     }
+}
+
+/// Fails if an existing cluster and the working directory do not have the same project, or both none.
+fn refuse_foreign(name: &ClusterName) -> Result<(), Failure> {
+    let dirs = user_dirs();
+    if find(&dirs, name).is_none() || environment::is_cluster_of_run(name) {
+        return Ok(());
+    }
+    let message = match (file_of(&dirs, name), environment::project_file()) {
+        (None, None) => return Ok(()),
+        (Some(_), Some(here)) if refuse_other_project(&dirs, name, &here).is_ok() => return Ok(()),
+        // `up` has not set it up yet, or the project has moved.
+        (None, Some(_)) if project::cluster_name()?.as_ref() == Some(name) => return Ok(()),
+        (None, Some(here)) => format!("cluster {name} was not set up from {}", here.display()),
+        (Some(owner), _) => format!(
+            "cluster {name} belongs to another project, {}",
+            owner.display()
+        ),
+    };
+    let mut failure = Failure::new(Exit::Precondition, "PRECONDITION", message);
+    if environment::variable(CLUSTER_VARIABLE).is_some() {
+        failure = failure.hint(format!("{CLUSTER_VARIABLE} names it; `unset {CLUSTER_VARIABLE}` selects the cluster of this directory"));
+    }
+    Err(failure.hint(format!("if you mean that cluster, add --cluster {name}")))
 }
 
 /// The cluster that a command acts on.

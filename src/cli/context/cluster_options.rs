@@ -9,9 +9,12 @@ use chronik_project::Project;
 use chronik_supervisor::{ClusterName, Features, LaunchRequest};
 use clap::builder::FalseyValueParser;
 
+use super::cluster::Cluster;
 use super::engine::EngineArgs;
+use super::project;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::Failure;
+use crate::cli::output::printer::Printer;
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct ClusterOptions {
@@ -63,28 +66,59 @@ fn registry_port(text: &str) -> Result<RegistryPort, &'static str> {
 
 impl ClusterOptions {
     /// Builds the request to launch the temporary cluster of `run` or `crash-test`. The caller must still add the
-    /// broker settings from [`Self::settings`].
-    pub fn temporary_launch_request(&self, engine: Engine) -> LaunchRequest {
-        LaunchRequest {
+    /// broker settings from [`Self::settings`]. Fails if the engine lacks a feature.
+    pub fn temporary_launch_request(&self, engine: Engine) -> Result<LaunchRequest, Failure> {
+        Ok(LaunchRequest {
             nodes: Some(self.nodes.unwrap_or_else(|| engine.default_nodes())),
             ports: self.ports(PlanPolicy::Random),
             kafka_ports: self.kafka_ports.clone(),
+            features: self.features(&engine)?,
             timeout: engine.ready_timeout(),
             engine: Some(engine),
             ..LaunchRequest::ephemeral(ClusterName::unique("run"))
+        })
+    }
+
+    /// Gives the cluster of a fault test enough nodes and replicas for a failover, unless `--nodes` asks for fewer.
+    pub fn allow_failover(&self, printer: &Printer, project: &mut Project) {
+        if self.nodes.is_none_or(|nodes| nodes >= defaults::NODES) && project.allow_failover() {
+            printer.print_progress("a failover needs 3 nodes and replicas, so this test has more than chronik.toml; --nodes 1 keeps one");
+        }
+    }
+
+    /// Moves a temporary cluster to other ports while the project's `up` has those of the file.
+    pub fn avoid_running_cluster(&self, printer: &Printer, project: &mut Project) {
+        // If the file's name is unusable, this project has no running cluster.
+        let own = project::cluster_name()
+            .ok()
+            .flatten()
+            .map(|name| Cluster { name });
+        if let Some(own) = own.filter(|own| self.port_base.is_none() && !own.is_stopped())
+            && project.drop_fixed_ports()
+        {
+            printer.warn(format!(
+                "warning: the ports of chronik.toml lead to the running cluster {}, so this cluster has others; \
+                 your command must read KAFKA_BOOTSTRAP_SERVERS, or run `{}` first",
+                own.name,
+                own.command_line("down")
+            ));
         }
     }
 
     /// Loads the project file (`chronik.toml`), or returns an empty project if there is none. Fails if the file is
-    /// unreadable or invalid.
+    /// unreadable or invalid. `--port-base` replaces all ports of the file.
     pub fn load_project(&self) -> Result<Project, Failure> {
         // Invalid settings are reported later, when the engine is known.
         let overrides = self.settings(&Engine::Own, None).unwrap_or_default();
-        Ok(Project::load(
+        let mut project = Project::load(
             environment::project_file(),
             self.engine.engine.as_deref(),
             &overrides,
-        )?)
+        )?;
+        if self.port_base.is_some() {
+            project.drop_fixed_ports();
+        }
+        Ok(project)
     }
 
     /// Returns a copy of these options in which unset values come from the project file. Command-line options and
@@ -94,9 +128,8 @@ impl ClusterOptions {
         options.nodes = self.nodes.or(project.nodes);
         options.file_features = project.features.clone();
         options.file_settings.clone_from(&project.settings);
-        if self.port_base.is_none() {
-            (options.port_base, options.kafka_ports) = (project.port_base, project.ports.clone());
-        }
+        options.port_base = self.port_base.or(project.port_base);
+        options.kafka_ports.clone_from(&project.ports);
         let EngineArgs { engine, paths } = &mut options.engine;
         if engine.is_none() || *engine == project.engine {
             engine.clone_from(&project.engine);
@@ -111,14 +144,6 @@ impl ClusterOptions {
             .into_iter()
             .flatten()
             .collect()
-    }
-
-    /// Drops the ports that the project file fixes.
-    pub fn ignore_file_ports(&mut self, given: &Self) {
-        (self.port_base, self.kafka_ports) = (given.port_base, Vec::new());
-        if let Some(port @ RegistryPort::Fixed(_)) = &mut self.file_features.registry {
-            *port = RegistryPort::Planned;
-        }
     }
 
     /// The Schema Registry, SASL and TLS, from the options and the project file. Fails if the engine lacks one of them.
@@ -157,7 +182,8 @@ impl ClusterOptions {
             Some(base) => PlanPolicy::Asked(base.get()),
             None if self.kafka_ports.is_empty() => default,
             // The default ports of the other services, such as 9093, are often among those that projects choose for Kafka.
-            None => PlanPolicy::Random,
+            None if default == PlanPolicy::Default => PlanPolicy::RandomExceptPage,
+            None => default,
         }
     }
 

@@ -3,6 +3,7 @@
 pub mod client_options;
 pub mod cluster;
 pub mod cluster_options;
+pub mod container_options;
 pub mod duration;
 pub mod engine;
 pub mod fault_names;

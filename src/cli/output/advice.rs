@@ -153,8 +153,14 @@ pub fn with_advice(error: &StartError, cluster: &ClusterName) -> ControlError {
         }
         StartError::NodePorts(LeaseError::Locks(_) | LeaseError::Socket { .. })
         | StartError::Locks(_) => (ControlErrorCode::Precondition, Vec::new()),
+        StartError::ClientPorts(_) => (
+            ControlErrorCode::Precondition,
+            vec![
+                "stop the container or the cluster that has this port; `docker ps` and `chronik-dev ls` list them".into(),
+                "or start without the ports for containers: --listen-containers=false".into(),
+            ],
+        ),
         StartError::Place(_)
-        | StartError::ClientPorts(_)
         | StartError::System { .. }
         | StartError::Remove(_) => (ControlErrorCode::Precondition, vec![DOCTOR.into()]),
     };

@@ -1,5 +1,6 @@
 //! Reads and checks a project file.
 
+pub mod containers;
 mod crash_test;
 mod schemas;
 mod security;
@@ -39,6 +40,7 @@ struct FileKeys {
     engine_home: Option<PathBuf>,
     port_base: Option<NonZeroU16>,
     ports: Vec<u16>,
+    containers: Option<containers::ContainerKeys>,
     settings: Table,
     security: security::SecurityKeys,
     schema_registry: Option<Value>,
@@ -119,6 +121,11 @@ impl ProjectFile {
             path: Some(self.path.clone()),
             nodes: self.nodes(&keys)?,
             features: self.features(&keys)?,
+            containers: keys
+                .containers
+                .as_ref()
+                .map(|keys| self.containers(keys))
+                .transpose()?,
             schemas: self.schemas(&keys.schemas)?,
             engine: self.engine(&keys)?,
             engine_home: keys.engine_home.map(|home| self.directory().join(home)),
@@ -171,9 +178,9 @@ impl ProjectFile {
                 &["nodes"],
                 format!("a cluster has 1 to {} nodes", defaults::MAX_NODES),
             )),
-            Some(nodes) if ports.is_some_and(|ports| ports != nodes) => Err(self.mistake(
+            Some(nodes) if ports.is_some_and(|ports| ports > nodes) => Err(self.mistake(
                 &["ports"],
-                format!("expected {nodes} ports, one for each node"),
+                format!("expected at most {nodes} ports, one for each node"),
             )),
             nodes => Ok(nodes),
         }
@@ -410,7 +417,7 @@ impl ProjectFile {
 }
 
 /// Reading a pipe or a device might never end.
-fn read_regular(path: &Path) -> std::io::Result<Vec<u8>> {
+pub fn read_regular(path: &Path) -> std::io::Result<Vec<u8>> {
     if !path.metadata()?.is_file() {
         return Err(std::io::Error::other("not a regular file"));
     }

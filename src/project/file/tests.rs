@@ -20,7 +20,14 @@ fn an_error_in_the_project_file_has_its_line_number_and_suggests_a_valid_key() {
             "did you mean log.retention.hours?",
         ),
         ("[topics.a.config]\n'retention.ms' = 'x'", 2, "at least -1"),
-        ("nodes = 3\nports = [9092]", 2, "one for each node"),
+        ("nodes = 1\nports = [9092, 9093]", 2, "one for each node"),
+        ("[containers]\nkafka = ['kafka']", 2, "such as kafka:29092"),
+        ("[containers]\nlisten = '0.0.0.0'", 2, "to other machines"),
+        (
+            "[containers]\nkafka = ['a:1']\nschema_registry = ['b:1']",
+            3,
+            "different ports",
+        ),
         (
             "[topics.a]\npartitions = 1000\n[topics.b]",
             3,

@@ -1,393 +1,254 @@
-//! Finds the Kafka brokers and topics in a compose file.
+//! Chooses the services of a compose file that chronik-dev replaces, and takes over their configuration.
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::io;
-use std::path::Path;
-use std::sync::LazyLock;
+use std::cmp::Reverse;
 
-use chronik_client::admin::NewTopic;
+use chronik_model::defaults;
 use chronik_ports::RegistryPort;
-use indexmap::IndexMap;
-use regex::{Captures, Regex};
-use serde::Deserialize;
-use serde_json::Value;
 
-use super::VariableLookup;
-use super::setup::{BrokerProperties, ImportedSetup};
+use super::compose_file::Services;
+use super::role::{ClassifiedService, Role};
+use super::setup::ImportedSetup;
 
-/// Without the registry, the owner and the tag.
-const BROKER_IMAGES: [&str; 6] = [
-    "kafka",
-    "kafka-native",
-    "cp-kafka",
-    "cp-server",
-    "cp-enterprise-kafka",
-    "confluent-local",
-];
-/// A service with one of these settings is a broker, whatever its image.
-const BROKER_KEYS: [&str; 5] = [
-    "listeners",
-    "advertised.listeners",
-    "advertised.host.name",
-    "process.roles",
-    "offsets.topic.replication.factor",
-];
-
-/// Compose allows defaults within defaults, but real files nest them once or twice.
-const NESTED_DEFAULTS: usize = 4;
-
-type Variables = BTreeMap<String, String>;
-
-#[derive(Deserialize)]
-struct ComposeFile {
-    #[serde(default)]
-    services: IndexMap<String, ComposeService>,
-    include: Option<Value>,
+/// The services of a file, divided by their fate.
+pub struct Replacement<'a> {
+    pub replaced: Vec<&'a ClassifiedService<'a>>,
+    /// These stay in containers.
+    pub remaining: Vec<&'a ClassifiedService<'a>>,
 }
 
-/// Most keys may be a string, a list or a map.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct ComposeService {
-    image: Value,
-    environment: Value,
-    env_file: Value,
-    ports: Value,
-    volumes: Value,
-    entrypoint: Value,
-    command: Value,
-    extends: Value,
-}
-
-struct ComposeReader<'a> {
-    directory: &'a Path,
-    lookup: VariableLookup,
-    /// From the file `.env`.
-    variables: Variables,
-    setup: ImportedSetup,
-}
-
-/// Imports `text`, the content of the compose file `path`. Fails if it is not YAML, or its services are not maps.
-pub fn import(
-    path: &Path,
-    text: &str,
-    lookup: VariableLookup,
-) -> Result<ImportedSetup, Box<serde_saphyr::Error>> {
-    let file: ComposeFile = serde_saphyr::from_str(text)?;
-    let directory = path.parent().unwrap_or(path);
-    let mut reader = ComposeReader {
-        directory,
-        lookup,
-        variables: read_variables(&directory.join(".env")).unwrap_or_default(),
-        setup: ImportedSetup::default(),
-    };
-    if file.include.is_some()
-        || file
-            .services
-            .values()
-            .any(|service| !service.extends.is_null())
-    {
-        let warning = "`include` and `extends` are not followed; \
-                       import the output of `docker compose config`";
-        reader.setup.warnings.insert(warning.into());
+/// `None` if no service is a broker.
+pub fn import(mut services: Services) -> Option<ImportedSetup> {
+    add_link_aliases(&mut services);
+    let all: Vec<_> = services.values().map(ClassifiedService::new).collect();
+    let replacement = Replacement::choose(&all)?;
+    let mut setup = ImportedSetup::default();
+    for service in &replacement.replaced {
+        replacement.take_over(service, &mut setup);
     }
-    for (name, service) in &file.services {
-        reader.add(&format!("service {name}"), service);
+    for service in &replacement.remaining {
+        replacement.describe_remaining(service, &mut setup);
     }
-    Ok(reader.setup)
+    replacement.add_addresses(&mut setup);
+    setup.compose_override = Some(replacement.override_text(&setup.dialed));
+    Some(setup)
 }
 
-impl ComposeReader<'_> {
-    fn add(&mut self, label: &str, service: &ComposeService) {
-        let variables = self.environment(service);
-        let image = self.text(&service.image);
-        let image = image
-            .rsplit('/')
-            .next()
-            .and_then(|name| name.split([':', '@']).next())
-            .unwrap_or_default();
-        let script = items(&service.entrypoint)
-            .chain(items(&service.command))
-            .map(|word| self.text(word))
-            .collect::<Vec<_>>()
-            .join(" ");
-        let mut properties = properties(&variables, &script);
-        let mut topics = created_by_script(&script);
-        if !topics.is_empty()
-            && ["$", "kafka-configs", "kafka-console-producer", "kafka-acls"]
-                .iter()
-                .any(|word| script.contains(word))
-        {
-            self.setup.warnings.insert(format!(
-                "the script of {label} has variables or other commands, which are not imported; \
-                 compare it with the topics"
-            ));
+fn add_link_aliases(services: &mut Services) {
+    let links: Vec<_> = services
+        .values()
+        .flat_map(|service| service.links.clone())
+        .collect();
+    for (name, alias) in links.iter().filter_map(|link| link.split_once(':')) {
+        if let Some(service) = services.get_mut(name) {
+            service.hosts.insert(alias.into());
         }
-        topics.extend(declared_topics(&variables));
-        let is_broker = BROKER_KEYS.iter().any(|key| properties.contains_key(*key))
-            || BROKER_IMAGES.contains(&image) && (script.is_empty() || !service.ports.is_null())
-            || script.contains("kafka-server-start");
-        if properties
-            .get("process.roles")
-            .is_some_and(|roles| roles == "controller")
-        {
-            self.setup
-                .not_needed
-                .add(label, "each node is also a controller");
-        } else if is_broker {
-            let mounted = self.mounted_properties(service);
-            properties = mounted.into_iter().chain(properties).collect();
-            let ports: BTreeMap<_, _> = items(&service.ports)
-                .filter_map(|port| self.published(port))
-                .collect();
-            self.add_users(service, &script);
-            self.setup
-                .add_broker(&properties, |port| ports.get(&port).copied());
-        } else if !topics.is_empty() {
-            self.setup.not_needed.add(label, "`up` creates the topics");
-        } else if image.contains("zookeeper") || script.contains("zookeeper-server-start") {
-            self.setup.not_needed.add(label, "there is no ZooKeeper");
-        } else if image.ends_with("schema-registry") {
-            for name in variables
-                .keys()
-                .filter(|name| name.ends_with("COMPATIBILITY_LEVEL"))
-            {
-                self.setup
-                    .not_supported
-                    .add(name, "set `compatibility` in [schemas.SUBJECT]");
+    }
+}
+
+impl<'a> Replacement<'a> {
+    /// A project has one cluster. Of several, this takes the one that starts by default and has the most clients.
+    fn choose(all: &'a [ClassifiedService<'a>]) -> Option<Self> {
+        let first = all
+            .iter()
+            .filter(|service| service.role == Role::Broker)
+            .min_by_key(|broker| {
+                let clients = all
+                    .iter()
+                    .filter(|other| other.role != Role::Broker && other.dials(broker));
+                (
+                    broker.service.has_profile,
+                    Reverse(clients.count()),
+                    !broker.service.ports.contains_key(&defaults::PORT_BASE),
+                )
+            })?;
+        let (replaced, remaining) = all.iter().partition(|other| {
+            matches!(other.role, Role::Broker | Role::Controller)
+                && (std::ptr::eq(first, *other) || first.shares_cluster_with(other))
+        });
+        let mut replacement = Self {
+            replaced,
+            remaining,
+        };
+        replacement.replace_if(|this, service| {
+            matches!(service.role, Role::Registry | Role::TopicJob)
+                && !this.uses_other_cluster(service)
+        });
+        replacement.replace_if(|this, service| {
+            service.role == Role::ZooKeeper
+                && this.users_of(service).is_empty()
+                && this.is_own_zookeeper(service)
+        });
+        Some(replacement)
+    }
+
+    fn replace_if(&mut self, condition: impl Fn(&Self, &ClassifiedService<'a>) -> bool) {
+        let (chosen, remaining): (Vec<_>, _) = self
+            .remaining
+            .iter()
+            .partition(|service| condition(self, service));
+        self.replaced.extend(chosen);
+        self.remaining = remaining;
+    }
+
+    fn uses_other_cluster(&self, service: &ClassifiedService<'a>) -> bool {
+        let mut others = self
+            .remaining
+            .iter()
+            .filter(|other| other.role == Role::Broker);
+        others.any(|broker| {
+            service.dials(broker)
+                && !self
+                    .replaced
+                    .iter()
+                    .any(|own| !own.service.hosts.is_disjoint(&broker.service.hosts))
+        })
+    }
+
+    fn is_own_zookeeper(&self, zookeeper: &ClassifiedService<'a>) -> bool {
+        self.replaced.iter().any(|broker| {
+            broker.dials(zookeeper)
+                || broker.service.depends_on.contains(&zookeeper.service.name)
+                || broker.service.links.contains(&zookeeper.service.name)
+        })
+    }
+
+    /// The remaining services that dial a ZooKeeper server, or another one of its ensemble.
+    fn users_of(&self, zookeeper: &ClassifiedService<'a>) -> Vec<&str> {
+        let ensemble = self
+            .remaining
+            .iter()
+            .filter(|other| other.role == Role::ZooKeeper && other.dials(zookeeper));
+        let others = self
+            .remaining
+            .iter()
+            .filter(|other| other.role != Role::ZooKeeper);
+        others
+            .filter(|other| {
+                other.dials(zookeeper) || ensemble.clone().any(|server| other.dials(server))
+            })
+            .map(|other| other.service.name.as_str())
+            .collect()
+    }
+
+    fn take_over(&self, classified: &ClassifiedService<'a>, setup: &mut ImportedSetup) {
+        let service = classified.service;
+        let label = service.label();
+        match classified.role {
+            Role::Broker => {
+                setup.security.add_users(&classified.configuration);
+                setup.add_broker(&classified.properties, |port| service.published(port));
+                warn_of_broker_scripts(classified, setup);
             }
-            let port = items(&service.ports).find_map(|port| self.published(port));
-            self.setup.registry = port.map_or(RegistryPort::Planned, |(_, on_host)| {
-                RegistryPort::Fixed(on_host)
-            });
-        } else {
-            self.setup.not_supported.add(label, "not a broker");
+            Role::Controller => setup
+                .not_needed
+                .add(&label, "each node is also a controller"),
+            Role::ZooKeeper => setup.not_needed.add(&label, "there is no ZooKeeper"),
+            Role::TopicJob => setup.not_needed.add(&label, "`up` creates the topics"),
+            Role::Registry => note_registry_settings(classified, setup),
+            Role::Client => unreachable!("a client is not replaced"),
         }
-        for topic in topics {
-            self.setup.add_topic(topic);
+        let on_host = classified
+            .registry_ports
+            .iter()
+            .rev()
+            .find_map(|port| service.published(*port));
+        if !matches!(setup.registry, RegistryPort::Fixed(_))
+            && !classified.registry_ports.is_empty()
+        {
+            setup.registry = on_host.map_or(RegistryPort::Planned, RegistryPort::Fixed);
         }
+        self.add_script(classified, setup);
     }
 
-    fn environment(&mut self, service: &ComposeService) -> Variables {
-        let mut all = Variables::new();
-        for file in items(&service.env_file) {
-            all.extend(
-                self.read_beside(&self.text(file.get("path").unwrap_or(file)), read_variables),
+    fn add_script(&self, classified: &ClassifiedService<'a>, setup: &mut ImportedSetup) {
+        let label = classified.service.label();
+        setup.warnings.extend(
+            classified
+                .warnings
+                .iter()
+                .map(|warning| format!("{label}: {warning}")),
+        );
+        if classified.role != Role::Broker && self.uses_other_cluster(classified) {
+            return;
+        }
+        for command in &classified.script.unsupported {
+            setup.not_supported.add(
+                &format!("`{command}` in {label}"),
+                "there are no ACLs, and no admin API of Redpanda",
             );
         }
-        match &service.environment {
-            Value::Object(map) => all.extend(
-                map.iter()
-                    .map(|(name, value)| (name.clone(), self.text(value))),
+        for topic in &classified.script.topics {
+            setup.add_topic(topic.clone());
+        }
+    }
+
+    fn describe_remaining(&self, classified: &ClassifiedService<'a>, setup: &mut ImportedSetup) {
+        let label = classified.service.label();
+        let script = &classified.script;
+        let reason = match classified.role {
+            Role::ZooKeeper if self.is_own_zookeeper(classified) => {
+                format!(
+                    "used by {}, but it will have no data about this cluster",
+                    self.users_of(classified).join(", ")
+                )
+            }
+            Role::Broker | Role::Controller | Role::Registry | Role::TopicJob => {
+                setup.warnings.insert("the file has several clusters; one is taken over, and the others stay in containers".into());
+                "part of another cluster".into()
+            }
+            _ if script.has_unknown_topics => {
+                "it creates topics that only a run would show, so chronik.toml lacks them".into()
+            }
+            _ if !script.topics.is_empty() && !script.others.is_empty() => format!(
+                "it creates topics, but also runs {}",
+                Vec::from_iter(script.others.clone()).join(", ")
             ),
-            list => all.extend(items(list).filter_map(|entry| assignment(&self.text(entry)))),
-        }
-        all
-    }
-
-    /// Takes the users from a broker's script, and from the JAAS files that it mounts.
-    fn add_users(&mut self, service: &ComposeService, script: &str) {
-        self.setup.security.add_users(script);
-        for volume in items(&service.volumes) {
-            if let Some((source, _)) = self
-                .text(volume)
-                .split_once(':')
-                .filter(|(source, _)| source.contains("jaas"))
-            {
-                let text = self.read_beside(source, |path| std::fs::read_to_string(path));
-                self.setup.security.add_users(&text);
+            _ => "with the same addresses as before".into(),
+        };
+        setup.in_containers.add(&label, &reason);
+        if classified.role == Role::Client {
+            self.add_script(classified, setup);
+            if script.needs_new_topics {
+                setup.warnings.insert(format!("{label} creates topics that `up` has created before; add --if-not-exists to its script"));
             }
         }
     }
+}
 
-    fn mounted_properties(&mut self, service: &ComposeService) -> BrokerProperties {
-        let volume = items(&service.volumes)
-            .map(|volume| self.text(volume))
-            .find(|volume| volume.contains("server.properties"));
-        volume
-            .as_ref()
-            .and_then(|volume| volume.split_once(':'))
-            .map(|(source, _)| {
-                self.read_beside(source, |path| {
-                    Ok(java_properties::read(File::open(path)?)
-                        .map_err(io::Error::other)?
-                        .into_iter()
-                        .collect())
-                })
-            })
-            .unwrap_or_default()
+/// The container of a broker no longer runs, so nothing else will do this work.
+fn warn_of_broker_scripts(broker: &ClassifiedService<'_>, setup: &mut ImportedSetup) {
+    let label = broker.service.label();
+    let script = &broker.script;
+    if script.has_unknown_topics
+        || script.topics.is_empty() && broker.configuration.contains("--create")
+    {
+        setup.warnings.insert(format!(
+            "a script of {label} creates topics that were not imported; add them to chronik.toml"
+        ));
     }
-
-    fn read_beside<T: Default>(&mut self, name: &str, read: fn(&Path) -> io::Result<T>) -> T {
-        read(&self.directory.join(name)).unwrap_or_else(|error| {
-            self.setup
-                .warnings
-                .insert(format!("cannot read {name}: {error}"));
-            T::default()
-        })
-    }
-
-    /// The port in the container and the port on the host.
-    fn published(&self, port: &Value) -> Option<(u16, u16)> {
-        let text = if port.is_object() {
-            format!(
-                "{}:{}",
-                self.text(&port["published"]),
-                self.text(&port["target"])
-            )
-        } else {
-            self.text(port)
-        };
-        let mut numbers = text
-            .trim_end_matches("/tcp")
-            .rsplit(':')
-            .map_while(|number| number.parse().ok());
-        numbers.next().zip(numbers.next())
-    }
-
-    /// A scalar, with `$NAME`, `${NAME}` and `${NAME:-default}` replaced. A variable without a value stays as it is.
-    fn text(&self, value: &Value) -> String {
-        static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
-            Regex::new(r"\$\$|\$(\w+)|\$\{(\w+)(?::?-([^{}]*)|:?\?[^{}]*)?\}")
-                .expect("the expression is valid")
-        });
-        let replace = |found: &Captures<'_>| {
-            let name = found.get(1).or(found.get(2)).map(|name| name.as_str());
-            let value = name
-                .and_then(|name| (self.lookup)(name).or_else(|| self.variables.get(name).cloned()));
-            value.unwrap_or_else(|| {
-                found
-                    .get(3)
-                    .map_or(&found[0], |default| default.as_str())
-                    .to_owned()
-            })
-        };
-        match value {
-            Value::Null => String::new(),
-            Value::String(text) => (0..NESTED_DEFAULTS).fold(text.clone(), |text, _| {
-                VARIABLE.replace_all(&text, &replace).into_owned()
-            }),
-            other => other.to_string(),
-        }
-    }
-}
-
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value
-        .as_array()
-        .map_or(std::slice::from_ref(value), Vec::as_slice)
-        .iter()
-        .filter(|item| !item.is_null())
-}
-
-fn assignment(line: &str) -> Option<(String, String)> {
-    let (name, value) = line.split_once('=')?;
-    Some((
-        name.trim().to_owned(),
-        value.trim().trim_matches(['"', '\'']).to_owned(),
-    ))
-}
-
-fn read_variables(path: &Path) -> std::io::Result<Variables> {
-    let text = std::fs::read_to_string(path)?;
-    let lines = text
-        .lines()
-        .filter_map(|line| line.trim_start_matches("export ").split('#').next());
-    Ok(lines.filter_map(assignment).collect())
-}
-
-/// The setting that a variable of the apache, confluentinc or bitnami image stands for.
-fn setting_name(variable: &str) -> Option<String> {
-    let name = variable
-        .strip_prefix("KAFKA_CFG_")
-        .or(variable.strip_prefix("KAFKA_"))?;
-    Some(
-        name.to_lowercase()
-            .replace('_', ".")
-            .replace("...", "-")
-            .replace("..", "_"),
-    )
-    .filter(|name| !name.starts_with("create.topics"))
-}
-
-fn properties(variables: &Variables, script: &str) -> BrokerProperties {
-    let set = variables
-        .iter()
-        .filter(|(_, value)| !value.is_empty())
-        .filter_map(|(name, value)| Some((setting_name(name)?, value.clone())));
-    let overrides = option_values(script, "--override")
-        .filter_map(assignment)
-        .filter(|(_, value)| !value.contains('$'));
-    set.chain(overrides).collect()
-}
-
-/// Reads `KAFKA_CREATE_TOPICS`, whose entries are `name:partitions:replicas[:cleanup.policy]`.
-fn declared_topics(variables: &Variables) -> impl Iterator<Item = NewTopic> {
-    let separator = variables
-        .get("KAFKA_CREATE_TOPICS_SEPARATOR")
-        .map_or(",", String::as_str);
-    let entries = variables
-        .get("KAFKA_CREATE_TOPICS")
+    for program in ["kafka-configs", "kafka-console-producer"]
         .into_iter()
-        .flat_map(move |list| list.split(separator))
-        .flat_map(str::lines)
-        .filter(|entry| !entry.trim().is_empty());
-    entries.map(|entry| {
-        let mut parts = entry
-            .split_whitespace()
-            .next()
-            .unwrap_or_default()
-            .split(':');
-        NewTopic {
-            name: parts.next().unwrap_or_default().to_owned(),
-            partitions: parts.next().and_then(|count| count.parse().ok()),
-            replication_factor: parts.next().and_then(|count| count.parse().ok()),
-            configs: parts
-                .take(1)
-                .map(|policy| ("cleanup.policy".to_owned(), policy.to_owned()))
-                .chain(option_values(entry, "--config").filter_map(assignment))
-                .collect(),
+        .filter(|program| script.others.contains(*program))
+    {
+        setup.not_supported.add(
+            &format!("`{program}` in {label}"),
+            "use `config` and `seed` in [topics.NAME]",
+        );
+    }
+}
+
+fn note_registry_settings(registry: &ClassifiedService<'_>, setup: &mut ImportedSetup) {
+    for (name, value) in &registry.service.environment {
+        if name.ends_with("COMPATIBILITY_LEVEL") {
+            setup
+                .not_supported
+                .add(name, "set `compatibility` in [schemas.SUBJECT]");
+        } else if name.contains("AUTHENTICATION")
+            || name.ends_with("LISTENERS") && value.contains("https:")
+        {
+            setup
+                .not_supported
+                .add(name, "the registry has neither TLS nor passwords");
         }
-    })
-}
-
-/// Finds the calls of `kafka-topics --create` in a shell script.
-fn created_by_script(script: &str) -> Vec<NewTopic> {
-    let script = script
-        .replace("\\\n", " ")
-        .lines()
-        .filter(|line| !line.trim_start().starts_with('#'))
-        .map(|line| line.split_once(" # ").map_or(line, |(code, _)| code))
-        .collect::<Vec<_>>()
-        .join("\n");
-    let calls = script
-        .split("kafka-topics")
-        .skip(1)
-        .filter_map(|rest| rest.split([';', '&', '|']).next());
-    calls
-        .filter(|call| call.contains("--create"))
-        .map(|call| {
-            let first = |option| option_values(call, option).next().unwrap_or_default();
-            NewTopic {
-                name: first("--topic").to_owned(),
-                partitions: first("--partitions").parse().ok(),
-                replication_factor: first("--replication-factor").parse().ok(),
-                configs: option_values(call, "--config")
-                    .filter_map(assignment)
-                    .collect(),
-            }
-        })
-        .collect()
-}
-
-fn option_values<'a>(command: &'a str, option: &'a str) -> impl Iterator<Item = &'a str> {
-    command.split(option).skip(1).filter_map(|rest| {
-        Some(
-            rest.strip_prefix([' ', '='])?
-                .split_whitespace()
-                .next()?
-                .trim_matches(['"', '\'']),
-        )
-    })
+    }
 }

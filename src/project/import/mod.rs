@@ -1,44 +1,154 @@
-//! Turns a compose file or a server.properties into the content of a project file.
+//! Turns compose files or a server.properties into the content of a project file.
+//!
+//! ```text
+//! compose_file ──▶ role ──────────────▶ compose ──────▶ setup              chronik.toml
+//! (variables)      (shell, topics,      (addresses)     compose_override   chronik.override.yml
+//!                   redpanda, listener)
+//! ```
 
+mod addresses;
 mod compose;
+mod compose_file;
+mod compose_override;
+mod listener;
+mod redpanda;
+mod role;
 mod security;
+mod service;
 mod setup;
+mod shell;
+#[cfg(test)]
+mod tests;
+mod topics;
+mod variables;
 
 use std::ffi::OsStr;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use chronik_supervisor::shell_output;
+
+use self::compose_file::{ComposeFile, Services};
 pub use self::setup::ImportedSetup;
+use self::variables::ComposeVariables;
+
+/// A mounted file that is larger is no script or configuration.
+const MAX_FILE_BYTES: u64 = 4 << 20;
+const COMPOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the value of an environment variable that a compose file names.
 pub type VariableLookup = fn(&str) -> Option<String>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    #[error(transparent)]
-    Yaml(#[from] Box<serde_saphyr::Error>),
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: io::Error },
+    #[error("{}: {source}", path.display())]
+    Yaml {
+        path: PathBuf,
+        source: Box<serde_saphyr::Error>,
+    },
+    #[error("{} has no service {name} to extend", path.display())]
+    NoService { path: PathBuf, name: String },
+    #[error("`include` or `extends` in {} forms a cycle", .0.display())]
+    Cycle(PathBuf),
     #[error(transparent)]
     Properties(#[from] java_properties::PropertiesError),
     #[error("it describes no Kafka broker")]
     NoBroker,
 }
 
-/// Imports `content`, which was read from `path`. The files that a compose file names are read relative to that path.
-pub fn import(
-    path: &Path,
-    content: &[u8],
+/// Imports a server.properties, or compose files of which each overrides those before it. Panics if `paths` is empty.
+///
+/// If Compose is installed and accepts the files, its `config` command merges them. Nothing in the files is executed.
+pub async fn import(
+    paths: &[PathBuf],
     lookup: VariableLookup,
 ) -> Result<ImportedSetup, ImportError> {
-    let text = String::from_utf8_lossy(content);
-    let extension = path.extension().and_then(OsStr::to_str);
-    let is_yaml = matches!(extension, Some("yml" | "yaml" | "json"));
-    let setup = if is_yaml || text.lines().any(|line| line.starts_with("services:")) {
-        compose::import(path, &text, lookup)?
+    let path = &paths[0];
+    // This may be a pipe.
+    let content = std::fs::read(path).map_err(|source| ImportError::Unreadable {
+        path: path.clone(),
+        source,
+    })?;
+    let text = String::from_utf8_lossy(&content);
+    let is_yaml = matches!(
+        path.extension().and_then(OsStr::to_str),
+        Some("yml" | "yaml" | "json")
+    );
+    if !is_yaml && !text.lines().any(|line| line.starts_with("services:")) {
+        let properties = java_properties::read(&content[..])?;
+        return ImportedSetup::of_properties(&properties.into_iter().collect())
+            .ok_or(ImportError::NoBroker);
+    }
+    let variables = ComposeVariables::new(lookup).with_file(&path.with_file_name(".env"));
+    let merged = if path.is_file() {
+        compose_config(paths).await
     } else {
-        let properties = java_properties::read(content)?;
-        ImportedSetup::of_properties(&properties.into_iter().collect())
+        Some(text.to_string())
     };
-    if setup.nodes == 0 {
-        return Err(ImportError::NoBroker);
+    let mut setup = import_compose(paths, merged.as_deref(), &variables)?;
+    let about_kafka = text
+        .lines()
+        .filter(|line| line.contains("KAFKA") && !line.trim_start().starts_with('#'));
+    let unset = Vec::from_iter(variables.unset_in(&about_kafka.collect::<Vec<_>>().join("\n")));
+    if !unset.is_empty() {
+        setup.warnings.insert(format!(
+            "neither the environment nor .env has a value for {}",
+            unset.join(", ")
+        ));
     }
     Ok(setup)
+}
+
+fn import_compose(
+    paths: &[PathBuf],
+    merged: Option<&str>,
+    variables: &ComposeVariables,
+) -> Result<ImportedSetup, ImportError> {
+    let mut services = Services::new();
+    match merged {
+        Some(text) => ComposeFile::parse(&paths[0], text, variables)?.add_to(&mut services, 0)?,
+        None => services = compose_file::read_all(paths, variables, 0)?,
+    }
+    compose::import(services).ok_or(ImportError::NoBroker)
+}
+
+/// The options that give these files to Compose, quoted for a shell.
+pub fn compose_options(paths: &[PathBuf]) -> String {
+    let words: Vec<_> = paths
+        .iter()
+        .flat_map(|path| ["-f".into(), path.to_string_lossy()])
+        .collect();
+    shlex::try_join(words.iter().map(AsRef::as_ref)).expect("a path has no NUL")
+}
+
+async fn compose_config(paths: &[PathBuf]) -> Option<String> {
+    for program in ["docker compose", "docker-compose"] {
+        let script = format!(
+            "exec {program} {} --profile '*' config --format json",
+            compose_options(paths)
+        );
+        if let Ok(Ok(output)) =
+            tokio::time::timeout(COMPOSE_TIMEOUT, shell_output(&script, &[])).await
+            && output.status.success()
+        {
+            return String::from_utf8(output.stdout)
+                .ok()
+                .filter(|json| json.starts_with('{'));
+        }
+    }
+    None
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    if path.metadata()?.len() > MAX_FILE_BYTES {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    // Files in /proc have no length, and some never end.
+    if path.metadata()?.len() == 0 {
+        return Ok(String::new());
+    }
+    Ok(String::from_utf8_lossy(&crate::file::read_regular(path)?).into_owned())
 }

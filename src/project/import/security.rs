@@ -7,6 +7,7 @@ use chronik_model::security::Mechanism;
 use regex::Regex;
 use serde_json::json;
 
+use super::listener::PLAINTEXT;
 use super::setup::{BrokerProperties, NamesByReason};
 
 /// The prefixes of Kafka's settings, and of the bitnami image's own variables.
@@ -75,7 +76,16 @@ impl ImportedSecurity {
         }
     }
 
-    /// What was taken over, without passwords.
+    /// The protocol that all listeners of the imported cluster have.
+    pub fn served_protocol(&self) -> &str {
+        if self.protocol.is_empty() || self.is_optional {
+            PLAINTEXT
+        } else {
+            &self.protocol
+        }
+    }
+
+    /// A line for the list of imported things, without passwords.
     pub fn summary(&self) -> Option<String> {
         (!self.protocol.is_empty() && !self.is_optional)
             .then(|| format!("security protocol {}", self.protocol))

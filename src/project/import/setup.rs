@@ -3,32 +3,38 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::admin::NewTopic;
-use chronik_model::configs::{
-    AllowedValues, ConfigEffect, ConfigError, check_setting, check_topic_config,
-};
-use chronik_model::defaults;
+use chronik_model::configs::{ConfigEffect, ConfigError, check_setting, check_topic_config};
+use chronik_model::{ContainerAddresses, defaults};
 use chronik_ports::RegistryPort;
 use chronik_protocol::topic::check_name;
 use serde_json::Value;
 
+use super::listener::{Listener, PLAINTEXT, client_listeners};
 use super::security::{ImportedSecurity, is_replaced};
+use crate::{is_low_replication_factor, prevents_failover};
 
 /// A name that is further from every setting belongs to the image or to a plugin.
 const MAX_TYPOS: usize = 2;
+const FAILOVER: &str = "three nodes and replicas let a leader fail over";
 
 /// The configs of one broker, by Kafka's names.
 pub type BrokerProperties = BTreeMap<String, String>;
 
 #[derive(Debug, Default)]
 pub struct ImportedSetup {
-    pub nodes: u16,
+    brokers: u16,
     /// The Kafka ports of those nodes that have one on the host.
     ports: Vec<u16>,
-    broker_ids: BTreeSet<String>,
+    /// The other ports of brokers on the host, for the nodes that have none.
+    further_ports: Vec<u16>,
+    pub(super) dialed: ContainerAddresses,
+    /// The text of a compose file; `None` for a server.properties.
+    pub compose_override: Option<String>,
     pub security: ImportedSecurity,
     pub registry: RegistryPort,
     settings: BrokerProperties,
     topics: BTreeMap<String, NewTopic>,
+    pub in_containers: NamesByReason,
     pub not_needed: NamesByReason,
     pub not_supported: NamesByReason,
     pub warnings: BTreeSet<String>,
@@ -46,6 +52,10 @@ impl NamesByReason {
             .insert(name.to_owned());
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Formats one line per reason, with the names that were added for it: `name1, name2 (reason)`.
     pub fn lines(&self) -> Vec<String> {
         self.0
@@ -57,27 +67,32 @@ impl NamesByReason {
     }
 }
 
-/// An entry of `listeners` or `advertised.listeners`.
-struct Listener<'a> {
-    name: &'a str,
-    host: &'a str,
-    port: u16,
-}
-
 impl ImportedSetup {
-    /// Derives a cluster setup from one broker's `server.properties`. Returns an empty setup if `properties` contains
-    /// no known Kafka setting.
-    pub fn of_properties(properties: &BrokerProperties) -> Self {
+    /// Derives a cluster setup from one broker's `server.properties`; `None` if it has no known Kafka setting.
+    pub fn of_properties(properties: &BrokerProperties) -> Option<Self> {
+        properties.keys().find(|name| is_known(name))?;
         let mut setup = Self::default();
-        if properties.keys().any(|name| is_known(name)) {
-            setup.add_broker(properties, Some);
-            // The other brokers have files of their own.
-            let needed = ["default.replication.factor", "min.insync.replicas"]
-                .into_iter()
-                .filter_map(|name| setup.settings.get(name)?.parse().ok());
-            setup.nodes = needed.fold(1, u16::max);
-        }
-        setup
+        setup.add_broker(properties, Some);
+        // The other brokers have files of their own.
+        let needed = ["default.replication.factor", "min.insync.replicas"]
+            .into_iter()
+            .filter_map(|name| setup.settings.get(name)?.parse().ok());
+        setup.brokers = needed.fold(1, u16::max);
+        Some(setup)
+    }
+
+    /// Compose files save memory with one broker, but a failover needs three.
+    fn nodes(&self) -> u16 {
+        self.brokers.max(defaults::NODES)
+    }
+
+    /// The Kafka ports on the host, at most one for each node.
+    pub(super) fn host_ports(&self) -> Vec<u16> {
+        let mut seen = BTreeSet::new();
+        let all = self.ports.iter().chain(&self.further_ports).copied();
+        all.filter(|port| (1..=defaults::MAX_KAFKA_PORT).contains(port) && seen.insert(*port))
+            .take(self.nodes().into())
+            .collect()
     }
 
     /// Imports a broker of the user's existing setup as one more node, with the client port and settings from its
@@ -88,18 +103,8 @@ impl ImportedSetup {
         properties: &BrokerProperties,
         to_host_port: impl Fn(u16) -> Option<u16>,
     ) {
-        self.nodes += 1;
-        if let Some(id) = properties.get("node.id").or(properties.get("broker.id"))
-            && !self.broker_ids.insert(id.clone())
-        {
-            self.warnings.insert(
-                "the file has several clusters; their brokers become the nodes of one".into(),
-            );
-        }
-        let port = self.client_port(properties, to_host_port);
-        self.ports.extend(port.filter(|port| {
-            (1..=defaults::MAX_KAFKA_PORT).contains(port) && !self.ports.contains(port)
-        }));
+        self.brokers += 1;
+        self.add_host_ports(properties, to_host_port);
         self.security
             .add_broker(properties, &mut self.not_supported);
         for (name, value) in properties {
@@ -108,7 +113,11 @@ impl ImportedSetup {
                     .add(name, "[security] replaces it, with generated certificates");
                 continue;
             }
-            // `client_port` has read the protocols of the listeners.
+            if is_low_replication_factor(name, value) {
+                self.not_needed.add(name, FAILOVER);
+                continue;
+            }
+            // `add_host_ports` has read the protocols of the listeners.
             let value = if name.ends_with("listeners") || name == "security.inter.broker.protocol" {
                 ""
             } else {
@@ -141,14 +150,24 @@ impl ImportedSetup {
         topic
             .configs
             .retain(|(name, value)| self.is_applied(name, check_topic_config(name, value)));
-        self.topics.insert(topic.name.clone(), topic);
+        if topic
+            .replication_factor
+            .take_if(|count| prevents_failover(*count))
+            .is_some()
+        {
+            self.not_needed
+                .add("the replication factors of topics", FAILOVER);
+        }
+        self.topics.entry(topic.name.clone()).or_insert(topic);
     }
 
     /// Lists for the user what `init` imported into `chronik.toml`: one line for each cluster option, broker setting
     /// and topic.
     pub fn summary_lines(&self) -> Vec<String> {
         let topics = self.topics.keys().map(|name| format!("topic {name}"));
+        let dialed = self.dialed.all().filter(|_| !self.in_containers.is_empty());
         self.cluster_keys()
+            .chain(dialed.map(|address| format!("{address} for containers")))
             .chain(
                 self.settings
                     .iter()
@@ -167,6 +186,7 @@ impl ImportedSetup {
             .map(str::to_owned)
             .chain(self.cluster_keys())
             .collect();
+        lines.extend(self.container_lines());
         lines.extend(self.security.toml_lines());
         lines.push("\n[settings]".into());
         lines.extend(self.settings.iter().map(|(name, value)| entry(name, value)));
@@ -181,7 +201,7 @@ impl ImportedSetup {
             lines.extend(
                 topic
                     .replication_factor
-                    .map(|count| format!("replication_factor = {}", count.clamp(1, self.nodes))),
+                    .map(|count| format!("replication_factor = {}", count.min(self.nodes()))),
             );
             let configs: BTreeMap<_, _> = topic.configs.iter().cloned().collect();
             lines.extend(
@@ -193,24 +213,35 @@ impl ImportedSetup {
         lines.join("\n") + "\n"
     }
 
-    /// A node without a port of its own gets one of those that follow the first.
-    fn cluster_keys(&self) -> impl Iterator<Item = String> {
-        let ports = self.ports.first().map(|first| {
-            let free = (*first..u16::MAX).filter(|port| !self.ports.contains(port));
-            format!(
-                "ports = {:?}",
-                self.ports
-                    .iter()
-                    .copied()
-                    .chain(free)
-                    .take(self.nodes.into())
-                    .collect::<Vec<_>>()
-            )
-        });
-        (self.nodes > 0)
-            .then(|| format!("nodes = {}", self.nodes))
+    fn container_lines(&self) -> Vec<String> {
+        if self.compose_override.is_none() {
+            return Vec::new();
+        }
+        let mut lines = vec!["\n[containers]".to_owned()];
+        if self.in_containers.is_empty() {
+            lines.push(
+                "listen = false  # no service of the compose file stays in a container".into(),
+            );
+        }
+        let lists = [
+            ("kafka", &self.dialed.kafka),
+            ("schema_registry", &self.dialed.schema_registry),
+        ];
+        for (key, addresses) in lists
             .into_iter()
-            .chain(ports)
+            .filter(|(_, addresses)| !addresses.is_empty())
+        {
+            let texts: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+            lines.push(format!("{key} = {texts:?}"));
+        }
+        lines
+    }
+
+    fn cluster_keys(&self) -> impl Iterator<Item = String> {
+        let ports = self.host_ports();
+        [format!("nodes = {}", self.nodes())]
+            .into_iter()
+            .chain((!ports.is_empty()).then(|| format!("ports = {ports:?}")))
             .chain(match self.registry {
                 RegistryPort::Off => None,
                 RegistryPort::Planned => Some("schema_registry = true".to_owned()),
@@ -233,6 +264,9 @@ impl ImportedSetup {
                 self.warnings
                     .insert(format!("Kafka ignores {name}; did you mean {nearest}?"));
             }
+            Err(ConfigError::Unknown { .. }) if name.starts_with("redpanda.") => {
+                self.not_supported.add(name, "a setting of Redpanda");
+            }
             Err(ConfigError::Unknown { .. }) => {
                 self.not_needed.add(name, "not a setting of Apache Kafka");
             }
@@ -241,49 +275,30 @@ impl ImportedSetup {
         false
     }
 
-    /// The port at which programs on the host reach the broker. Notes the protocol of a listener with SASL or TLS.
-    fn client_port(
+    /// Takes the ports at which programs on the host reach a broker, and the protocol of its best listener.
+    fn add_host_ports(
         &mut self,
         properties: &BrokerProperties,
         on_host: impl Fn(u16) -> Option<u16>,
-    ) -> Option<u16> {
-        let list = |key| {
-            properties
-                .get(key)
-                .into_iter()
-                .flat_map(|text| text.split(','))
-                .map(str::trim)
-        };
-        let protocols: BTreeMap<_, _> = list("listener.security.protocol.map")
-            .filter_map(|pair| pair.split_once(':'))
-            .collect();
-        let mut candidates = Vec::new();
-        for listener in list("advertised.listeners")
-            .chain(list("listeners"))
-            .filter_map(listener)
-        {
-            if list("controller.listener.names").any(|name| name == listener.name) {
-                continue;
+    ) {
+        let port_of = |listener: &Listener<'_>| {
+            let published = on_host(listener.bound_port);
+            if listener.is_local() {
+                Some(listener.port)
+            } else {
+                published
             }
-            let protocol = protocols.get(listener.name).unwrap_or(&listener.name);
-            let is_secured = !AllowedValues::Plaintext.accepts(protocol);
-
-            let local = ["localhost", "127.0.0.1"]
-                .contains(&listener.host)
-                .then_some(listener.port);
-            candidates.extend(
-                local
-                    .or(on_host(listener.port))
-                    .map(|port| ((local.is_none(), is_secured), port, *protocol)),
-            );
+        };
+        let mut listeners = client_listeners(properties);
+        if listeners.iter().any(|listener| port_of(listener).is_some()) {
+            listeners.retain(|listener| port_of(listener).is_some());
         }
-        candidates.sort_by_key(|(rank, ..)| *rank);
-        if let Some(index) = candidates
+        listeners.sort_by_key(|listener| (!listener.is_local(), listener.protocol != PLAINTEXT));
+        let secured = listeners
             .iter()
-            .position(|((_, is_secured), ..)| *is_secured)
-            && self.security.protocol.is_empty()
-        {
-            candidates[index].2.clone_into(&mut self.security.protocol);
+            .position(|listener| listener.protocol != PLAINTEXT);
+        if let Some(index) = secured.filter(|_| self.brokers == 1) {
+            self.security.protocol = listeners[index].protocol.into();
             self.security.is_optional = index > 0;
             if index > 0 {
                 let warning = "a node has one listener, and the plaintext one is taken; \
@@ -291,30 +306,21 @@ impl ImportedSetup {
                 self.warnings.insert(warning.into());
             }
         }
-        let best = candidates.first().map(|(_, port, _)| *port);
-        best.or_else(|| {
-            on_host(
-                list("port")
-                    .find_map(|port| port.parse().ok())
-                    .unwrap_or(defaults::PORT_BASE),
-            )
-        })
+        listeners.retain(|listener| listener.protocol == self.security.served_protocol());
+        self.ports.extend(listeners.first().and_then(port_of));
+        for listener in listeners.iter().filter(|listener| listener.is_local()) {
+            self.further_ports.extend(
+                [listener.port]
+                    .into_iter()
+                    .chain(on_host(listener.bound_port)),
+            );
+        }
     }
 }
 
 /// Whether `name` is a broker setting.
 fn is_known(name: &str) -> bool {
     !matches!(check_setting(name, ""), Err(ConfigError::Unknown { .. }))
-}
-
-fn listener(text: &str) -> Option<Listener<'_>> {
-    let (name, address) = text.split_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    Some(Listener {
-        name,
-        host,
-        port: port.parse().ok()?,
-    })
 }
 
 /// JSON's numbers, booleans and strings are valid in TOML.

@@ -13,7 +13,9 @@ mod subjects;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::io;
+use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitStatus;
 
@@ -23,10 +25,11 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chronik_client::admin::BrokerAddresses;
-use chronik_model::ClusterSpec;
-use chronik_ports::{bind_loopback, http_guard};
+use chronik_model::{ClientListener, ClusterSpec};
+use chronik_ports::{BindError, bind_address, bind_loopback, http_guard};
 use futures::future::join_all;
 use serde_json::Value;
+use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 
 use self::error::RegistryError;
@@ -58,7 +61,7 @@ pub fn start(
     let Some(port) = spec.ports.0[0].registry else {
         return Ok(None);
     };
-    let listeners = bind_loopback(port).map_err(io::Error::other)?;
+    let listeners = listen(spec, port).map_err(io::Error::other)?;
     let (queue, requests) = mpsc::channel(MAX_QUEUED);
     let store = Store::new(BrokerAddresses::direct(&spec.ports.0), trial);
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -69,9 +72,13 @@ pub fn start(
         .name("schema-registry".into())
         .stack_size(STACK_BYTES)
         .spawn(move || runtime.block_on(work(store, requests)))?;
+    let container_hosts = spec.containers.as_ref().map(ClientListener::hosts);
     let router = Router::new()
         .fallback(respond)
-        .layer(axum::middleware::map_request(http_guard::local_only))
+        .layer(axum::middleware::map_request_with_state(
+            container_hosts,
+            check_host,
+        ))
         .with_state(queue);
     let servers = join_all(
         listeners
@@ -79,6 +86,31 @@ pub fn start(
             .map(|listener| axum::serve(listener, router.clone()).into_future()),
     );
     Ok(Some(async { drop(servers.await) }))
+}
+
+fn listen(spec: &ClusterSpec, local_port: u16) -> std::result::Result<Vec<TcpListener>, BindError> {
+    let mut listeners = bind_loopback(local_port)?;
+    if let Some(containers) = &spec.containers {
+        for port in spec.container_registry_ports() {
+            let address = SocketAddr::from((containers.address, port));
+            if Some(address) != spec.ports.0[0].registry_address() {
+                listeners.push(bind_address(address)?);
+            }
+        }
+    }
+    Ok(listeners)
+}
+
+/// The names of containers count on loopback too, because Docker Desktop forwards their connections to it.
+async fn check_host(
+    State(container_hosts): State<Option<BTreeSet<String>>>,
+    request: Request,
+) -> std::result::Result<Request, (StatusCode, String)> {
+    if container_hosts.is_some_and(|hosts| http_guard::is_from_container(request.headers(), &hosts))
+    {
+        return Ok(request);
+    }
+    http_guard::local_only(request).await
 }
 
 async fn respond(State(queue): State<mpsc::Sender<QueuedRequest>>, request: Request) -> Response {

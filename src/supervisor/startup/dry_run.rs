@@ -81,7 +81,7 @@ pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, 
 fn planned(request: &LaunchRequest) -> Result<PortPlan, StartError> {
     let base = match request.ports {
         PlanPolicy::Asked(base) => base,
-        PlanPolicy::Default | PlanPolicy::Random => PORT_BASE,
+        PlanPolicy::Default | PlanPolicy::Random | PlanPolicy::RandomExceptPage => PORT_BASE,
     };
     let plan = chronik_ports::plan(nodes(request), base, &request.layout());
     plan.map_err(|error| StartError::NodePorts(error.into()))

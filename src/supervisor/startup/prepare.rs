@@ -13,8 +13,7 @@ use chronik_model::defaults::{
 };
 use chronik_model::security::Security;
 use chronik_model::{
-    Capability, ClientListener, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service,
-    Settings,
+    Capability, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service, Settings,
 };
 use chronik_ports::{
     AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, RegistryPort,
@@ -23,7 +22,7 @@ use chronik_ports::{
 use tokio::time::{Instant, sleep};
 
 use super::error::{PortConflict, StartError};
-use super::security;
+use super::{client_ports, security};
 use crate::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
 use crate::state_dir::user_dirs::UserDirs;
 use crate::state_dir::{
@@ -185,6 +184,9 @@ pub(super) fn next_ports(
     let layout = PortLayout {
         engine: spec.engine.clone(),
         kafka: request.kafka_ports.clone(),
+        page: spec.ports.0[0].search.filter(|page| {
+            request.ports == PlanPolicy::RandomExceptPage && !request.kafka_ports.contains(page)
+        }),
         registry: RegistryPort::of(&spec.ports.0[0]),
         ..search.into()
     };
@@ -227,36 +229,14 @@ async fn prepare_spec(
     }
     spec.direct =
         many || request.links == LinkMode::Direct || spec.engine.why_no_relays().is_some();
-    let client_links = request
-        .client_links
-        .then(|| ClientListener::new(Ipv4Addr::LOCALHOST));
-    (spec.client_links, spec.containers) = (client_links, request.containers.clone());
-    for listener in spec.client_links.iter_mut().chain(&mut spec.containers) {
-        listener.ports = lease.reserve_relays(listener.address)?;
-    }
-    if let Some(relays) = spec
-        .client_links
-        .as_mut()
-        .filter(|_| request.direct_clients)
-    {
-        relays.can_be_bypassed = true;
-        // A client with a fixed address must still reach a relay, so the relays take the ports of the plan.
-        for (relay, node) in relays.ports.iter_mut().zip(&mut spec.ports.0) {
-            std::mem::swap(relay, &mut node.kafka);
-        }
-    }
+    notices.extend(client_ports::reserve(&mut spec, request, &mut lease)?);
     if !spec.engine.has(Capability::ReservedPorts) {
         let doing = "release the ports to the engine";
         lease
             .allow_reuse()
             .map_err(|source| StartError::System { doing, source })?;
     }
-    notices.extend(
-        spec.containers
-            .iter()
-            .map(|listener| format!("containers connect to {}", listener.bootstrap()))
-            .chain(open_ports(&spec)),
-    );
+    notices.extend(open_ports(&spec));
     notices.extend(security::apply(
         &mut spec,
         request.features.security.as_ref(),
@@ -337,11 +317,17 @@ pub(super) fn acquire(
         .filter(|spec| !spec.ephemeral)
         .flat_map(|spec| spec.ports.0)
         .collect();
+    let dialed_on_loopback = request
+        .containers
+        .iter()
+        .filter(|listener| listener.address == Ipv4Addr::LOCALHOST)
+        .flat_map(|listener| listener.dialed.all());
     let layout = PortLayout {
         avoided: plans
             .iter()
             .flat_map(NodePorts::services)
             .map(|(_, port)| port)
+            .chain(dialed_on_loopback.map(|address| address.port))
             .collect(),
         ..request.layout()
     };

@@ -41,7 +41,11 @@ pub fn apply(
         return Ok(notice);
     }
     let mut hosts = Vec::from(HOSTS.map(String::from));
-    hosts.extend(spec.containers.iter().map(|listener| listener.host.clone()));
+    hosts.extend(
+        spec.containers
+            .iter()
+            .flat_map(chronik_model::ClientListener::hosts),
+    );
     let certificates = match stored.certificates {
         _ if !options.tls => None,
         Some(kept) if hosts.iter().all(|host| kept.hosts.contains(host)) => Some(kept),

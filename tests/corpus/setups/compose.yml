@@ -1,4 +1,5 @@
 x-shared: &shared
+  KAFKA_ZOOKEEPER_CONNECT: zookeeper:2181
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,HOST:PLAINTEXT,SECURE:SASL_SSL
   KAFKA_AUTO_CREATE_TOPICS_ENABLE: false
   KAFKA_LOG_RETENTION_HOURS: ${UNSET_RETENTION:-24}
@@ -18,6 +19,7 @@ services:
     ports: ["127.0.0.1:9093:9092"]
     environment:
       - KAFKA_CFG_MESSAGE_MAX_BYTES=50000000
+      - KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181
       - KAFKA_CFG_NUM_IO_THREADS=8
   topics:
     image: apache/kafka
@@ -28,3 +30,8 @@ services:
     image: confluentinc/cp-schema-registry
   shop:
     build: .
+    depends_on: [database, topics]
+    links: ["one:broker", database]
+    environment: ["BROKERS=broker:19092"]
+  database:
+    image: postgres

@@ -30,6 +30,7 @@ use super::run;
 use super::verdict::{self, VerdictArgs};
 use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::cluster_options::ClusterOptions;
+use crate::cli::context::container_options::ContainerArgs;
 use crate::cli::context::fault_names::round_of_crash_test;
 use crate::cli::context::launch;
 use crate::cli::context::runtime::block_on;
@@ -93,6 +94,8 @@ pub struct Args {
     verdict: VerdictArgs,
     #[command(flatten)]
     options: ClusterOptions,
+    #[command(flatten)]
+    containers: ContainerArgs,
     /// The service and its arguments
     #[arg(last = true, required = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -116,6 +119,8 @@ pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
     drop(remove_abandoned(&user_dirs()));
     let mut project = args.options.load_project()?;
     args.complete_from(&project)?;
+    args.options.avoid_running_cluster(printer, &mut project);
+    args.options.allow_failover(printer, &mut project);
     let request = args.request(printer, &project)?;
     let feed = args.feed()?;
     args.adapt_topics(printer, &mut project, &feed);
@@ -303,12 +308,11 @@ impl Args {
             .has(Capability::OwnSettings)
             .then_some(defaults::LIKE_KAFKA);
         Ok(LaunchRequest {
-            features: options.features(&engine)?,
+            containers: self.containers.listener(printer, project, None)?,
             settings: options.settings(&engine, slow_failover)?,
-
             client_links: true,
             direct_clients: true,
-            ..options.temporary_launch_request(engine)
+            ..options.temporary_launch_request(engine)?
         })
     }
 

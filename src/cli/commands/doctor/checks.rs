@@ -15,7 +15,7 @@ use chronik_supervisor::{
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::disk;
-use crate::cli::context::client_options::{CONTAINER_HOST, container_bridge};
+use crate::cli::context::container_options::{CONTAINER_HOST, container_bridge};
 use crate::cli::output::advice::{command, for_port};
 
 /// The most files that a node has open for one partition.

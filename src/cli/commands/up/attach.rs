@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_model::ClientListener;
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
@@ -183,10 +184,11 @@ fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
     if request.client_links && spec.client_links.is_none() {
         words.push("--client-links".into());
     }
-    let stored = spec.containers.as_ref().map(|listener| listener.address);
-    let asked = request.containers.as_ref().map(|listener| listener.address);
-    if let Some(address) = asked.filter(|_| asked != stored) {
-        words.push(format!("--listen-containers={address}"));
+    match (&request.containers, &spec.containers) {
+        (Some(asked), Some(open)) if is_served_by(asked, open) => {}
+        (Some(asked), _) => words.push(format!("--listen-containers={}", asked.address)),
+        (None, Some(_)) if !spec.ephemeral => words.push("--listen-containers=false".into()),
+        (None, _) => {}
     }
     if request
         .engine
@@ -201,4 +203,8 @@ fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
         let up = command(&status.cluster, &format!("up -d {words}"));
         format!("{words} does not apply to a running cluster; {down}, then {up}")
     })
+}
+
+fn is_served_by(asked: &ClientListener, open: &ClientListener) -> bool {
+    asked.address == open.address && asked.host == open.host && asked.dialed == open.dialed
 }

@@ -107,7 +107,7 @@ pub struct Args {
 /// Starts a cluster, or attaches to a running one. Fails if an option is invalid, or the cluster does not
 /// become ready.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let project = Arc::new(args.options.load_project()?);
+    let project = Arc::new(args.load_project(printer)?);
     let request = args.request(printer, &project)?;
     if let Some(path) = &project.path {
         refuse_other_project(&user_dirs(), &request.cluster, path)?;
@@ -115,13 +115,6 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.named_cluster()?;
     if args.dry_run {
         return dry_run::plan(&request);
-    }
-    if request
-        .containers
-        .as_ref()
-        .is_some_and(|listener| listener.address.is_unspecified())
-    {
-        printer.warn("warning: --listen-containers=0.0.0.0 opens ports on all addresses, without authentication");
     }
     if args.ui {
         ui::require_terminal(printer, &cluster)?;
@@ -194,33 +187,50 @@ async fn until_gone(request: &LaunchRequest) -> Result<(), Failure> {
 }
 
 impl Args {
+    /// The test libraries start such clusters, and leave the well-known ports to the user's own.
+    fn is_for_test(&self) -> bool {
+        self.ephemeral && self.until_stdin_closes
+    }
+
+    fn load_project(&self, printer: &Printer) -> Result<Project, Failure> {
+        let mut project = self.options.load_project()?;
+        if self.is_for_test() {
+            project.drop_fixed_ports();
+            project.containers = None;
+            self.options.allow_failover(printer, &mut project);
+        }
+        Ok(project)
+    }
+
     fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
-        let (mut options, cluster) = (
-            self.options.or_from(project),
-            self.cluster.named_cluster()?.name,
-        );
+        let options = self.options.or_from(project);
+        let cluster = self.cluster.named_cluster()?.name;
         let engine = options.engine.selected_engine(printer)?;
-        let stored = || Some(load_spec(&user_dirs(), &cluster).ok()?.engine);
-        let running = engine.clone().or_else(stored).unwrap_or_default();
+        let stored = load_spec(&user_dirs(), &cluster).ok();
+        let running = engine
+            .clone()
+            .or_else(|| Some(stored.as_ref()?.engine.clone()))
+            .unwrap_or_default();
         let like = self
             .clients
             .like
             .and_then(|like| like.setting(printer, &running));
-        // The test libraries start such clusters, and leave the well-known ports to the user's own.
-        let is_for_test = self.ephemeral && self.until_stdin_closes;
-        if is_for_test {
-            options.ignore_file_ports(&self.options);
-        }
+        let stored_listener = stored
+            .filter(|spec| !spec.ephemeral)
+            .and_then(|spec| spec.containers);
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
             direct_clients: false,
-            containers: self.clients.container_listener()?,
+            containers: self
+                .clients
+                .containers
+                .listener(printer, project, stored_listener)?,
             engine,
             cluster,
             kafka_ports: options.kafka_ports.clone(),
             nodes: options.nodes,
             home: self.home()?,
-            ports: options.ports(if is_for_test {
+            ports: options.ports(if self.is_for_test() {
                 PlanPolicy::Random
             } else {
                 PlanPolicy::Default

@@ -24,7 +24,7 @@ use chronik_model::{ClientListener, ClusterSpec, NodeId};
 use chronik_ports::{BindError, accept, bind_address};
 use connection::{ClientRoute, LateRequests};
 use recorder::SharedRecorder;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -43,6 +43,7 @@ pub struct ClientRelays {
     recorder: SharedRecorder,
     /// The relays of the nodes that have a process.
     open: BTreeMap<NodeId, JoinSet<()>>,
+    bootstrap_relays: JoinSet<()>,
     /// The last field, because the tasks above run on it.
     runtime: RelayRuntime,
 }
@@ -56,7 +57,7 @@ pub fn no_client_links(cluster: &str) -> ControlError {
 
 impl ClientRelays {
     /// Starts the thread for the relays between clients and nodes; [`Self::listen`] opens their ports. `None`
-    /// if the cluster has no such relays. Fails if the thread cannot start.
+    /// if the cluster has no such relays. Fails if the thread cannot start, or a bootstrap port cannot be bound.
     pub fn start(spec: &ClusterSpec) -> io::Result<Option<Self>> {
         let listeners: Vec<_> = spec
             .client_links
@@ -67,7 +68,7 @@ impl ClientRelays {
         if listeners.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Self {
+        let mut relays = Self {
             listeners,
             brokers: spec
                 .ports
@@ -84,8 +85,47 @@ impl ClientRelays {
                 .as_ref()
                 .map_or_else(SharedRecorder::disabled, |_| SharedRecorder::new()),
             open: BTreeMap::new(),
+            bootstrap_relays: JoinSet::new(),
             runtime: RelayRuntime::open("client-relays")?,
-        }))
+        };
+        relays
+            .open_bootstrap_ports(spec)
+            .map_err(io::Error::other)?;
+        Ok(Some(relays))
+    }
+
+    /// A container often knows only one address, which must work after a kill. Metadata never names these ports. Each
+    /// connection begins with another node, so that a retry gets past a paused or isolated one.
+    fn open_bootstrap_ports(&mut self, spec: &ClusterSpec) -> Result<(), BindError> {
+        let _entered = self.runtime.handle().enter();
+        for listener in &self.listeners {
+            for port in listener.bootstrap_ports() {
+                let socket = bind_address((listener.address, port).into())?;
+                let mut routes: Vec<_> = spec
+                    .node_ids()
+                    .map(|node| self.route(listener, node, spec.ports.ports_of(node).kafka))
+                    .collect();
+                self.bootstrap_relays
+                    .spawn(serve([socket], self.max_connections, move |client| {
+                        routes.rotate_left(1);
+                        relay_to_first_running(client, routes.clone())
+                    }));
+            }
+        }
+        Ok(())
+    }
+
+    fn route(&self, listener: &ClientListener, node: NodeId, kafka_port: u16) -> ClientRoute {
+        ClientRoute {
+            node,
+            kafka_port,
+            brokers: self.brokers.clone(),
+            listener: listener.clone(),
+            transport: self.transport.clone(),
+            faults: self.faults.clone(),
+            late_requests: self.late_requests.clone(),
+            recorder: self.recorder(),
+        }
     }
 
     /// Starts to accept Kafka clients for `node` on each configured listener address, and forwards their connections to
@@ -95,17 +135,10 @@ impl ClientRelays {
         let mut tasks = JoinSet::new();
         for listener in &self.listeners {
             let socket = bind_address((listener.address, listener.ports[node.position()]).into())?;
-            let route = ClientRoute {
-                node,
-                kafka_port,
-                brokers: self.brokers.clone(),
-                listener: listener.clone(),
-                transport: self.transport.clone(),
-                faults: self.faults.clone(),
-                late_requests: self.late_requests.clone(),
-                recorder: self.recorder(),
-            };
-            tasks.spawn(serve([socket], route, self.max_connections));
+            let route = self.route(listener, node, kafka_port);
+            tasks.spawn(serve([socket], self.max_connections, move |client| {
+                connection::relay(client, route.clone())
+            }));
         }
         self.open.insert(node, tasks);
         Ok(())
@@ -147,14 +180,31 @@ impl ClientRelays {
     }
 }
 
-async fn serve(listener: [TcpListener; 1], route: ClientRoute, max_connections: usize) {
+async fn serve<F>(
+    listener: [TcpListener; 1],
+    max_connections: usize,
+    mut relay: impl FnMut(TcpStream) -> F,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             (client, _) = accept(&listener) => if connections.len() < max_connections {
-                connections.spawn(connection::relay(client, route.clone()));
+                connections.spawn(relay(client));
             },
             Some(_ended) = connections.join_next() => {}
+        }
+    }
+}
+
+async fn relay_to_first_running(client: TcpStream, routes: Vec<ClientRoute>) {
+    for route in routes {
+        if TcpStream::connect((Ipv4Addr::LOCALHOST, route.kafka_port))
+            .await
+            .is_ok()
+        {
+            return connection::relay(client, route).await;
         }
     }
 }

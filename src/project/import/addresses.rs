@@ -1,0 +1,177 @@
+//! Takes over the addresses that containers dial, and names those that nothing will serve.
+
+use std::net::Ipv4Addr;
+
+use chronik_model::HostPort;
+use chronik_ports::RegistryPort;
+
+use super::compose::Replacement;
+use super::listener::{Listener, client_listeners};
+use super::role::{ClassifiedService, Role};
+use super::setup::ImportedSetup;
+
+const DOCKER_HOST: &str = "host.docker.internal";
+const OTHER_API: &str = "only Kafka and the Schema Registry are served";
+
+impl Replacement<'_> {
+    pub fn add_addresses(&self, setup: &mut ImportedSetup) {
+        for server in self
+            .replaced
+            .iter()
+            .filter(|service| matches!(service.role, Role::Broker | Role::Registry))
+        {
+            let listeners = if server.role == Role::Broker {
+                client_listeners(&server.properties)
+            } else {
+                Vec::new()
+            };
+            add_advertised(server, &listeners, setup);
+            for client in &self.remaining {
+                add_dialed(client, server, &listeners, setup);
+            }
+            note_published_ports(server, &listeners, setup);
+        }
+        let dialed = &mut setup.dialed;
+        let is_taken =
+            |registry: &mut HostPort| dialed.kafka.iter().any(|kafka| kafka.port == registry.port);
+        for address in dialed.schema_registry.extract_if(.., is_taken) {
+            setup
+                .not_supported
+                .add(&address.to_string(), "a broker has the same port");
+        }
+        for client in &self.remaining {
+            if client.service.is_internal && self.replaced.iter().any(|server| client.dials(server))
+            {
+                setup.not_supported.add(
+                    &client.service.label(),
+                    "an internal network does not lead to the host",
+                );
+            }
+        }
+    }
+}
+
+/// An image may have its addresses built in, so these are served even if no service names them.
+fn add_advertised(
+    server: &ClassifiedService<'_>,
+    listeners: &[Listener<'_>],
+    setup: &mut ImportedSetup,
+) {
+    let own = |port| HostPort {
+        host: server.service.name.clone(),
+        port,
+    };
+    let mut usable: Vec<_> = listeners
+        .iter()
+        .filter(|listener| listener.protocol == setup.security.served_protocol())
+        .collect();
+    if usable.iter().any(|listener| !listener.is_local()) {
+        usable.retain(|listener| !listener.is_local());
+    }
+    for listener in usable {
+        let is_name = !listener.is_local()
+            && HostPort::is_host(listener.host)
+            && listener.host.parse::<Ipv4Addr>().is_err();
+        let address = if is_name {
+            HostPort {
+                host: listener.host.into(),
+                port: listener.port,
+            }
+        } else {
+            own(listener.bound_port)
+        };
+        add_once(&mut setup.dialed.kafka, address);
+    }
+    if let Some(port) = server.registry_ports.first() {
+        add_once(&mut setup.dialed.schema_registry, own(*port));
+    }
+}
+
+fn add_dialed(
+    client: &ClassifiedService<'_>,
+    server: &ClassifiedService<'_>,
+    listeners: &[Listener<'_>],
+    setup: &mut ImportedSetup,
+) {
+    for address in &client.dialed {
+        let label = format!("{address} for {}", client.service.label());
+        let is_remote_ip = address
+            .host
+            .parse::<Ipv4Addr>()
+            .is_ok_and(|ip| !ip.is_loopback() && !ip.is_unspecified());
+        if is_remote_ip
+            && listeners
+                .iter()
+                .any(|listener| listener.port == address.port)
+        {
+            setup
+                .not_supported
+                .add(&label, "only a name can be mapped to the host");
+        }
+        let port = match server.service.ports.get(&address.port) {
+            Some(inside) if address.host == DOCKER_HOST => *inside,
+            _ if server.service.hosts.contains(&address.host) => address.port,
+            _ => continue,
+        };
+        match listeners
+            .iter()
+            .find(|listener| listener.bound_port == port)
+        {
+            Some(listener) if listener.protocol == setup.security.served_protocol() => {
+                add_once(&mut setup.dialed.kafka, address.clone())
+            }
+            Some(listener) => setup
+                .not_supported
+                .add(&label, &other_protocol(listener, setup)),
+            None if server.registry_ports.contains(&port) => {
+                add_once(&mut setup.dialed.schema_registry, address.clone())
+            }
+            None => setup.not_supported.add(&label, OTHER_API),
+        }
+    }
+}
+
+fn note_published_ports(
+    server: &ClassifiedService<'_>,
+    listeners: &[Listener<'_>],
+    setup: &mut ImportedSetup,
+) {
+    for (on_host, inside) in &server.service.ports {
+        let label = format!("localhost:{on_host}");
+        if setup.host_ports().contains(on_host) || setup.registry == RegistryPort::Fixed(*on_host) {
+            continue;
+        }
+        match listeners
+            .iter()
+            .find(|listener| listener.bound_port == *inside)
+        {
+            Some(listener) if listener.protocol != setup.security.served_protocol() => setup
+                .not_supported
+                .add(&label, &other_protocol(listener, setup)),
+            Some(listener) if listener.is_local() => setup
+                .not_supported
+                .add(&label, "a node has one port for the host"),
+            Some(_) => setup
+                .not_needed
+                .add(&label, "its listener advertises an address for containers"),
+            None if server.registry_ports.contains(inside) => setup
+                .not_supported
+                .add(&label, "the registry has one port for the host"),
+            None => setup.not_supported.add(&label, OTHER_API),
+        }
+    }
+}
+
+fn other_protocol(listener: &Listener<'_>, setup: &ImportedSetup) -> String {
+    format!(
+        "it has {}, but all listeners now have {}",
+        listener.protocol,
+        setup.security.served_protocol()
+    )
+}
+
+fn add_once(addresses: &mut Vec<HostPort>, address: HostPort) {
+    if !addresses.contains(&address) {
+        addresses.push(address);
+    }
+}

@@ -1,0 +1,117 @@
+//! Writes the compose file that switches off the replaced services, and leads their names to the host.
+
+use std::collections::BTreeSet;
+
+use chronik_model::{ContainerAddresses, HostPort};
+use serde_json::json;
+
+use super::compose::Replacement;
+use super::role::Role;
+use super::service::ComposeService;
+
+const HEADER: &str = "\
+# Switches off the services that chronik-dev replaces, and leads their names to the host.
+# Give it as the last -f of `docker compose`, version 2.24.4 or later.
+services:
+";
+
+impl Replacement<'_> {
+    /// JSON's strings and lists are valid in YAML.
+    pub fn override_text(&self, dialed: &ContainerAddresses) -> String {
+        let servers = self
+            .replaced
+            .iter()
+            .filter(|server| matches!(server.role, Role::Broker | Role::Registry));
+        let hosts = servers
+            .flat_map(|server| &server.service.hosts)
+            .chain(dialed.all().map(|address| &address.host));
+        let hosts = hosts
+            .filter(|host| HostPort::is_host(host) && *host != "localhost")
+            .cloned()
+            .collect();
+        let off = self.replaced.iter().map(|server| {
+            entry(
+                server.service,
+                &["profiles: !override [replaced-by-chronik]".into()],
+            )
+        });
+        let repaired = self
+            .remaining
+            .iter()
+            .map(|client| entry(client.service, &self.repairs(client.service, &hosts)));
+        [HEADER.to_owned()]
+            .into_iter()
+            .chain(off)
+            .chain(repaired)
+            .collect()
+    }
+
+    fn repairs(&self, service: &ComposeService, hosts: &BTreeSet<String>) -> Vec<String> {
+        let is_replaced = |name: &&str| {
+            self.replaced
+                .iter()
+                .any(|server| server.service.name == *name)
+        };
+        let mut lines = Vec::new();
+        // Compose derives dependencies from these two keys.
+        let shared_network = service
+            .network_mode
+            .strip_prefix("service:")
+            .filter(is_replaced);
+        let linked = service.links.iter().map(|link| linked_service(link));
+        let needed = service
+            .depends_on
+            .iter()
+            .map(String::as_str)
+            .chain(linked)
+            .chain(shared_network);
+        let dropped: BTreeSet<_> = needed.filter(is_replaced).collect();
+        lines.extend((!dropped.is_empty()).then(|| "depends_on:".to_owned()));
+        lines.extend(
+            dropped
+                .iter()
+                .map(|name| format!("  {}: !reset null", key(name))),
+        );
+        let links: Vec<_> = service
+            .links
+            .iter()
+            .filter(|link| !is_replaced(&linked_service(link)))
+            .collect();
+        if links.len() < service.links.len() {
+            lines.push(format!("links: !override {}", json!(links)));
+        }
+        if shared_network.is_some() {
+            // The service expects the broker on its own localhost.
+            lines.push("network_mode: host".into());
+        }
+        let added: Vec<_> = (&(hosts - &service.extra_hosts) - &service.hosts)
+            .iter()
+            .map(|host| format!("{host}:host-gateway"))
+            .collect();
+        // Docker refuses host entries for a container in the network of another.
+        if !added.is_empty() && (shared_network.is_some() || !service.network_mode.contains(':')) {
+            lines.push(format!("extra_hosts: {}", json!(added)));
+        }
+        lines
+    }
+}
+
+fn linked_service(link: &str) -> &str {
+    link.split_once(':').map_or(link, |(name, _alias)| name)
+}
+
+fn entry(service: &ComposeService, lines: &[String]) -> String {
+    if lines.is_empty() {
+        return String::new();
+    }
+    format!("  {}:\n    {}\n", key(&service.name), lines.join("\n    "))
+}
+
+fn key(name: &str) -> String {
+    let is_plain = HostPort::is_host(name) && name.starts_with(char::is_alphabetic);
+    if is_plain {
+        name.to_owned()
+    } else {
+        json!(name).to_string()
+    }
+}

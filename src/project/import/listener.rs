@@ -1,0 +1,95 @@
+//! The listeners that a broker has for clients.
+
+use std::collections::BTreeMap;
+
+use chronik_model::defaults;
+
+use super::setup::BrokerProperties;
+
+pub const PLAINTEXT: &str = "PLAINTEXT";
+const SECURED: [&str; 3] = ["SSL", "SASL_SSL", "SASL_PLAINTEXT"];
+
+#[derive(Debug, Clone, Copy)]
+pub struct Listener<'a> {
+    name: &'a str,
+    /// As advertised; it may be empty.
+    pub host: &'a str,
+    /// As advertised.
+    pub port: u16,
+    /// The port in the broker's container.
+    pub bound_port: u16,
+    pub protocol: &'static str,
+}
+
+impl Listener<'_> {
+    /// Whether only clients on the host can follow the advertised address.
+    pub fn is_local(&self) -> bool {
+        ["localhost", "127.0.0.1"].contains(&self.host)
+    }
+}
+
+/// Parses a list of `[NAME://]HOST:PORT`, and skips invalid entries.
+pub fn parse_listeners(list: &str) -> impl Iterator<Item = Listener<'_>> {
+    list.split(',').map(str::trim).filter_map(|entry| {
+        let (name, address) = entry.split_once("://").unwrap_or(("", entry));
+        let (host, port) = address.rsplit_once(':')?;
+        let port = port
+            .trim_end_matches('/')
+            .parse()
+            .ok()
+            .filter(|port| *port != 0)?;
+        Some(Listener {
+            name,
+            host,
+            port,
+            bound_port: port,
+            protocol: PLAINTEXT,
+        })
+    })
+}
+
+/// Returns at least one listener.
+pub fn client_listeners(properties: &BrokerProperties) -> Vec<Listener<'_>> {
+    let get = |key| properties.get(key).map_or("", String::as_str);
+    let list = |key| get(key).split(',').map(str::trim);
+    let mut all: Vec<_> = parse_listeners(get("advertised.listeners")).collect();
+    for bound in parse_listeners(get("listeners")) {
+        match all
+            .iter_mut()
+            .find(|listener| listener.name.eq_ignore_ascii_case(bound.name))
+        {
+            Some(listener) => listener.bound_port = bound.port,
+            None => all.push(bound),
+        }
+    }
+    all.retain(|listener| {
+        listener.name != "CONTROLLER"
+            && !list("controller.listener.names")
+                .any(|name| !name.is_empty() && name == listener.name)
+    });
+    let protocols: BTreeMap<_, _> = list("listener.security.protocol.map")
+        .filter_map(|pair| pair.split_once(':'))
+        .collect();
+    for listener in &mut all {
+        let protocol = protocols
+            .get(listener.name)
+            .unwrap_or(&listener.name)
+            .trim();
+        listener.protocol = SECURED
+            .into_iter()
+            .find(|known| protocol.eq_ignore_ascii_case(known))
+            .unwrap_or(PLAINTEXT);
+    }
+    if all.is_empty() {
+        let bound_port = get("port").parse().unwrap_or(defaults::PORT_BASE);
+        let port = get("advertised.port").parse().unwrap_or(bound_port);
+        all.push(Listener {
+            name: "",
+            host: get("advertised.host.name"),
+            port,
+            bound_port,
+            protocol: PLAINTEXT,
+        });
+    }
+    all
+}

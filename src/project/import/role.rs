@@ -1,0 +1,347 @@
+//! Decides which part a service has in a Kafka setup.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use chronik_model::HostPort;
+use regex::Regex;
+
+use super::listener::parse_listeners;
+use super::redpanda::{REGISTRY_PORT, RedpandaStart};
+use super::service::ComposeService;
+use super::setup::BrokerProperties;
+use super::shell::{ScriptReader, ShellCommand};
+use super::topics::TopicScript;
+use super::variables::assignment;
+
+const BROKER_IMAGES: [&str; 8] = [
+    "kafka",
+    "kafka-native",
+    "cp-kafka",
+    "cp-server",
+    "cp-enterprise-kafka",
+    "confluent-local",
+    "fast-data-dev",
+    "redpanda",
+];
+/// A service with one of these settings is a broker, whatever its image.
+const BROKER_KEYS: [&str; 5] = [
+    "listeners",
+    "advertised.listeners",
+    "advertised.host.name",
+    "process.roles",
+    "offsets.topic.replication.factor",
+];
+/// The debezium image reads these without the prefix `KAFKA_`, and all images read the first.
+const UNPREFIXED: [&str; 6] = [
+    "CLUSTER_ID",
+    "ADVERTISED_HOST_NAME",
+    "ADVERTISED_PORT",
+    "BROKER_ID",
+    "NODE_ID",
+    "ZOOKEEPER_CONNECT",
+];
+const START_SCRIPTS: [&str; 4] = ["kafka-server-start", "start-kafka", "run", "launch"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Broker,
+    Controller,
+    ZooKeeper,
+    Registry,
+    /// It only creates topics.
+    TopicJob,
+    Client,
+}
+
+#[derive(Debug)]
+pub struct ClassifiedService<'a> {
+    pub service: &'a ComposeService,
+    pub role: Role,
+    pub properties: BrokerProperties,
+    pub script: TopicScript,
+    /// The ports of its Schema Registry in the container; empty if it has none.
+    pub registry_ports: Vec<u16>,
+    /// The hosts of its ZooKeeper servers, controllers or seed brokers.
+    pub peers: BTreeSet<String>,
+    /// See [`ComposeService::configuration`].
+    pub configuration: String,
+    /// The addresses in its configuration.
+    pub dialed: BTreeSet<HostPort>,
+    pub warnings: Vec<String>,
+}
+
+impl<'a> ClassifiedService<'a> {
+    pub fn new(service: &'a ComposeService) -> Self {
+        let mut reader = ScriptReader::new(service);
+        reader.read(&arguments(service));
+        let configuration = service.configuration();
+        let mut classified = Self {
+            service,
+            role: Role::Client,
+            properties: BrokerProperties::new(),
+            script: TopicScript::new(&reader.commands, &service.environment),
+            registry_ports: registry_ports(service),
+            peers: BTreeSet::new(),
+            dialed: addresses_in(&configuration),
+            configuration,
+            warnings: service.warnings.clone(),
+        };
+        classified.read_settings(&reader.commands);
+        classified.role = classified.find_role(&reader.commands);
+        if classified.role == Role::Broker {
+            let startup = service
+                .mounted_files()
+                .into_keys()
+                .filter(|path| path.starts_with("/docker-entrypoint-initdb.d"));
+            for words in startup
+                .map(|path| vec![path.display().to_string()])
+                .chain(service.hooks.clone())
+            {
+                reader.read(&words);
+            }
+            classified.script = TopicScript::new(&reader.commands, &service.environment);
+        }
+        classified.warnings.extend(reader.warnings);
+        classified
+    }
+
+    pub fn dials(&self, other: &Self) -> bool {
+        let is_value = |host: &String| self.service.environment.values().any(|value| value == host);
+        let hosts = &other.service.hosts;
+        hosts.iter().any(is_value)
+            || self
+                .dialed
+                .iter()
+                .any(|address| hosts.contains(&address.host))
+    }
+
+    pub fn has_kafka_image(&self) -> bool {
+        BROKER_IMAGES.contains(&self.service.image.as_str())
+    }
+
+    /// Whether two brokers or controllers belong to one cluster.
+    pub fn shares_cluster_with(&self, other: &Self) -> bool {
+        let equal = |keys: [&str; 2]| {
+            let [own, others] =
+                [self, other].map(|broker| keys.iter().find_map(|key| broker.properties.get(*key)));
+            Some(own? == others?)
+        };
+        let chroot = |broker: &Self| {
+            Some(
+                broker
+                    .properties
+                    .get("zookeeper.connect")?
+                    .split_once('/')?
+                    .1
+                    .to_owned(),
+            )
+        };
+        let has_own_id = equal(["node.id", "broker.id"]).map(|is_equal| !is_equal);
+        let is_connected = !(&self.peers | &self.service.hosts)
+            .is_disjoint(&(&other.peers | &other.service.hosts));
+        let has_no_peers = self.peers.is_empty()
+            && other.peers.is_empty()
+            && !self.properties.contains_key("controller.quorum.voters");
+        equal(["cluster.id", "kraft.cluster.id"]) != Some(false)
+            && chroot(self) == chroot(other)
+            && has_own_id.map_or(is_connected, |has_own_id| {
+                has_own_id && (is_connected || has_no_peers)
+            })
+    }
+
+    fn read_settings(&mut self, commands: &[ShellCommand]) {
+        let mut peers = String::new();
+        if let Some(start) = commands.iter().find_map(RedpandaStart::of) {
+            self.properties = start.properties();
+            self.registry_ports = start.registry_ports();
+            peers = start.seeds();
+        } else {
+            self.read_mounted_settings(commands);
+            self.read_variables();
+            let overrides = commands
+                .iter()
+                .flat_map(|command| command.values(&["--override"]))
+                .filter_map(assignment);
+            self.properties
+                .extend(overrides.filter(|(_, value)| !value.contains('$')));
+        }
+        let keys = [
+            "zookeeper.connect",
+            "controller.quorum.voters",
+            "controller.quorum.bootstrap.servers",
+        ];
+        let lists = keys
+            .into_iter()
+            .filter_map(|key| self.properties.get(key))
+            .chain([&peers]);
+        let hosts = lists
+            .flat_map(|list| list.split(','))
+            .filter_map(|entry| entry.trim().rsplit('@').next()?.split([':', '/']).next());
+        self.peers = hosts
+            .filter(|host| !["", "localhost", "127.0.0.1", "0.0.0.0"].contains(host))
+            .map(str::to_owned)
+            .collect();
+    }
+
+    fn read_variables(&mut self) {
+        for (variable, value) in self
+            .service
+            .environment
+            .iter()
+            .filter(|(_, value)| !value.is_empty())
+        {
+            let unprefixed = Some(variable.as_str())
+                .filter(|name| self.has_kafka_image() && UNPREFIXED.contains(name));
+            let name = variable
+                .strip_prefix("KAFKA_CFG_")
+                .or(variable.strip_prefix("KAFKA_"))
+                .or(unprefixed);
+            // ZooKeeper assigns the id if it is -1.
+            if let Some(name) = name.filter(|name| {
+                !(name.starts_with("CREATE_TOPICS") || *name == "BROKER_ID" && value == "-1")
+            }) {
+                let name = name
+                    .to_lowercase()
+                    .replace('_', ".")
+                    .replace("...", "-")
+                    .replace("..", "_");
+                self.properties
+                    .insert(name, value.trim().trim_matches(['"', '\'']).to_owned());
+            }
+        }
+    }
+
+    fn read_mounted_settings(&mut self, commands: &[ShellCommand]) {
+        let start = commands
+            .iter()
+            .find(|command| command.program == "kafka-server-start");
+        if start.is_none() && !self.has_kafka_image() {
+            return;
+        }
+        let is_named = |path: &Path| {
+            start.is_some_and(|start| start.arguments.iter().any(|word| path.ends_with(word)))
+        };
+        for (path, text) in self.service.mounted_files() {
+            if path.ends_with("server.properties") || is_named(&path) {
+                match text.and_then(|text| {
+                    java_properties::read(text.as_bytes()).map_err(std::io::Error::other)
+                }) {
+                    Ok(properties) => self.properties.extend(properties),
+                    Err(error) => self
+                        .warnings
+                        .push(format!("cannot read {}: {error}", path.display())),
+                }
+            } else if path.starts_with("/etc/redpanda") {
+                self.warnings
+                    .push(format!("{} is not imported", path.display()));
+            }
+        }
+    }
+
+    fn find_role(&self, commands: &[ShellCommand]) -> Role {
+        let runs = |program: &str| commands.iter().any(|command| command.program == program);
+        let has_key = BROKER_KEYS
+            .iter()
+            .any(|key| self.properties.contains_key(*key));
+        let has_ports = !self.service.ports.is_empty();
+        let is_tool = [
+            "connect-distributed",
+            "connect-standalone",
+            "connect-mirror-maker",
+        ]
+        .into_iter()
+        .any(runs);
+        // An application may share an env file with the broker, but it also names the broker.
+        let is_application = !self.has_kafka_image()
+            && !self.service.image.contains("kafka")
+            && !self.advertises_itself()
+            && self
+                .service
+                .depends_on
+                .iter()
+                .any(|name| !self.peers.contains(name));
+        if self.service.image.contains("zookeeper")
+            || runs("zookeeper-server-start") && !runs("kafka-server-start")
+        {
+            Role::ZooKeeper
+        } else if !self.registry_ports.is_empty() && self.service.image.ends_with("registry") {
+            Role::Registry
+        } else if !commands.is_empty() && self.script.is_replaceable() {
+            Role::TopicJob
+        } else if self
+            .properties
+            .get("process.roles")
+            .is_some_and(|roles| roles == "controller")
+        {
+            Role::Controller
+        } else if runs("kafka-server-start")
+            || !is_tool && has_key && !is_application
+            || !is_tool
+                && self.has_kafka_image()
+                && (commands.is_empty() || has_ports || START_SCRIPTS.into_iter().any(runs))
+        {
+            Role::Broker
+        } else {
+            Role::Client
+        }
+    }
+
+    fn advertises_itself(&self) -> bool {
+        let listeners = super::listener::client_listeners(&self.properties);
+        listeners.iter().any(|listener| {
+            self.service.hosts.contains(listener.host)
+                || self.service.published(listener.bound_port).is_some()
+        })
+    }
+}
+
+/// The entrypoint of Redpanda's image is `rpk`.
+fn arguments(service: &ComposeService) -> Vec<String> {
+    let is_rpk =
+        service.image == "redpanda" && service.entrypoint.is_empty() && !service.command.is_empty();
+    if is_rpk && !service.command[0].ends_with("sh") && !service.command[0].starts_with("rpk") {
+        let words = service
+            .command
+            .iter()
+            .flat_map(|word| word.split_whitespace());
+        return ["rpk"]
+            .into_iter()
+            .chain(words)
+            .map(str::to_owned)
+            .collect();
+    }
+    [&service.entrypoint[..], &service.command].concat()
+}
+
+fn registry_ports(service: &ComposeService) -> Vec<u16> {
+    let image = service.image.as_str();
+    if !image.ends_with("schema-registry") && !["redpanda", "fast-data-dev"].contains(&image) {
+        return Vec::new();
+    }
+    let listeners = service
+        .environment
+        .get("SCHEMA_REGISTRY_LISTENERS")
+        .map_or("", String::as_str);
+    let ports: Vec<_> = parse_listeners(listeners)
+        .map(|listener| listener.port)
+        .collect();
+    if ports.is_empty() {
+        vec![REGISTRY_PORT]
+    } else {
+        ports
+    }
+}
+
+/// Finds `HOST:PORT`, and `-z HOST PORT` as `nc` takes it.
+fn addresses_in(text: &str) -> BTreeSet<HostPort> {
+    static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(\w[\w.-]*):(\d+)\b|-v?zv? ([\w.-]+) (\d+)\b")
+            .expect("the expression is valid")
+    });
+    let found = ADDRESS.captures_iter(text).map(|found| found.extract());
+    found
+        .filter_map(|(_, [host, port])| format!("{host}:{port}").parse().ok())
+        .collect()
+}

@@ -1,0 +1,150 @@
+//! A service of a compose file, with the keys that matter to an import.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::read_text;
+use super::variables::Variables;
+
+/// A mounted directory may hold a whole source tree or a database.
+const MAX_FILES_IN_MOUNT: usize = 64;
+const CONFIG_EXTENSIONS: [&str; 11] = [
+    "sh",
+    "conf",
+    "config",
+    "properties",
+    "yml",
+    "yaml",
+    "toml",
+    "json",
+    "sql",
+    "xml",
+    "env",
+];
+
+#[derive(Debug, Default)]
+pub struct ComposeService {
+    pub name: String,
+    /// Without the registry, the owner and the tag.
+    pub image: String,
+    /// The names by which other containers reach it.
+    pub hosts: BTreeSet<String>,
+    pub environment: Variables,
+    /// The ports in the container by those on the host.
+    pub ports: BTreeMap<u16, u16>,
+    /// By the path in the container.
+    pub mounts: BTreeMap<PathBuf, Mount>,
+    pub entrypoint: Vec<String>,
+    pub command: Vec<String>,
+    /// The health check and the commands of `post_start`.
+    pub hooks: Vec<Vec<String>>,
+    pub depends_on: BTreeSet<String>,
+    /// Each is `SERVICE` or `SERVICE:ALIAS`.
+    pub links: BTreeSet<String>,
+    /// Without their addresses.
+    pub extra_hosts: BTreeSet<String>,
+    pub network_mode: String,
+    /// Whether none of its networks leads to the host.
+    pub is_internal: bool,
+    pub has_profile: bool,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug)]
+pub enum Mount {
+    Path(PathBuf),
+    /// The `content` of a config.
+    Text(String),
+}
+
+impl ComposeService {
+    pub fn new(name: &str) -> Self {
+        Self {
+            name: name.into(),
+            hosts: [name.into()].into(),
+            ..Self::default()
+        }
+    }
+
+    pub fn label(&self) -> String {
+        format!("service {}", self.name)
+    }
+
+    /// The port on the host that leads to `port` in the container.
+    pub fn published(&self, port: u16) -> Option<u16> {
+        self.ports
+            .iter()
+            .find_map(|(on_host, inside)| (*inside == port).then_some(*on_host))
+    }
+
+    /// Reads a file by its path in the container; `None` if it is not mounted. The image decides the working directory,
+    /// so a relative path may match any mount.
+    pub fn read_mounted(&self, path: &Path) -> Option<io::Result<String>> {
+        let path = path.strip_prefix(".").unwrap_or(path);
+        self.mounts
+            .iter()
+            .rev()
+            .find_map(|(target, mount)| match mount {
+                Mount::Text(text) => target.ends_with(path).then(|| Ok(text.clone())),
+                Mount::Path(source) if target.ends_with(path) => {
+                    (!source.is_dir()).then(|| read_text(source))
+                }
+                Mount::Path(source) if path.is_relative() => {
+                    let within = target
+                        .file_name()
+                        .and_then(|name| path.strip_prefix(name).ok());
+                    read_text(&source.join(within.unwrap_or(path))).ok().map(Ok)
+                }
+                Mount::Path(source) => {
+                    Some(read_text(&source.join(path.strip_prefix(target).ok()?)))
+                }
+            })
+    }
+
+    /// The mounted files, and the scripts and configuration files directly in mounted directories, by their paths in
+    /// the container.
+    pub fn mounted_files(&self) -> BTreeMap<PathBuf, io::Result<String>> {
+        let mut paths = Vec::new();
+        for (target, mount) in &self.mounts {
+            match mount {
+                Mount::Path(source) if let Ok(entries) = source.read_dir() => {
+                    let files = entries
+                        .flatten()
+                        .map(|entry| target.join(entry.file_name()));
+                    paths.extend(
+                        files
+                            .filter(|path| is_config(path))
+                            .take(MAX_FILES_IN_MOUNT),
+                    );
+                }
+                _ => paths.push(target.clone()),
+            }
+        }
+        paths
+            .into_iter()
+            .filter_map(|path| self.read_mounted(&path).map(|text| (path, text)))
+            .collect()
+    }
+
+    /// All text in which the service may name the addresses that it dials.
+    pub fn configuration(&self) -> String {
+        let commands = [&self.entrypoint, &self.command]
+            .into_iter()
+            .chain(&self.hooks)
+            .map(|words| words.join(" "));
+        let files = self.mounted_files().into_values().flatten();
+        self.environment
+            .values()
+            .cloned()
+            .chain(commands)
+            .chain(files)
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+}
+
+fn is_config(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|extension| CONFIG_EXTENSIONS.iter().any(|known| extension == *known))
+}

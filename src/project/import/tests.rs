@@ -1,0 +1,205 @@
+use super::*;
+
+const KAFKA: &str = "
+services:
+  kafka:
+    image: apache/kafka
+    ports: ['9092:9092']
+    environment:
+      KAFKA_ADVERTISED_LISTENERS: IN://kafka:29092,OUT://localhost:9092
+";
+
+/// Imports the first file without Compose, and returns all texts of the result.
+fn try_import(files: &[(&str, &str)]) -> Result<String, ImportError> {
+    let directory = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, text).unwrap();
+    }
+    let variables = ComposeVariables::new(|_| None).with_file(&directory.path().join(".env"));
+    let setup = import_compose(&[directory.path().join(files[0].0)], None, &variables)?;
+    let mut texts = vec![setup.to_toml()];
+    texts.extend(
+        [
+            &setup.in_containers,
+            &setup.not_needed,
+            &setup.not_supported,
+        ]
+        .iter()
+        .flat_map(|names| names.lines()),
+    );
+    texts.extend(setup.warnings.into_iter().chain(setup.compose_override));
+    Ok(texts.join("\n"))
+}
+
+#[track_caller]
+fn assert_imports(files: &[(&str, &str)], expected: &[&str]) -> String {
+    let text = try_import(files).unwrap();
+    for part in expected {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+    text
+}
+
+#[track_caller]
+fn assert_script_gives(script: &str, expected: &[&str]) -> String {
+    let job = "  job: {image: apache/kafka, command: sh /s/topics.sh, volumes: ['./s:/s'], environment: [COUNT=4]}";
+    assert_imports(
+        &[
+            ("compose.yml", &format!("{KAFKA}{job}")),
+            ("s/topics.sh", script),
+        ],
+        expected,
+    )
+}
+
+#[test]
+fn a_script_that_only_creates_topics_is_replaced() {
+    for script in [
+        "kafka-topics.sh --create \\\r\n --topic=a --partitions 4 >/dev/null 2>&1 # it's done",
+        "until nc -z kafka 1; do sleep 1; done; for t in b a; do kafka-topics --create --topic $t --partitions $COUNT; done",
+        "ALL=(\n 'b' # first\n \"a\"\n)\nfor t in \"${ALL[@]}\"\ndo\n rpk topic create \"$t\" -p 4\ndone",
+        "K='/bin/kafka-topics --create'\nadd() { local n=$1; $K --topic $n --partitions ${2:-4}; }\nadd b 2; add a",
+        "function add {\n rpk -X brokers=kafka topic create \"$@\"\n}\necho \"$(date)\" && add b a --partitions=4",
+    ] {
+        assert_script_gives(
+            script,
+            &["[topics.a]\npartitions = 4", "job:\n    profiles"],
+        );
+    }
+}
+
+#[test]
+fn a_script_that_is_not_fully_understood_stays_in_its_container() {
+    for script in [
+        "for t in $(cat list); do kafka-topics --create --topic $t; done",
+        "kafka-topics --create --topic a --partitions $UNSET",
+        "xargs -I{} kafka-topics --create --topic {} < list",
+    ] {
+        let text = assert_script_gives(script, &["only a run would show", "job:\n    extra_hosts"]);
+        assert!(!text.contains("[topics"), "{text}");
+    }
+    assert_script_gives(
+        "kafka-topics --create --topic a; curl connect",
+        &["[topics.a]", "also runs curl", "add --if-not-exists"],
+    );
+}
+
+#[test]
+fn recursion_in_a_script_or_between_files_ends() {
+    assert_script_gives(
+        "A=a; f() { A=$A$A$A; f; f; /s/topics.sh; }; f",
+        &["job:\n    extra_hosts"],
+    );
+    for text in ["include: [compose.yml]", "services: {a: {extends: a}}"] {
+        assert!(matches!(
+            try_import(&[("compose.yml", text)]),
+            Err(ImportError::Cycle(_))
+        ));
+    }
+}
+
+#[test]
+fn included_and_extended_files_keep_their_own_directories() {
+    let middle = "services: {kafka: {extends: {file: b/base.yml, service: kafka}, environment: [KAFKA_NUM_PARTITIONS]}}";
+    assert_imports(
+        &[
+            (
+                "compose.yml",
+                "include: [a/middle.yml]\nservices: {db: {image: '${IMAGE:?}'}}",
+            ),
+            ("a/middle.yml", middle),
+            ("a/b/base.yml", &format!("{KAFKA}    env_file: kafka.env")),
+            (
+                "a/b/kafka.env",
+                "KAFKA_LOG_RETENTION_HOURS=\"${UNSET:-$N}\"",
+            ),
+            (".env", "N=7 # days\nexport KAFKA_NUM_PARTITIONS=${N}0"),
+        ],
+        &[
+            "\"num.partitions\" = 70",
+            "\"log.retention.hours\" = 7\n",
+            "ports = [9092]",
+        ],
+    );
+}
+
+#[test]
+fn many_services_may_share_one_anchor() {
+    let workers: Vec<_> = (0..200)
+        .map(|number| format!("  w{number}: *base\n"))
+        .collect();
+    assert_imports(
+        &[(
+            "compose.yml",
+            &format!("x-base: &base {{image: shop}}{KAFKA}{}", workers.concat()),
+        )],
+        &["w199:"],
+    );
+}
+
+#[test]
+fn redpanda_brings_its_registry_and_its_other_apis_are_named() {
+    let text = "
+services:
+  panda:
+    image: redpandadata/redpanda
+    ports: ['19092:19092', '18081-18082:18081-18082']
+    command:
+      - redpanda start
+      - --advertise-kafka-addr in://panda:9092,out://localhost:19092
+      - --schema-registry-addr=in://0.0.0.0:8081,out://0.0.0.0:18081
+      - --set redpanda.default_topic_partitions=5
+  job: {image: redpandadata/redpanda, command: topic create a --brokers panda:9092}
+  console: {image: console, environment: {ADMIN: 'http://panda:9644'}}";
+    assert_imports(
+        &[("compose.yml", text)],
+        &[
+            "ports = [19092]\nschema_registry = 18081",
+            "kafka = [\"panda:9092\"]\nschema_registry = [\"panda:8081\"]",
+            "\"num.partitions\" = 5",
+            "[topics.a]",
+            "localhost:18082, panda:9644 for service console (only Kafka",
+        ],
+    );
+}
+
+#[test]
+fn a_second_cluster_stays_in_containers_with_its_registry() {
+    let rest = "
+  east: {image: apache/kafka, ports: ['9093:9092']}
+  schemas: {image: cp-schema-registry, environment: {BROKERS: 'east:9092'}}
+  shop: {image: shop, environment: {BROKERS: 'kafka:29092'}}";
+    let text = assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &[
+            "ports = [9092]\n",
+            "service east, service schemas (part of another cluster)",
+        ],
+    );
+    assert!(!text.contains("schema_registry"), "{text}");
+}
+
+#[test]
+fn zookeeper_stays_if_another_service_dials_it() {
+    let rest = "      KAFKA_ZOOKEEPER_CONNECT: zk:2181\n  zk: {image: zookeeper}\n";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &["zk:\n    profiles", "listen = false"],
+    );
+    let solr = "  solr: {image: solr, environment: {ZK_HOST: 'zk:2181'}}";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}{solr}"))],
+        &["service zk (used by solr"],
+    );
+}
+
+#[test]
+fn a_dialed_listener_with_another_security_protocol_is_named() {
+    let rest = "      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: IN:SSL,OUT:PLAINTEXT\n  shop: {command: shop kafka:29092}";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &["kafka:29092 for service shop (it has SSL"],
+    );
+}

@@ -1,0 +1,196 @@
+//! Finds the topics that a service creates, and decides whether it does anything else.
+
+use std::collections::BTreeSet;
+
+use chronik_client::admin::NewTopic;
+use chronik_protocol::topic::check_name;
+
+use super::shell::{ShellCommand, words};
+use super::variables::{Variables, assignment};
+
+/// Scripts use these to wait and to print.
+const WITHOUT_EFFECT: [&str; 28] = [
+    ":",
+    "[",
+    "[[",
+    "break",
+    "cd",
+    "chmod",
+    "continue",
+    "cub",
+    "date",
+    "dub",
+    "echo",
+    "exit",
+    "false",
+    "grep",
+    "kafka-broker-api-versions",
+    "kafka-cluster",
+    "nc",
+    "printf",
+    "return",
+    "set",
+    "sleep",
+    "sort",
+    "tail",
+    "test",
+    "true",
+    "ub",
+    "wait",
+    "wc",
+];
+/// All other options of `rpk topic create` have a value.
+const RPK_FLAGS: [&str; 5] = [
+    "--if-not-exists",
+    "--compact",
+    "--tls-enabled",
+    "--verbose",
+    "-v",
+];
+
+/// The effects of the commands of a service.
+#[derive(Debug, Default)]
+pub struct TopicScript {
+    pub topics: Vec<NewTopic>,
+    /// Whether it also creates topics whose names or settings only a run would show.
+    pub has_unknown_topics: bool,
+    /// Whether a creation fails if the topic exists.
+    pub needs_new_topics: bool,
+    /// The commands that chronik-dev would refuse.
+    pub unsupported: BTreeSet<String>,
+    /// The programs that do something else.
+    pub others: BTreeSet<String>,
+}
+
+impl TopicScript {
+    pub fn new(commands: &[ShellCommand], environment: &Variables) -> Self {
+        let mut script = Self {
+            topics: declared_topics(environment).collect(),
+            ..Self::default()
+        };
+        for command in commands {
+            match command.program.as_str() {
+                "kafka-topics" if command.has("--create") => {
+                    script.add(command, command.values(&["--topic"]).take(1).collect())
+                }
+                "kafka-topics" if command.has("--list") || command.has("--describe") => {}
+                "kafka-acls" => script.unsupported.extend([command.program.clone()]),
+                "rpk" => script.add_rpk(command),
+                program if WITHOUT_EFFECT.contains(&program) => {}
+                program => {
+                    script.has_unknown_topics |= command.has("--create") && command.has("--topic");
+                    script.others.insert(program.into());
+                }
+            }
+        }
+        script
+    }
+
+    /// Whether `up` does all that the script does.
+    pub fn is_replaceable(&self) -> bool {
+        (!self.topics.is_empty() || !self.unsupported.is_empty())
+            && !self.has_unknown_topics
+            && self.others.is_empty()
+    }
+
+    fn add_rpk(&mut self, command: &ShellCommand) {
+        match rpk_operands(command)[..] {
+            ["topic", "create", ref names @ ..] => self.add(command, names.to_vec()),
+            ["topic", "list" | "ls" | "describe", ..]
+            | ["cluster", "info" | "health" | "metadata" | "status"] => {}
+            [group @ ("cluster" | "acl" | "security"), subcommand, ..] => self
+                .unsupported
+                .extend([format!("rpk {group} {subcommand}")]),
+            _ => self.others.extend([command.program.clone()]),
+        }
+    }
+
+    fn add(&mut self, command: &ShellCommand, names: Vec<&str>) {
+        let partitions = command
+            .values(&["--partitions", "-p"])
+            .last()
+            .filter(|count| *count != "-1")
+            .map(str::parse)
+            .transpose();
+        let compaction = command.has("--compact").then_some("cleanup.policy=compact");
+        let configs: Vec<_> = command
+            .values(&["--config", "--topic-config", "-c"])
+            .chain(compaction)
+            .collect();
+        let is_known =
+            !configs.iter().any(|config| config.contains('$')) && !has_unknown_options(command);
+        self.has_unknown_topics |= names.is_empty();
+        for name in names {
+            match partitions {
+                Ok(partitions)
+                    if is_known && check_name(name).is_ok() && !name.starts_with("--") =>
+                {
+                    self.needs_new_topics |= !command.has("--if-not-exists");
+                    self.topics.push(NewTopic {
+                        name: name.into(),
+                        partitions,
+                        replication_factor: command
+                            .values(&["--replication-factor", "--replicas", "-r"])
+                            .find_map(|count| count.parse().ok()),
+                        configs: configs.iter().copied().filter_map(assignment).collect(),
+                    });
+                }
+                _ => self.has_unknown_topics = true,
+            }
+        }
+    }
+}
+
+/// Whether a variable without a known value stands where an option would.
+fn has_unknown_options(command: &ShellCommand) -> bool {
+    command
+        .arguments
+        .windows(2)
+        .any(|pair| !pair[0].starts_with('-') && pair[1].starts_with('$'))
+}
+
+fn rpk_operands(command: &ShellCommand) -> Vec<&str> {
+    let mut operands = Vec::new();
+    let mut words = command
+        .arguments
+        .iter()
+        .flat_map(|argument| argument.split_whitespace());
+    while let Some(word) = words.next() {
+        if !word.starts_with('-') {
+            operands.push(word);
+        } else if !word.contains('=') && !RPK_FLAGS.contains(&word) {
+            words.next();
+        }
+    }
+    operands
+}
+
+/// Reads `KAFKA_CREATE_TOPICS`, whose entries are `name:partitions:replicas[:cleanup.policy]`.
+fn declared_topics(variables: &Variables) -> impl Iterator<Item = NewTopic> {
+    let separator = variables
+        .get("KAFKA_CREATE_TOPICS_SEPARATOR")
+        .map_or(",", String::as_str);
+    let lists = ["KAFKA_CREATE_TOPICS", "CREATE_TOPICS"]
+        .into_iter()
+        .filter_map(|name| variables.get(name));
+    let entries = lists
+        .flat_map(move |list| list.trim_matches(['"', '\'']).split(separator))
+        .flat_map(str::lines);
+    entries.filter_map(|entry| {
+        let options = ShellCommand {
+            program: String::new(),
+            arguments: words(entry),
+        };
+        let mut parts = options.arguments.first()?.split(':');
+        Some(NewTopic {
+            name: parts.next()?.to_owned(),
+            partitions: parts.next().and_then(|count| count.parse().ok()),
+            replication_factor: parts.next().and_then(|count| count.parse().ok()),
+            configs: parts
+                .take(1)
+                .map(|policy| ("cleanup.policy".to_owned(), policy.to_owned()))
+                .chain(options.values(&["--config"]).filter_map(assignment))
+                .collect(),
+        })
+    })
+}

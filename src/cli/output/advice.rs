@@ -91,13 +91,18 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             command("up -d")
         )],
         Problem::TooManyFaults | Problem::BrokenLink => vec![format!("{} ends all faults", command("net heal"))],
-        Problem::NoClientLinks => vec![format!(
-            "{}, then {}",
-            command("down"),
-            command("up -d --client-links")
-        )],
+        Problem::NoClientLinks => vec![client_links_hint(cluster)],
         Problem::NoRelays => vec!["restart the cluster without --direct".into()],
     }
+}
+
+fn client_links_hint(cluster: &str) -> String {
+    let name = cluster.parse::<ClusterName>();
+    if name.is_ok_and(|name| environment::is_cluster_of_run(&name)) {
+        return "start `run` with --faults, --expect or --report DIR".into();
+    }
+    let up = command(cluster, "up -d --client-links");
+    format!("{}, then {up}", command(cluster, "down"))
 }
 
 /// Converts the error into a [`ControlError`], with hints that contain commands for `cluster`.

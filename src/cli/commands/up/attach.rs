@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronik_model::ClientListener;
+use chronik_model::{ClientListener, ClusterSpec};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
@@ -174,11 +174,21 @@ async fn too_few_ready(status: &ClusterStatus) -> Failure {
 /// The warning contains the commands that restart the cluster with them.
 fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
     let spec = load_spec(&user_dirs(), &request.cluster).ok()?;
+    let words = missing_options(request, &spec).join(" ");
+    (!words.is_empty()).then(|| {
+        let down = command(&status.cluster, "down");
+        let up = command(&status.cluster, &format!("up -d {words}"));
+        format!("{words} does not apply to a running cluster; {down}, then {up}")
+    })
+}
+
+/// The settings, links and engine of `request` that the cluster lacks, as options of the command line.
+pub fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Vec<String> {
     let sets = request.settings.missing_in(&spec.settings);
     let mut words: Vec<String> = sets
         .map(|(key, value)| format!("--set {key}={value}"))
         .collect();
-    if request.links == LinkMode::Direct && !status.direct {
+    if request.links == LinkMode::Direct && !spec.direct {
         words.push("--direct".into());
     }
     if request.client_links && spec.client_links.is_none() {
@@ -197,12 +207,7 @@ fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
     {
         words.push("--engine ENGINE".into());
     }
-    let words = words.join(" ");
-    (!words.is_empty()).then(|| {
-        let down = command(&status.cluster, "down");
-        let up = command(&status.cluster, &format!("up -d {words}"));
-        format!("{words} does not apply to a running cluster; {down}, then {up}")
-    })
+    words
 }
 
 fn is_served_by(asked: &ClientListener, open: &ClientListener) -> bool {

@@ -2,7 +2,9 @@
 
 mod attach;
 mod dry_run;
+mod enclosing_run;
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
@@ -108,12 +110,18 @@ pub struct Args {
 /// become ready.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let project = Arc::new(args.load_project(printer)?);
-    let request = args.request(printer, &project)?;
+    let cluster = args.cluster.named_cluster()?;
+    let is_of_run = environment::is_cluster_of_run(&cluster.name);
+    // `run` may have overridden the project file, so only the options of this command must fit its cluster.
+    let no_project = Project::default();
+    let request = args.request(printer, if is_of_run { &no_project } else { &project })?;
     if let Some(path) = &project.path {
         refuse_other_project(&user_dirs(), &request.cluster, path)?;
     }
-    let cluster = args.cluster.named_cluster()?;
     if args.dry_run {
+        if is_of_run {
+            enclosing_run::check(&request, &project)?;
+        }
         return dry_run::plan(&request);
     }
     if args.ui {
@@ -138,7 +146,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         // The cluster was stopping: wait until it has stopped, then start it again.
         block_on(until_gone(&request))?;
     }
-    if environment::is_cluster_of_run(&request.cluster) {
+    if is_of_run {
         return Err(ended_cluster_of_run(&request));
     }
     if args.ui {
@@ -289,6 +297,11 @@ fn foreground(
         failed,
     };
     if args.until_stdin_closes {
+        if args.ephemeral && !std::io::stdin().is_terminal() {
+            // A test may handle Ctrl-C, and Java cannot start a child in another process group. The call fails only if
+            // this process leads a group already.
+            let _session = nix::unistd::setsid();
+        }
         cancel_at_end_of_stdin(stop.clone());
     }
     let exit = supervise(

@@ -1,6 +1,8 @@
 package chronik
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -87,31 +89,71 @@ func (c *Cluster) DamageDisk(selector string) error {
 
 // HealFault ends one fault.
 func (c *Cluster) HealFault(fault FaultID) error {
-	return c.run(nil, "heal", fmt.Sprint(fault))
+	err := c.run(nil, "heal", fmt.Sprint(fault))
+	// `run` ends all faults after each of its own.
+	if failure, failed := err.(*Error); failed && c.Attached() && failure.Code == "PRECONDITION" {
+		return nil
+	}
+	return err
 }
 
-// Heal ends all faults, and starts the nodes that are down.
-func (c *Cluster) Heal() error {
-	return c.run(nil, "heal")
+// Heal ends all faults, and starts the nodes that are down. If attached, it leaves the faults of
+// `run` and of other tests.
+func (c *Cluster) Heal() (err error) {
+	if !c.Attached() {
+		return c.run(nil, "heal")
+	}
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	for i := len(c.ownFaults) - 1; i >= 0; i-- {
+		err = errors.Join(err, c.HealFault(c.ownFaults[i]))
+	}
+	c.ownFaults = nil
+	return err
 }
 
-// Reset ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again.
+// Reset ends all faults, deletes all topics and groups, and sets up the declared topics again. It
+// fails if attached.
 func (c *Cluster) Reset() error {
-	return c.run(nil, "reset")
+	if c.Attached() {
+		return &Error{
+			Code:    "PRECONDITION",
+			Message: "reset would delete the traffic that `run` checks, and the topics of other tests",
+			Hints:   []string{"give each test its own topics and groups, and skip reset if the cluster is attached"},
+		}
+	}
+	if err := c.run(nil, "reset"); err != nil {
+		return err
+	}
+	return c.setUpTopics()
 }
 
 func (c *Cluster) signal(action, selector string) ([]FaultID, error) {
-	var result struct {
-		Faults []FaultID `json:"fault_ids"`
-	}
-	err := c.run(&result, action, selector)
-	return result.Faults, err
+	data, err := c.Command(action, selector)
+	return injectedFaults(data), err
 }
 
 func (c *Cluster) inject(words ...string) (FaultID, error) {
+	data, err := c.Command(words...)
+	if err != nil {
+		return 0, err
+	}
 	var fault struct{ ID FaultID }
-	err := c.run(&fault, words...)
+	err = json.Unmarshal(data, &fault)
 	return fault.ID, err
+}
+
+// injectedFaults returns nil for the data of a command that injects no fault.
+func injectedFaults(data json.RawMessage) []FaultID {
+	var result struct {
+		Fault string
+		ID    FaultID
+		IDs   []FaultID `json:"fault_ids"`
+	}
+	if json.Unmarshal(data, &result) == nil && result.Fault != "" {
+		return []FaultID{result.ID}
+	}
+	return result.IDs
 }
 
 func (r Requests) appendTo(words ...string) []string {

@@ -1,11 +1,43 @@
-/** Returns a ready cluster. With `like: "kafka"`, failovers take as long as in Apache Kafka. */
-export function start(options?: { nodes?: number; like?: "kafka" }): Promise<Cluster>;
+/** Returns a ready cluster, or attaches to that of an enclosing `chronik-dev run`. */
+export function start(options?: Options): Promise<Cluster>;
+
+/** Values that are not set come from chronik.toml. */
+export interface Options {
+  nodes?: number;
+  /** With "kafka", failovers take as long as in Apache Kafka. */
+  like?: "kafka";
+  /** What the nodes run, such as "kafka". */
+  engine?: string;
+  /** Broker settings, with Kafka's names. */
+  settings?: Config;
+  topics?: (string | Topic)[];
+  schemaRegistry?: boolean;
+  sasl?: boolean;
+  tls?: boolean;
+}
+
+/** Values that are not set come from the cluster's settings. */
+export interface Topic {
+  name: string;
+  partitions?: number;
+  replicationFactor?: number;
+  config?: Config;
+}
+
+export type Config = Record<string, string | number | boolean>;
 
 /** Runs until `close`, or the end of this process. */
 export interface Cluster {
   readonly name: string;
   /** Addresses, separated by commas. */
   readonly bootstrapServers: string;
+  readonly schemaRegistryUrl: string | undefined;
+  /** The addresses and security settings for a client, with the names of librdkafka. */
+  readonly clientConfig: Record<string, string>;
+  /** The variables of `chronik-dev env`. */
+  readonly env: Readonly<Record<string, string>>;
+  /** Whether the cluster belongs to an enclosing `run`, and is shared with other tests. */
+  readonly attached: boolean;
   /** Sends SIGKILL to nodes, such as "2" or "leader:orders/0". */
   kill(selector: string): Promise<FaultId[]>;
   /** Stops nodes gracefully. */
@@ -34,15 +66,18 @@ export interface Cluster {
   loseDisk(selector: string): Promise<void>;
   /** Damages the write-ahead log of a node that is down. */
   damageDisk(selector: string): Promise<void>;
-  /** Ends one fault. Without an id, ends all, and starts the nodes that are down. */
+  /**
+   * Ends one fault. Without an id, ends all, and starts the nodes that are down.
+   * If attached, it leaves the faults of `run` and of other tests.
+   */
   heal(fault?: FaultId): Promise<void>;
-  /** Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again. */
+  /** Ends all faults, deletes all topics and groups, and sets up the declared topics again. Fails if attached. */
   reset(): Promise<void>;
   /** Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too. */
   verdict(options?: { expect?: string[]; strict?: boolean; allowUnacked?: boolean; settle?: string }): Promise<Verdict>;
   /** Runs any command on this cluster and returns the `data` of its JSON output. */
   command(...words: (string | number)[]): Promise<any>;
-  /** Stops the cluster and removes its data. */
+  /** Stops the cluster and removes its data. If attached, only ends the faults that this object has injected. */
   close(): Promise<void>;
 }
 

@@ -1,35 +1,45 @@
 // index.d.ts documents the calls.
-const { spawn } = require("node:child_process");
 const { randomBytes } = require("node:crypto");
 const { once } = require("node:events");
+const { readFileSync } = require("node:fs");
 const { createInterface } = require("node:readline");
-const { text } = require("node:stream/consumers");
-const packagedBinary = require("./binary");
+const { ChronikError, Cli, data, flags, parse, rejectUnknown } = require("./cli");
+const { setUpTopics } = require("./topics");
 
 // Longer than the time that the supervisor gives its nodes to stop.
 const STOP_MS = 30_000;
+// It locates the cluster of an enclosing `run`, even after a test has changed HOME.
+const INITIAL_ENVIRONMENT = { ...process.env };
 
-class ChronikError extends Error {
-  name = "ChronikError";
-
-  constructor({ message, code = "SYSTEM", hints = [] }) {
-    super([message, ...hints].join("\nhint: "));
-    this.code = code;
-    this.hints = hints;
-  }
+async function start({ nodes, like, engine, settings, topics = [], schemaRegistry, sasl, tls, ...unknown } = {}) {
+  rejectUnknown(unknown);
+  const options = [...flags({ nodes, like, engine }), ...flags(settings, "--set=")];
+  if (schemaRegistry) options.push("--schema-registry");
+  if (sasl) options.push("--sasl");
+  if (tls) options.push("--tls");
+  const run = INITIAL_ENVIRONMENT.CHRONIK_RUN_CLUSTERS?.split(" ").at(-1);
+  return run ? attach(run, options, topics) : launch(options, topics);
 }
 
-async function start({ nodes, like } = {}) {
-  const name = `test-${randomBytes(6).toString("hex")}`;
-  const words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links"];
-  if (nodes !== undefined) words.push("--nodes", nodes);
-  if (like) words.push("--like", like);
-  const supervisor = await launch(name, words, "pipe");
+async function attach(name, options, topics) {
+  const cli = new Cli(name, INITIAL_ENVIRONMENT);
+  // Fails if the cluster lacks an option.
+  await cli.command("up", "--dry-run", ...options);
+  await setUpTopics(cli, topics);
+  return new Cluster(cli, await cli.command("env"), topics, null);
+}
+
+async function launch(options, topics) {
+  const cli = new Cli(`test-${randomBytes(6).toString("hex")}`, process.env);
+  const words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links", ...options];
+  // In a new session, the supervisor gets no Ctrl-C.
+  const supervisor = await cli.spawn(words, { stdio: ["pipe", "pipe", "inherit"], detached: true });
   try {
-    const { bootstrap } = data(parse(await firstLine(supervisor.stdout)));
+    data(parse(await firstLine(supervisor.stdout)));
     // A cluster that is never closed must not keep this process alive.
     for (const handle of [supervisor, supervisor.stdin, supervisor.stdout]) handle.unref();
-    return new Cluster(name, bootstrap, supervisor);
+    await setUpTopics(cli, topics);
+    return new Cluster(cli, await cli.command("env"), topics, supervisor);
   } catch (error) {
     await stop(supervisor);
     throw error;
@@ -37,12 +47,27 @@ async function start({ nodes, like } = {}) {
 }
 
 class Cluster {
+  #cli;
+  #topics;
   #supervisor;
+  #ownFaults = [];
 
-  constructor(name, bootstrapServers, supervisor) {
-    this.name = name;
-    this.bootstrapServers = bootstrapServers;
+  constructor(cli, variables, topics, supervisor) {
+    this.#cli = cli;
+    this.#topics = topics;
     this.#supervisor = supervisor;
+    this.name = cli.cluster;
+    this.attached = supervisor === null;
+    this.env = Object.fromEntries(variables.map(({ name, value }) => [name, value]));
+    this.bootstrapServers = this.env.BOOTSTRAP_SERVERS;
+    this.schemaRegistryUrl = this.env.SCHEMA_REGISTRY_URL;
+  }
+
+  get clientConfig() {
+    const file = this.env.KAFKA_LIBRDKAFKA_CONFIG;
+    const lines = file ? [...readFileSync(file, "utf8").matchAll(/^(.*?)=(.*)$/gm)] : [];
+    const security = Object.fromEntries(lines.map(([, name, value]) => [name, value]));
+    return { "bootstrap.servers": this.bootstrapServers, ...security };
   }
 
   async kill(selector) {
@@ -102,11 +127,25 @@ class Cluster {
   }
 
   async heal(fault) {
-    await this.command("heal", ...(fault === undefined ? [] : [fault]));
+    if (fault !== undefined) {
+      await this.#healFault(fault);
+    } else if (this.attached) {
+      while (this.#ownFaults.length > 0) await this.#healFault(this.#ownFaults.pop());
+    } else {
+      await this.command("heal");
+    }
   }
 
   async reset() {
+    if (this.attached) {
+      throw new ChronikError({
+        code: "PRECONDITION",
+        message: "reset would delete the traffic that `run` checks, and the topics of other tests",
+        hints: ["give each test its own topics and groups, and skip reset if the cluster is attached"],
+      });
+    }
     await this.command("reset");
+    await setUpTopics(this.#cli, this.#topics);
   }
 
   async verdict({ expect = [], strict, allowUnacked, settle } = {}) {
@@ -114,38 +153,30 @@ class Cluster {
     if (strict) words.push("--strict");
     if (allowUnacked) words.push("--allow", "unacked");
     if (settle) words.push("--settle", settle);
-    const envelope = await this.#run(words);
+    const envelope = await this.#cli.run(words);
     return envelope.data ?? data(envelope);
   }
 
   async command(...words) {
-    return data(await this.#run(words));
+    const result = await this.#cli.command(...words);
+    this.#ownFaults.push(...(result?.fault ? [result.id] : (result?.fault_ids ?? [])));
+    return result;
   }
 
   close() {
-    return stop(this.#supervisor);
+    return this.attached ? this.heal() : stop(this.#supervisor);
   }
 
-  async #inject(words, options = {}) {
-    const given = Object.entries(options).filter(([, value]) => value !== undefined);
-    return (await this.command(...words, ...given.map(([name, value]) => `--${name}=${value}`))).id;
+  async #inject(words, options) {
+    return (await this.command(...words, ...flags(options))).id;
   }
 
-  async #run(words) {
-    const child = await launch(this.name, words, "ignore");
-    return parse(await text(child.stdout));
+  async #healFault(fault) {
+    await this.command("heal", fault).catch((error) => {
+      // `run` ends all faults after each of its own.
+      if (!(this.attached && error.code === "PRECONDITION")) throw error;
+    });
   }
-}
-
-async function launch(cluster, words, stdin) {
-  const binary = process.env.CHRONIK_BIN || packagedBinary || "chronik-dev";
-  const all = [...words.map(String), "--cluster", cluster, "--json", "-q"];
-  const child = spawn(binary, all, { stdio: [stdin, "pipe", "inherit"] });
-  await once(child, "spawn").catch((error) => {
-    const hints = ["install chronik-dev, or set CHRONIK_BIN"];
-    throw new ChronikError({ message: `cannot run ${binary}: ${error.code}`, hints });
-  });
-  return child;
 }
 
 async function stop(supervisor) {
@@ -160,19 +191,6 @@ async function stop(supervisor) {
 async function firstLine(input) {
   for await (const line of createInterface({ input })) return line;
   return "";
-}
-
-function parse(output) {
-  try {
-    return JSON.parse(output);
-  } catch {
-    throw new ChronikError({ message: `chronik-dev printed no JSON: "${output}"` });
-  }
-}
-
-function data(envelope) {
-  if (envelope.error) throw new ChronikError(envelope.error);
-  return envelope.data;
 }
 
 module.exports = { start, ChronikError };

@@ -1,6 +1,6 @@
 const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
-const { existsSync } = require("node:fs");
+const { existsSync, readFileSync } = require("node:fs");
 const { test } = require("node:test");
 const { Kafka, logLevel } = require("kafkajs");
 const { start } = require(".");
@@ -77,4 +77,32 @@ test("each fault has a method", async (t) => {
   ]);
   await cluster.reset();
   assert.deepEqual(await cluster.command("faults"), []);
+});
+
+test("settings and topics survive a reset", async (t) => {
+  const prices = { name: "prices", partitions: 2, replicationFactor: 1, config: { "cleanup.policy": "compact" } };
+  const cluster = await start({ settings: { "num.partitions": 4 }, topics: ["orders", prices] });
+  t.after(() => cluster.close());
+  for (let round = 0; round < 2; round++) {
+    assert.equal((await cluster.command("topic", "describe", "orders")).partitions.length, 4);
+    const { partitions, configs } = await cluster.command("topic", "describe", "prices");
+    assert.deepEqual(partitions.map(({ replicas }) => replicas.length), [1, 1]);
+    assert.equal(configs.find(({ name }) => name === "cleanup.policy").value, "compact");
+    await cluster.reset();
+  }
+  await assert.rejects(start({ registry: true }), /unknown option "registry"/);
+});
+
+test("clients reach a secure cluster and its registry", async (t) => {
+  const cluster = await start({ nodes: 1, topics: ["orders"], schemaRegistry: true, sasl: true, tls: true });
+  const config = cluster.clientConfig;
+  const admin = new Kafka({
+    brokers: config["bootstrap.servers"].split(","),
+    ssl: { ca: readFileSync(cluster.env.KAFKA_SSL_CA_LOCATION) },
+    sasl: { mechanism: "plain", username: config["sasl.username"], password: config["sasl.password"] },
+  }).admin();
+  t.after(() => admin.disconnect().finally(() => cluster.close()));
+  await admin.connect();
+  assert.ok((await admin.listTopics()).includes("orders"));
+  assert.deepEqual(await (await fetch(`${cluster.schemaRegistryUrl}/subjects`)).json(), []);
 });

@@ -1,48 +1,91 @@
 """Starts a chronik-dev cluster for a test, injects faults, and gets the verdict about its clients."""
 
-import json
 import os
 import subprocess
 import uuid
-from importlib import metadata
+from pathlib import Path
 
-__all__ = ["ChronikError", "Cluster", "start"]
+from ._cli import ChronikError, Cli, config_text, data, flags, parse
+from ._topic import Topic, set_up
+
+__all__ = ["ChronikError", "Cluster", "Topic", "start"]
 
 # Longer than the time that the supervisor gives its nodes to stop.
 _STOP_SECONDS = 30
+# It locates the cluster of an enclosing `run`, even after a fixture has changed HOME.
+_INITIAL_ENVIRONMENT = dict(os.environ)
+# The garbage collector must not close the pipes of running supervisors.
+_supervisors = set()
 
 
-class ChronikError(Exception):
-    """A failed command. `code` is an error code of the command line, such as "NO_TOPIC"."""
+def start(
+    nodes=None, like=None, *, engine=None, settings=None, topics=(), schema_registry=False, sasl=False, tls=False
+):
+    """Returns a ready cluster, or attaches to that of an enclosing `chronik-dev run`.
 
-    def __init__(self, message, code="SYSTEM", hints=()):
-        super().__init__("\nhint: ".join([message, *hints]))
-        self.code = code
-        self.hints = list(hints)
+    With like="kafka", failovers take as long as in Apache Kafka. `settings` maps Kafka's names of broker settings to
+    values. `topics` is a list of names and `Topic`s.
+    """
+    if isinstance(topics, (str, dict)):
+        raise TypeError('topics must be a list, such as ["orders", Topic("prices", partitions=6)]')
+    topics = [Topic(topic) if isinstance(topic, str) else topic for topic in topics]
+    options = flags({"nodes": nodes, "like": like, "engine": engine})
+    options += [f"--set={key}={config_text(value)}" for key, value in (settings or {}).items()]
+    features = {"--schema-registry": schema_registry, "--sasl": sasl, "--tls": tls}
+    options += [flag for flag, is_wanted in features.items() if is_wanted]
+    if runs := _INITIAL_ENVIRONMENT.get("CHRONIK_RUN_CLUSTERS", "").split():
+        return _attach(runs[-1], options, topics)
+    return _launch(options, topics)
 
 
-def start(nodes=None, like=None):
-    """Returns a ready cluster. With like="kafka", failovers take as long as in Apache Kafka."""
-    name = f"test-{uuid.uuid4().hex[:12]}"
-    words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links"]
-    words += [] if nodes is None else ["--nodes", nodes]
-    supervisor = _spawn(name, words + (["--like", like] if like else []))
+def _attach(name, options, topics):
+    cli = Cli(name, _INITIAL_ENVIRONMENT)
+    # Fails if the cluster lacks an option.
+    cli.command("up", "--dry-run", *options)
+    return Cluster(cli, topics, None)
+
+
+def _launch(options, topics):
+    cli = Cli(f"test-{uuid.uuid4().hex[:12]}", os.environ)
+    words = ["up", "--until-stdin-closes", "--ephemeral", "--client-links", *options]
+    # In a new session, the supervisor gets no Ctrl-C.
+    supervisor = cli.spawn(words, start_new_session=True)
+    _supervisors.add(supervisor)
     # A forked child would keep the pipe open, and with it the cluster.
     os.register_at_fork(after_in_child=supervisor.stdin.close)
     try:
-        return Cluster(name, _data(_parse(supervisor.stdout.readline()))["bootstrap"], supervisor)
+        data(parse(supervisor.stdout.readline()))
+        return Cluster(cli, topics, supervisor)
     except BaseException:
         _stop(supervisor)
         raise
 
 
 class Cluster:
-    """Runs until `close`, the end of its `with` block, or the end of this process."""
+    """Runs until `close`, the end of its `with` block, or the end of this process.
 
-    def __init__(self, name, bootstrap_servers, supervisor):
-        self.name = name
-        self.bootstrap_servers = bootstrap_servers
+    `env` has the variables of `chronik-dev env`. `schema_registry_url` is None without a registry. `attached` is true
+    if the cluster belongs to an enclosing `run`, and is shared with other tests.
+    """
+
+    def __init__(self, cli, topics, supervisor):
+        self._cli = cli
+        self._topics = topics
         self._supervisor = supervisor
+        self._own_faults = []
+        self.name = cli.cluster
+        self.attached = supervisor is None
+        self.env = {variable["name"]: variable["value"] for variable in cli.command("env")}
+        self.bootstrap_servers = self.env["BOOTSTRAP_SERVERS"]
+        self.schema_registry_url = self.env.get("SCHEMA_REGISTRY_URL")
+        self._set_up_topics()
+
+    @property
+    def client_config(self):
+        """The addresses and security settings for a client, with the names of librdkafka."""
+        file = self.env.get("KAFKA_LIBRDKAFKA_CONFIG")
+        lines = Path(file).read_text("utf-8").splitlines() if file else []
+        return {"bootstrap.servers": self.bootstrap_servers, **dict(line.split("=", 1) for line in lines)}
 
     def kill(self, selector):
         """Sends SIGKILL to nodes, such as "2" or "leader:orders/0"."""
@@ -101,12 +144,26 @@ class Cluster:
         self.command("disk", "damage", selector)
 
     def heal(self, fault=None):
-        """Ends the fault with this id. Without one, ends all, and starts the nodes that are down."""
-        self.command("heal", *([] if fault is None else [fault]))
+        """Ends the fault with this id. Without one, ends all, and starts the nodes that are down.
+
+        If attached, it leaves the faults of `run` and of other tests.
+        """
+        if fault is not None:
+            self._heal_fault(fault)
+        elif self.attached:
+            while self._own_faults:
+                self._heal_fault(self._own_faults.pop())
+        else:
+            self.command("heal")
 
     def reset(self):
-        """Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again."""
+        """Ends all faults, deletes all topics and groups, and sets up the declared topics again. Fails if attached."""
+        if self.attached:
+            message = "reset would delete the traffic that `run` checks, and the topics of other tests"
+            hint = "give each test its own topics and groups, and skip reset if the cluster is attached"
+            raise ChronikError(message, "PRECONDITION", [hint])
         self.command("reset")
+        self._set_up_topics()
 
     def verdict(self, *expect, strict=False, allow_unacked=False, settle=None):
         """Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too."""
@@ -114,16 +171,21 @@ class Cluster:
         words += ["--strict"] if strict else []
         words += ["--allow", "unacked"] if allow_unacked else []
         words += ["--settle", settle] if settle else []
-        envelope = self._run(["verdict", *words])
-        return envelope["data"] or _data(envelope)
+        envelope = self._cli.run(["verdict", *words])
+        return envelope["data"] or data(envelope)
 
     def command(self, *words):
         """Runs any command on this cluster and returns the `data` of its JSON output."""
-        return _data(self._run(words))
+        result = self._cli.command(*words)
+        self._own_faults += _injected_faults(result)
+        return result
 
     def close(self):
-        """Stops the cluster and removes its data."""
-        _stop(self._supervisor)
+        """Stops the cluster and removes its data. If attached, only ends the faults that this object has injected."""
+        if self.attached:
+            self.heal()
+        else:
+            _stop(self._supervisor)
 
     def __enter__(self):
         return self
@@ -132,47 +194,32 @@ class Cluster:
         self.close()
 
     def _inject(self, *words, **options):
-        flags = [f"--{name}={value}" for name, value in options.items() if value is not None]
-        return self.command(*words, *flags)["id"]
+        return self.command(*words, *flags(options))["id"]
 
-    def _run(self, words):
-        return _parse(_spawn(self.name, words).communicate()[0])
+    def _heal_fault(self, fault):
+        try:
+            self.command("heal", fault)
+        except ChronikError as error:
+            # `run` ends all faults after each of its own.
+            if not (self.attached and error.code == "PRECONDITION"):
+                raise
+
+    def _set_up_topics(self):
+        for topic in self._topics:
+            set_up(self._cli, topic)
 
 
-def _packaged_binary():
-    try:
-        files = metadata.files("chronik-dev") or []
-    except metadata.PackageNotFoundError:
-        return None
-    return next((file.locate() for file in files if file.name == "chronik-dev" and file.locate().exists()), None)
-
-
-def _spawn(cluster, words):
-    binary = os.environ.get("CHRONIK_BIN") or _packaged_binary() or "chronik-dev"
-    words = [binary, *map(str, words), "--cluster", cluster, "--json", "-q"]
-    try:
-        return subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    except OSError as error:
-        raise ChronikError(f"cannot run {binary}: {error}", hints=["install chronik-dev, or set CHRONIK_BIN"]) from None
+def _injected_faults(result):
+    if not isinstance(result, dict):
+        return []
+    return [result["id"]] if "fault" in result else result.get("fault_ids", [])
 
 
 def _stop(supervisor):
+    _supervisors.discard(supervisor)
     with supervisor:
         supervisor.stdin.close()
         try:
             supervisor.wait(_STOP_SECONDS)
         except subprocess.TimeoutExpired:
             supervisor.kill()
-
-
-def _parse(output):
-    try:
-        return json.loads(output)
-    except ValueError:
-        raise ChronikError(f"chronik-dev printed no JSON: {output!r}") from None
-
-
-def _data(envelope):
-    if error := envelope["error"]:
-        raise ChronikError(error["message"], error["code"], error["hints"])
-    return envelope["data"]

@@ -3,11 +3,12 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from confluent_kafka import Producer
 
-from chronik_dev import ChronikError, start
+from chronik_dev import ChronikError, Topic, start
 
 
 def produce(producer, keys):
@@ -127,3 +128,32 @@ def test_reset_restores_the_seed_and_discards_the_traffic(tmp_path, monkeypatch)
         produce(producer, range(2))
         assert cluster.command("consume", "orders", "--from-beginning")["count"] == 3
         assert cluster.verdict()["verdict"] == "pass"
+
+
+@pytest.mark.chronik(
+    settings={"num.partitions": 4, "auto.create.topics.enable": False},
+    topics=["orders", Topic("prices", partitions=2, replication_factor=1, config={"cleanup.policy": "compact"})],
+)
+def test_settings_and_topics_survive_a_reset(chronik):
+    for _ in range(2):
+        assert len(chronik.command("topic", "describe", "orders")["partitions"]) == 4
+        prices = chronik.command("topic", "describe", "prices")
+        assert [len(partition["replicas"]) for partition in prices["partitions"]] == [1, 1]
+        assert {"name": "cleanup.policy", "source": "topic", "value": "compact"} in prices["configs"]
+        chronik.reset()
+
+
+@pytest.mark.chronik(nodes=1, topics=["orders"], schema_registry=True, sasl=True, tls=True)
+def test_clients_reach_a_secure_cluster_and_its_registry(chronik):
+    assert chronik.env["KAFKA_SECURITY_PROTOCOL"] == "SASL_SSL"
+    produce(Producer(chronik.client_config), range(2))
+    assert chronik.command("consume", "orders", "--from-beginning")["count"] == 2
+    assert build_opener(ProxyHandler({})).open(f"{chronik.schema_registry_url}/subjects").read() == b"[]"
+
+
+@pytest.mark.parametrize(
+    "options", [{"engine": "typo"}, {"settings": {"typo": 1}}, {"topics": [Topic("orders", config={"typo": 1})]}]
+)
+def test_a_wrong_option_is_named(options):
+    with pytest.raises(ChronikError, match="typo"):
+        start(nodes=1, **options)

@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
-use crate::{Cluster, Error};
+use crate::cli::items;
+use crate::{Cluster, Error, Value};
+
+const NO_RESET: &str =
+    "reset would delete the traffic that `run` checks, and the topics of other tests";
+const NO_RESET_HINT: &str =
+    "give each test its own topics and groups, and skip reset if the cluster is attached";
 
 /// Names a fault for [`Cluster::heal_fault`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,17 +102,45 @@ impl Cluster {
 
     /// Ends one fault.
     pub fn heal_fault(&self, fault: FaultId) -> Result<(), Error> {
-        self.command(&["heal", &fault.0.to_string()]).map(drop)
+        match self.cli.command(&["heal", &fault.0.to_string()]) {
+            // `run` ends all faults after each of its own.
+            Err(error) if self.is_attached() && error.code == "PRECONDITION" => Ok(()),
+            result => result.map(drop),
+        }
     }
 
-    /// Ends all faults, and starts the nodes that are down.
+    /// Ends all faults, and starts the nodes that are down. If attached, it leaves the faults of `run`
+    /// and of other tests.
     pub fn heal(&self) -> Result<(), Error> {
-        self.command(&["heal"]).map(drop)
+        if !self.is_attached() {
+            return self.command(&["heal"]).map(drop);
+        }
+        let mut faults = self.own_faults.lock().expect("no holder panics");
+        while let Some(fault) = faults.pop() {
+            self.heal_fault(fault)?;
+        }
+        Ok(())
     }
 
-    /// Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again.
+    /// Ends all faults, deletes all topics and groups, and sets up the declared topics again. Fails if
+    /// attached.
     pub fn reset(&self) -> Result<(), Error> {
-        self.command(&["reset"]).map(drop)
+        if self.is_attached() {
+            return Err(Error {
+                code: "PRECONDITION".into(),
+                message: NO_RESET.into(),
+                hints: vec![NO_RESET_HINT.into()],
+            });
+        }
+        self.command(&["reset"])?;
+        self.set_up_topics()
+    }
+
+    pub(crate) fn record_faults(&self, result: &Value) {
+        let single = result.get("fault").and(result.get("id"));
+        let ids = items(&result["fault_ids"]).iter().chain(single);
+        let mut faults = self.own_faults.lock().expect("no holder panics");
+        faults.extend(ids.filter_map(Value::as_u64).map(FaultId));
     }
 
     fn signal(&self, action: &str, selector: &str) -> Result<Vec<FaultId>, Error> {

@@ -1,7 +1,9 @@
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_test::{Cluster, Error, Options, Requests};
+use chronik_test::{Cluster, Error, Options, Requests, Topic};
+use serde_json::json;
 
 #[test]
 fn a_producer_survives_a_leader_kill() -> Result<(), Error> {
@@ -26,6 +28,7 @@ fn no_traffic_does_not_pass_and_close_removes_the_cluster() -> Result<(), Error>
     let cluster = Cluster::start(Options {
         nodes: Some(1),
         like: Some("kafka"),
+        ..Options::default()
     })?;
     assert!(!cluster.verdict(&[])?.passed());
     let status = cluster.command(&["status"])?;
@@ -42,7 +45,7 @@ fn errors_have_a_message_and_hints() -> Result<(), Error> {
     assert!(text.contains("node-9") && text.contains("hint: "), "{text}");
     let options = Options {
         nodes: Some(0),
-        like: None,
+        ..Options::default()
     };
     assert_eq!(Cluster::start(options).unwrap_err().code, "USAGE");
     Ok(())
@@ -95,5 +98,84 @@ fn each_fault_has_a_method() -> Result<(), Error> {
     );
     cluster.reset()?;
     assert_eq!(cluster.command(&["faults"])?.to_string(), "[]");
+    Ok(())
+}
+
+#[test]
+fn settings_and_topics_survive_a_reset() -> Result<(), Error> {
+    let prices = Topic::new("prices")
+        .partitions(2)
+        .replication_factor(1)
+        .config("cleanup.policy", "compact");
+    let cluster = Cluster::start(Options {
+        settings: &[("num.partitions", "4")],
+        topics: &[Topic::new("orders"), prices],
+        ..Options::default()
+    })?;
+    for _ in 0..2 {
+        let orders = cluster.command(&["topic", "describe", "orders"])?;
+        assert_eq!(orders["partitions"].as_array().unwrap().len(), 4);
+        let prices = cluster.command(&["topic", "describe", "prices"])?;
+        let partitions = prices["partitions"].as_array().unwrap();
+        assert_eq!(partitions.len(), 2);
+        assert_eq!(partitions[0]["replicas"].as_array().unwrap().len(), 1);
+        let compact = json!({"name": "cleanup.policy", "source": "topic", "value": "compact"});
+        assert!(prices["configs"].as_array().unwrap().contains(&compact));
+        cluster.reset()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_secure_cluster_has_client_settings_and_a_registry() -> Result<(), Error> {
+    let cluster = Cluster::start(Options {
+        nodes: Some(1),
+        schema_registry: true,
+        sasl: true,
+        tls: true,
+        ..Options::default()
+    })?;
+    let config = cluster.client_config()?;
+    assert_eq!(config["bootstrap.servers"], cluster.bootstrap_servers());
+    assert_eq!(config["security.protocol"], "SASL_SSL");
+    assert_eq!(
+        config["sasl.password"],
+        cluster.env()["KAFKA_SASL_PASSWORD"]
+    );
+    let url = cluster.schema_registry_url().unwrap();
+    TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
+    Ok(())
+}
+
+#[test]
+#[ignore = "compat/libraries.py runs this test under `chronik-dev run`"]
+fn tests_share_the_cluster_of_run() -> Result<(), Error> {
+    let orders = Topic::new("orders")
+        .partitions(2)
+        .replication_factor(3)
+        .config("retention.ms", "-1");
+    let options = Options {
+        topics: &[orders],
+        ..Options::default()
+    };
+    let cluster = Cluster::start(options)?;
+    let other = Cluster::start(options)?;
+    cluster.command(&["produce", "orders", "--count", "10"])?;
+    let delay = Duration::from_millis(1);
+    cluster.slow("client", "1", delay)?;
+    let foreign = cluster.command(&["faults"])?;
+    other.slow("client", "3", delay)?;
+    other.command(&["kill", "3"])?;
+    cluster.heal_fault(other.slow("client", "2", delay)?)?;
+    assert_eq!(other.reset().unwrap_err().code, "PRECONDITION");
+    other.close();
+    assert_eq!(cluster.command(&["faults"])?, foreign);
+    cluster.close();
+    let nodes = Some(5);
+    let error = Cluster::start(Options { nodes, ..options }).unwrap_err();
+    assert!(error.message.contains("nodes"), "{error}");
+    let topics = &[Topic::new("orders").partitions(5)];
+    let error = Cluster::start(Options { topics, ..options }).unwrap_err();
+    assert_eq!(error.message, "topic orders exists without --partitions=5");
     Ok(())
 }

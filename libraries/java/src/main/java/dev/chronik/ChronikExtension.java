@@ -1,5 +1,7 @@
 package dev.chronik;
 
+import java.util.HashMap;
+import java.util.Map;
 import org.junit.jupiter.api.TestInstance.Lifecycle;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
@@ -13,35 +15,38 @@ import org.junit.jupiter.api.extension.support.TypeBasedParameterResolver;
 
 /**
  * Starts a {@link Cluster}, passes it to parameters of that type, and sets the system property
- * {@code spring.kafka.bootstrap-servers} while it runs.
+ * {@code spring.kafka.bootstrap-servers} while it runs. The rest of {@link Cluster#clientConfig} goes to
+ * {@code spring.kafka.properties.*}.
  *
  * <p>On a class or in a static field, the tests of the class share one cluster. On a method or in an
- * instance field, each test gets a fresh one.
+ * instance field, each test gets a fresh one. Under {@code chronik-dev run}, all share its cluster.
  */
 public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
         implements TestInstancePreConstructCallback, BeforeAllCallback, BeforeEachCallback,
                 AfterEachCallback, AfterAllCallback {
-    private static final String PROPERTY = "spring.kafka.bootstrap-servers";
-
-    private record RunningCluster(Cluster cluster, String previousProperty)
+    private record RunningCluster(Cluster cluster, Map<String, String> previousProperties)
             implements ExtensionContext.Store.CloseableResource {
         /** JUnit calls this if the test instance cannot be created, because it then skips {@code afterAll}. */
         @Override
         public void close() {
-            System.getProperties().compute(PROPERTY, (key, value) -> previousProperty);
+            previousProperties.forEach((name, old) -> System.getProperties().compute(name, (key, value) -> old));
             cluster.close();
         }
     }
 
-    private final String[] flags;
+    private final Options options;
 
     public ChronikExtension() {
-        this(new String[0]);
+        this(new Options());
     }
 
     /** Takes the flags of {@link Cluster#start}. */
     public ChronikExtension(String... flags) {
-        this.flags = flags.clone();
+        this(new Options().flags(flags));
+    }
+
+    public ChronikExtension(Options options) {
+        this.options = options;
     }
 
     /** With one instance for all tests, Spring creates its context before {@code beforeAll}. */
@@ -82,8 +87,17 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
     }
 
     private RunningCluster start() {
-        Cluster cluster = Cluster.start(flags);
-        return new RunningCluster(cluster, System.setProperty(PROPERTY, cluster.bootstrapServers()));
+        Cluster cluster = Cluster.start(options);
+        var previous = new HashMap<String, String>();
+        cluster.clientConfig().forEach((key, value) -> {
+            String name = springProperty(key.toString());
+            previous.put(name, System.setProperty(name, value.toString()));
+        });
+        return new RunningCluster(cluster, previous);
+    }
+
+    private static String springProperty(String key) {
+        return key.equals("bootstrap.servers") ? "spring.kafka.bootstrap-servers" : "spring.kafka.properties." + key;
     }
 
     private void stop(ExtensionContext context) {

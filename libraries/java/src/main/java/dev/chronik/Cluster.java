@@ -5,11 +5,21 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Deque;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
+import java.util.Properties;
+import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.TimeUnit;
 
 /** A chronik-dev cluster. It runs until {@link #close}, or the end of this process. */
@@ -17,29 +27,85 @@ public final class Cluster implements AutoCloseable {
     // Longer than the time that the supervisor gives its nodes to stop.
     private static final int STOP_SECONDS = 30;
     private static final ObjectMapper JSON = new ObjectMapper();
+    // The garbage collector must not close the pipes of running supervisors.
+    private static final Set<Process> SUPERVISORS = ConcurrentHashMap.newKeySet();
 
-    private final String name = "test-" + UUID.randomUUID().toString().substring(24);
+    // It locates the cluster, and some test tools change it.
+    private final Map<String, String> environmentAtStart = Map.copyOf(System.getenv());
+    private final Map<String, String> env = new HashMap<>();
+    private final Deque<Long> ownFaults = new ConcurrentLinkedDeque<>();
+    private final String name;
+    private final List<Topic> topics;
+    // Null if attached.
     private final Process supervisor;
-    private final String bootstrapServers;
 
-    private Cluster(String... flags) {
-        supervisor = spawn(List.of("up", "--until-stdin-closes", "--ephemeral", "--client-links"), flags);
+    private Cluster(Options options) {
+        topics = options.topics;
+        String[] flags = options.flags.toArray(String[]::new);
+        String runs = environmentAtStart.getOrDefault("CHRONIK_RUN_CLUSTERS", "");
+        if (runs.isEmpty()) {
+            name = "test-" + UUID.randomUUID().toString().substring(24);
+            // The supervisor starts a new session, so that it gets no Ctrl-C.
+            supervisor = spawn(List.of("up", "--until-stdin-closes", "--ephemeral", "--client-links"), flags);
+            SUPERVISORS.add(supervisor);
+        } else {
+            name = runs.substring(runs.lastIndexOf(' ') + 1);
+            supervisor = null;
+            // Fails if the cluster lacks an option.
+            command(List.of("up", "--dry-run"), flags);
+        }
+    }
+
+    /** Returns a ready cluster, or attaches to that of an enclosing {@code chronik-dev run}. */
+    public static Cluster start(Options options) {
+        var cluster = new Cluster(options);
         try {
-            bootstrapServers = data(envelope(supervisor)).path("bootstrap").asText();
+            cluster.prepare();
+            return cluster;
         } catch (RuntimeException error) {
-            close();
+            cluster.close();
             throw error;
         }
     }
 
-    /** Returns a ready cluster. Takes flags of {@code chronik-dev up}, such as "--nodes=5" or "--like=kafka". */
+    /** Takes the options as flags of {@code chronik-dev up}, such as "--nodes=5" or "--like=kafka". */
     public static Cluster start(String... flags) {
-        return new Cluster(flags);
+        return start(new Options().flags(flags));
     }
 
     /** Addresses, separated by commas. */
     public String bootstrapServers() {
-        return bootstrapServers;
+        return env.get("BOOTSTRAP_SERVERS");
+    }
+
+    public Optional<String> schemaRegistryUrl() {
+        return Optional.ofNullable(env.get("SCHEMA_REGISTRY_URL"));
+    }
+
+    /** A new set of properties for a Java client: the addresses, the security settings and the registry's URL. */
+    public Properties clientConfig() {
+        var config = new Properties();
+        config.setProperty("bootstrap.servers", bootstrapServers());
+        schemaRegistryUrl().ifPresent(url -> config.setProperty("schema.registry.url", url));
+        String file = env.get("KAFKA_JAVA_CONFIG");
+        if (file != null) {
+            try (var reader = Files.newBufferedReader(Path.of(file))) {
+                config.load(reader);
+            } catch (IOException error) {
+                throw new UncheckedIOException(error);
+            }
+        }
+        return config;
+    }
+
+    /** The variables of {@code chronik-dev env}. */
+    public Map<String, String> env() {
+        return Map.copyOf(env);
+    }
+
+    /** Whether the cluster belongs to an enclosing {@code run}, and is shared with other tests. */
+    public boolean isAttached() {
+        return supervisor == null;
     }
 
     /** Sends SIGKILL to nodes, such as "2" or "leader:orders/0". */
@@ -114,17 +180,38 @@ public final class Cluster implements AutoCloseable {
 
     /** Ends the fault whose method has returned this id. */
     public void heal(long fault) {
-        command("heal", Long.toString(fault));
+        try {
+            command("heal", Long.toString(fault));
+        } catch (ChronikException error) {
+            // `run` ends all faults after each of its own.
+            if (!(isAttached() && error.code().equals("PRECONDITION"))) throw error;
+        }
     }
 
-    /** Ends all faults, and starts the nodes that are down. */
+    /**
+     * Ends all faults, and starts the nodes that are down. If attached, it leaves the faults of {@code run} and of
+     * other tests.
+     */
     public void heal() {
-        command("heal");
+        if (!isAttached()) {
+            command("heal");
+            return;
+        }
+        for (Long fault = ownFaults.poll(); fault != null; fault = ownFaults.poll()) {
+            heal(fault);
+        }
     }
 
-    /** Ends all faults, deletes all topics and groups, and sets up the topics of chronik.toml again. */
+    /** Ends all faults, deletes all topics and groups, and sets up the declared topics again. Fails if attached. */
     public void reset() {
+        if (isAttached()) {
+            throw new ChronikException(
+                    "PRECONDITION",
+                    "reset would delete the traffic that `run` checks, and the topics of other tests",
+                    List.of("give each test its own topics and groups, and skip reset if the cluster is attached"));
+        }
         command("reset");
+        topics.forEach(topic -> topic.setUp(this));
     }
 
     /** Checks the traffic so far, with the flags of {@code chronik-dev verdict}. Returns a failed verdict, too. */
@@ -135,15 +222,34 @@ public final class Cluster implements AutoCloseable {
 
     /** Runs any command on this cluster and returns the data of its JSON output. */
     public JsonNode command(String... words) {
-        return data(run(List.of(words)));
+        return command(List.of(words));
     }
 
-    /** Stops the cluster and removes its data. */
+    /** Stops the cluster and removes its data. If attached, only ends the faults that this object has injected. */
     @Override
     public void close() {
+        if (isAttached()) {
+            heal();
+            return;
+        }
         closeStdin(supervisor);
         supervisor.onExit().completeOnTimeout(supervisor, STOP_SECONDS, TimeUnit.SECONDS).join();
         supervisor.destroyForcibly();
+        SUPERVISORS.remove(supervisor);
+    }
+
+    JsonNode command(List<String> words, String... flags) {
+        JsonNode result = data(run(words, flags));
+        result.path("fault_ids").forEach(id -> ownFaults.push(id.asLong()));
+        if (result.has("fault")) ownFaults.push(result.path("id").asLong());
+        return result;
+    }
+
+    private void prepare() {
+        // The supervisor prints a line when the cluster is ready.
+        if (!isAttached()) data(envelope(supervisor));
+        command("env").forEach(variable -> env.put(variable.path("name").asText(), variable.path("value").asText()));
+        topics.forEach(topic -> topic.setUp(this));
     }
 
     private List<Long> signal(String action, String selector) {
@@ -153,7 +259,7 @@ public final class Cluster implements AutoCloseable {
     }
 
     private long inject(List<String> words, String... flags) {
-        return data(run(words, flags)).path("id").asLong();
+        return command(words, flags).path("id").asLong();
     }
 
     private JsonNode run(List<String> words, String... flags) {
@@ -163,13 +269,17 @@ public final class Cluster implements AutoCloseable {
     }
 
     private Process spawn(List<String> words, String... flags) {
-        String binary = System.getenv().getOrDefault("CHRONIK_BIN", "");
+        String binary = environmentAtStart.getOrDefault("CHRONIK_BIN", "");
         var all = new ArrayList<>(List.of(binary.isEmpty() ? "chronik-dev" : binary));
         all.addAll(words);
         all.addAll(List.of(flags));
         all.addAll(List.of("--cluster", name, "--json", "-q"));
+        var builder = new ProcessBuilder(all).redirectError(ProcessBuilder.Redirect.INHERIT);
+        // Unchanged variables keep their bytes, which may not be valid in the JVM's charset.
+        builder.environment().entrySet().removeIf(variable -> !environmentAtStart.entrySet().contains(variable));
+        environmentAtStart.forEach(builder.environment()::putIfAbsent);
         try {
-            return new ProcessBuilder(all).redirectError(ProcessBuilder.Redirect.INHERIT).start();
+            return builder.start();
         } catch (IOException error) {
             throw new ChronikException("SYSTEM", error.getMessage(), List.of("install chronik-dev, or set CHRONIK_BIN"));
         }

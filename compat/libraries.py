@@ -102,6 +102,10 @@ def parallel_faults(binary):
     assert acked_under_run(binary, python, ["--faults=leader-kill"], selection) == 800
 
 
+def outage(binary):
+    assert acked_under_run(binary, python, [], ["tests/under_run.py::test_outage"]) == 10
+
+
 def plain_run(binary):
     under_run(binary, python, ["--sasl", "--set=num.partitions=2"], ["tests/under_run.py::test_plain_run"])
 
@@ -182,4 +186,5 @@ def cases(binary):
         yield f"{name} handles Ctrl-C and is killed", partial(handled_interrupt, binary, library)
         yield f"{name} ends by Ctrl-C", partial(unhandled_interrupt, binary, library)
     yield "python in parallel under faults", partial(parallel_faults, binary)
+    yield "python attaches during an outage", partial(outage, binary)
     yield "python under a run without relays and options", partial(plain_run, binary)

@@ -59,3 +59,9 @@ def test_plain_run(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ChronikError, match="started without CHRONIK_PROJECT="):
         start()
+
+
+def test_outage(chronik):
+    chronik.command("kill", "all", "--for", "3s")
+    with start(topics=[ORDERS]) as other:
+        other.command("produce", "orders", "--count", 10)

@@ -13,6 +13,8 @@ const OTHER_DIRECTORY: &str = "choose a directory that this user can write and t
     `scenario` and --ephemeral, else with --data-dir; XDG_DATA_HOME has the list of clusters";
 const WIPE_OTHERS: &str =
     "remove a cluster of `chronik-dev ls` with `down --wipe`, or choose ports: --port-base PORT";
+const BRIDGE_PORT: &str = "stop the container or the cluster that has this port (`docker ps`, `chronik-dev ls`), \
+    or start with --listen-containers=false";
 const PORTS: &str = "chronik-dev ports shows which process uses which port";
 
 /// Formats a `chronik-dev` command line that targets `cluster`, to suggest to the user. `arguments` begins with the
@@ -158,16 +160,10 @@ pub fn with_advice(error: &StartError, cluster: &ClusterName) -> ControlError {
         }
         StartError::NodePorts(LeaseError::Locks(_) | LeaseError::Socket { .. })
         | StartError::Locks(_) => (ControlErrorCode::Precondition, Vec::new()),
-        StartError::ClientPorts(_) => (
-            ControlErrorCode::Precondition,
-            vec![
-                "stop the container or the cluster that has this port; `docker ps` and `chronik-dev ls` list them".into(),
-                "or start without the ports for containers: --listen-containers=false".into(),
-            ],
-        ),
-        StartError::Place(_)
-        | StartError::System { .. }
-        | StartError::Remove(_) => (ControlErrorCode::Precondition, vec![DOCTOR.into()]),
+        StartError::ClientPorts(_) => (ControlErrorCode::Precondition, vec![BRIDGE_PORT.into()]),
+        StartError::Place(_) | StartError::System { .. } | StartError::Remove(_) => {
+            (ControlErrorCode::Precondition, vec![DOCTOR.into()])
+        }
     };
     let advised = hints
         .into_iter()

@@ -118,13 +118,13 @@ fn add_dialed(
             .find(|listener| listener.bound_port == port)
         {
             Some(listener) if listener.protocol == setup.security.served_protocol() => {
-                add_once(&mut setup.dialed.kafka, address.clone())
+                add_once(&mut setup.dialed.kafka, address.clone());
             }
             Some(listener) => setup
                 .not_supported
                 .add(&label, &other_protocol(listener, setup)),
             None if server.registry_ports.contains(&port) => {
-                add_once(&mut setup.dialed.schema_registry, address.clone())
+                add_once(&mut setup.dialed.schema_registry, address.clone());
             }
             None => setup.not_supported.add(&label, OTHER_API),
         }

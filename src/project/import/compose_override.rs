@@ -72,13 +72,13 @@ impl Replacement<'_> {
                 .iter()
                 .map(|name| format!("  {}: !reset null", key(name))),
         );
-        let links: Vec<_> = service
+        let kept: Vec<_> = service
             .links
             .iter()
             .filter(|link| !is_replaced(&linked_service(link)))
             .collect();
-        if links.len() < service.links.len() {
-            lines.push(format!("links: !override {}", json!(links)));
+        if kept.len() < service.links.len() {
+            lines.push(format!("links: !override {}", json!(kept)));
         }
         if shared_network.is_some() {
             // The service expects the broker on its own localhost.

@@ -143,7 +143,7 @@ impl<'a> ScriptReader<'a> {
             );
             match rest {
                 [script, ..] if options.iter().any(|option| option.contains('c')) => {
-                    self.read_block(&statements(script), depth + 1)
+                    self.read_block(&statements(script), depth + 1);
                 }
                 [] => self.add(name, arguments),
                 _ => self.read_command(rest, depth + 1),

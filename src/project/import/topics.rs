@@ -71,7 +71,7 @@ impl TopicScript {
         for command in commands {
             match command.program.as_str() {
                 "kafka-topics" if command.has("--create") => {
-                    script.add(command, command.values(&["--topic"]).take(1).collect())
+                    script.add(command, command.values(&["--topic"]).take(1).collect());
                 }
                 "kafka-topics" if command.has("--list") || command.has("--describe") => {}
                 "kafka-acls" => script.unsupported.extend([command.program.clone()]),

@@ -14,13 +14,13 @@ use std::process::ExitCode;
 
 use arguments::Arguments;
 use chronik_supervisor::{reset_inherited_signals, run_as_init};
-use clap::{CommandFactory, FromArgMatches};
+use clap::FromArgMatches;
 
 use self::commands::down;
 use self::context::open_files;
 use self::output::outcome::Exit;
 use self::output::printer::Printer;
-use self::output::{environment, render};
+use self::output::render;
 
 /// Runs the command in this process's arguments and returns its exit code; 70 after a panic.
 pub fn main() -> ExitCode {
@@ -38,7 +38,7 @@ fn execute() -> u8 {
     {
         return code;
     }
-    let matches = environment::without_empty_variables(Arguments::command()).try_get_matches();
+    let matches = arguments::parse(std::env::args_os().collect());
     let parsed = matches.and_then(|matches| {
         down::check_conflict(&matches)?;
         let name = matches.subcommand_name().unwrap_or_default().to_owned();

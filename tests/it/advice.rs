@@ -4,9 +4,11 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use regex::Regex;
 use serde_json::Value;
 
 use crate::support::user::{User, base, describe_output};
+use crate::support::wait::until;
 
 /// The arguments of the command in a hint.
 fn typed(hint: &str) -> Vec<&str> {
@@ -19,6 +21,84 @@ fn typed(hint: &str) -> Vec<&str> {
 fn hints(envelope: &Value) -> Vec<&str> {
     let hints = envelope["error"]["hints"].as_array().unwrap();
     hints.iter().map(|hint| hint.as_str().unwrap()).collect()
+}
+
+/// Runs `command`, and then each command that its messages name. Returns the exit code of `command`.
+fn follow_hints(user: &User, command: &str) -> i32 {
+    let output = user.shell(command).output().unwrap();
+    let messages = String::from_utf8(output.stderr).unwrap();
+    let named =
+        Regex::new(r"(chronik-dev .*?)(`|, |\n| (deletes|makes|shows|starts|stops) )").unwrap();
+    let advice = messages.split("Usage:").next().unwrap();
+    assert!(named.is_match(advice), "{command}: {messages}");
+    for hint in named.captures_iter(advice) {
+        user.script(&hint[1]);
+    }
+    output.status.code().unwrap()
+}
+
+#[test]
+fn a_refused_command_works_after_the_commands_of_its_hints() {
+    let user = User::new();
+    // A hint that leaves out --cluster would reach this stopped cluster.
+    user.up(&["--nodes", "1"]);
+    user.ok(&["down"]);
+    user.up(&["--cluster", "blue"]);
+    let on_blue = |words| format!("chronik-dev {words} --cluster blue");
+    for (cause, refused) in [
+        ("status", "produce orders --count 1"),
+        (
+            "topic create kept -c cleanup.policy=compact",
+            "topic truncate kept",
+        ),
+        ("pause 3", "start 3"),
+        ("status", "schema list"),
+        ("status", "net slow client=1 1ms"),
+        ("down", "topic describe orders"),
+        ("status", "disk lose 2 --accept-loss"),
+    ] {
+        user.script(&on_blue(cause));
+        assert_ne!(follow_hints(&user, &on_blue(refused)), 0, "{refused}");
+        user.script(&on_blue(refused));
+    }
+}
+
+#[tokio::test]
+async fn the_hint_of_search_makes_the_stored_records_searchable() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    user.script("chronik-dev topic create orders; echo stored | chronik-dev produce orders");
+    assert_eq!(follow_hints(&user, "chronik-dev search orders"), 5);
+    until("the record is found", async || {
+        let found = user.json(&["search", "orders"]).1.to_string();
+        found.contains("stored").then_some(()).ok_or(found)
+    })
+    .await;
+}
+
+#[test]
+fn the_hint_in_a_project_stops_the_default_cluster_that_holds_its_port() {
+    let user = User::new();
+    let port = user.up(&["--nodes", "1"])["nodes"][0]["ports"]["kafka"].take();
+    user.file(
+        "chronik.toml",
+        &format!("name = 'shop'\nports = [{port}]\nnodes = 1"),
+    );
+    assert_eq!(follow_hints(&user, "chronik-dev up -d"), 5);
+    user.script("chronik-dev up -d");
+}
+
+#[test]
+fn the_hints_for_the_habits_of_compose_stop_start_and_delete_the_cluster() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    user.ok(&["topic", "create", "orders"]);
+    assert_eq!(follow_hints(&user, "chronik-dev stop"), 2);
+    user.fails(&["status"], 6, "NOT_RUNNING");
+    assert_eq!(follow_hints(&user, "chronik-dev start"), 2);
+    user.script("chronik-dev down -v; chronik-dev up -d; chronik-dev topic describe orders");
+    assert_eq!(follow_hints(&user, "chronik-dev down -v"), 0);
+    user.fails(&["status"], 6, "NO_CLUSTER");
 }
 
 #[test]

@@ -54,13 +54,13 @@ fn redacted(home: &Path, said: &str) -> String {
     })
 }
 
+/// The commands that a long help lists, under "Commands" or under the headings of the top level.
 fn subcommands(help: &str) -> impl Iterator<Item = &str> {
-    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let rows = lines
-        .take_while(|line| !line.is_empty())
-        .filter(|line| !line.starts_with("   "));
-    rows.filter_map(|line| line.split_whitespace().next())
-        .filter(|name| *name != "help")
+    help.lines()
+        .skip_while(|line| !["Commands:", "Start here:"].contains(line))
+        .take_while(|line| !["Options:", "Which command judges what:"].contains(line))
+        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
+        .filter(|name| !["", "help"].contains(name))
 }
 
 /// The long help of a command and its subcommands, without blank lines and the options that all commands share.
@@ -118,9 +118,25 @@ fn the_short_help_matches_its_snapshot() {
 }
 
 #[test]
+fn every_short_help_fits_a_screen_of_24_lines_and_80_columns() {
+    let user = User::new();
+    let mut commands = vec![String::from("chronik-dev")];
+    let mut too_large = Vec::new();
+    while let Some(command) = commands.pop() {
+        let long = user.script(&format!("{command} --help"));
+        commands.extend(subcommands(&long).map(|name| format!("{command} {name}")));
+        let short = user.script(&format!("COLUMNS=80 {command} -h"));
+        if short.lines().count() > 24 || short.lines().any(|line| line.chars().count() > 80) {
+            too_large.push(short);
+        }
+    }
+    assert!(too_large.is_empty(), "{}", too_large.join("\n"));
+}
+
+#[test]
 fn every_command_is_in_the_help_and_in_every_shells_completions() {
     let home = tempfile::tempdir().unwrap();
-    let help = stdout(run(home.path(), "-h"));
+    let help = stdout(run(home.path(), "--help"));
     let known: Vec<&str> = subcommands(&help).collect();
     assert!(known.contains(&"up"), "{help}");
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
@@ -172,6 +188,11 @@ fn cli_error_messages_match_the_snapshot_when_no_cluster_is_running() {
         "up --ui --cluster orders",
         "up --ui -d",
         "statsu",
+        "start",
+        "stop --cluster orders",
+        "scenario",
+        "down --volumes",
+        "consume orders -o soon",
     ];
     let told: Vec<String> = typed.iter().map(|words| told(home.path(), words)).collect();
     assert_snapshot!("errors_without_a_cluster", told.join("\n"));
@@ -214,6 +235,8 @@ fn the_error_output_of_invalid_commands_on_a_running_cluster_matches_the_snapsho
         "produce nope",
         "produce orders --partition 9",
         "logs 9",
+        "topic delete orders nope",
+        "schema list",
     ];
     let told: Vec<String> = typed.iter().map(|words| told(&home, words)).collect();
     assert_snapshot!("errors_of_a_running_cluster", told.join("\n"));

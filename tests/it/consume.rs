@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use chronik_client::consumer::{Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start};
+use chronik_client::consumer::{
+    Consumer, ConsumerEvent, ConsumerSettings, End, Isolation, Partitions, Start,
+};
 use chronik_protocol::records::Record;
 
 use crate::support::cluster::Cluster;
@@ -18,6 +20,7 @@ pub(crate) async fn all(cluster: &Cluster, topic: &str, partition: u32) -> Vec<R
         partitions: Partitions::One(partition),
         start: Start::Earliest,
         end: End::Now,
+        isolation: Isolation::ReadUncommitted,
         place_within: WITHIN,
         give_up_after: WITHIN,
     };

@@ -94,3 +94,63 @@ fn a_group_consumer_skips_to_the_log_start_if_its_offset_was_deleted() {
     user.script("chronik-dev group reset g --topic orders --to 1; chronik-dev topic truncate orders; echo new | chronik-dev produce orders");
     assert_eq!(user.script("chronik-dev consume orders -g g -n 1"), "new\n");
 }
+
+#[test]
+fn the_consume_command_starts_at_a_named_place_or_a_time() {
+    let user = with_ten_orders();
+    user.script("echo new | chronik-dev produce orders -k k -H a=1");
+    for (offset, count) in [("start", 11), ("@8", 4), ("@-1h", 1), ("@9999-01-01", 0)] {
+        assert_eq!(
+            user.data(&["consume", "orders", "-o", offset])["count"],
+            count,
+            "{offset}"
+        );
+    }
+    for format in ["{key} {value} {headers}", r"%k %v %h\n"] {
+        assert_eq!(
+            user.ok(&["consume", "orders", "-o", "@-1h", "--format", format]),
+            "k new a=1\n"
+        );
+    }
+}
+
+#[test]
+fn the_consume_command_says_that_it_waits_for_new_records() {
+    let user = with_ten_orders();
+    let mut consumer = user.spawn(&["consume", "orders", "-n", "1"]);
+    let note = consumer.stderr.next().unwrap().unwrap();
+    assert!(note.contains("--from-beginning"), "{note}");
+    user.script("echo new | chronik-dev produce orders");
+    assert_eq!(consumer.stdout.next().unwrap().unwrap(), "new");
+}
+
+#[test]
+fn several_topics_or_groups_are_deleted_only_if_all_exist() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    user.script("chronik-dev topic create a b c; chronik-dev topic alter a -p 4");
+    user.script("for group in a b; do chronik-dev group reset $group --topic a --to end; done");
+    for kind in ["group", "topic"] {
+        user.fails(&[kind, "delete", "a", "nope"], 5, "nope");
+        assert_eq!(
+            user.data(&[kind, "delete", "a", "b", "a"]),
+            json!({ "name": "a", "deleted": ["a", "b"] })
+        );
+        user.fails(&[kind, "describe", "b"], 5, "there is no");
+    }
+    assert_eq!(
+        user.data(&["topic", "delete", "a", "c", "--if-exists"])["deleted"],
+        json!(["c"])
+    );
+}
+
+#[test]
+fn the_logs_command_prints_only_the_last_lines_with_tail() {
+    let user = User::new();
+    user.up(&["--nodes", "1"]);
+    user.ok(&["down"]);
+    assert_eq!(
+        user.ok(&["logs", "--tail", "2"]),
+        user.script("chronik-dev logs | tail -n 2")
+    );
+}

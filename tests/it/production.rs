@@ -218,3 +218,36 @@ async fn the_registry_skips_the_trial_of_a_schema_only_if_the_executable_is_gone
     user.script("rm copy");
     registry.register("a", &schema).await.unwrap();
 }
+
+#[tokio::test]
+async fn the_schema_command_lists_and_shows_schemas_of_a_cluster_with_sasl_and_tls() {
+    let (user, ports) = start("", "--sasl --tls");
+    let registry = RegistryClient::of(&[ports]).unwrap();
+    for name in ["int", "long"] {
+        let source = SchemaSource {
+            schema_type: Format::Avro,
+            schema: format!("\"{name}\""),
+            references: Vec::new(),
+        };
+        registry.register("a/b c+", &source).await.unwrap();
+    }
+    let listed = user.data(&["schema", "list"]);
+    assert_eq!(listed.as_array().unwrap().len(), 2);
+    assert_eq!(
+        listed[0],
+        serde_json::json!({
+            "subject": "a/b c+", "version": 2, "id": 3, "format": "AVRO", "schema": "\"long\"", "references": [],
+        })
+    );
+    assert_eq!(user.data(&["schema", "show", "orders"]), listed[1]);
+    assert_eq!(
+        user.ok(&["schema", "show", "a/b c+", "--version", "1"]),
+        "\"int\"\n"
+    );
+    user.fails(&["schema", "show", "a/b c+", "--version", "3"], 5, "[1, 2]");
+    user.fails(
+        &["schema", "show", "oders-value"],
+        5,
+        "did you mean orders-value?",
+    );
+}

@@ -286,6 +286,29 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
 }
 
 #[tokio::test]
+async fn consume_with_read_committed_skips_aborted_records_and_ends_at_an_open_transaction() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    let mut producer = Producer::start(&cluster).await;
+    for value in ["aborted", "kept"] {
+        producer.write(value).await.unwrap();
+        producer.end(value == "kept").await.unwrap();
+    }
+    producer.write("open").await.unwrap();
+    shows(&cluster, &["kept"]).await;
+    let all = cluster.try_run("consume orders -o start").await;
+    assert!(all.stderr.contains("--read-committed"), "{all}");
+    assert_eq!(all.data()["count"], 9);
+    for options in ["-o start", "--from-beginning -g billing -n 3"] {
+        let command = format!("consume orders --read-committed {options}");
+        let read = cluster.run(&command).await;
+        let records = read["messages"].as_array().unwrap().iter();
+        let values: Vec<_> = records.map(|record| &record["value"]).collect();
+        assert_eq!(values, ["kept"; 3]);
+    }
+}
+
+#[tokio::test]
 async fn a_transaction_on_a_new_topic_commits_while_the_coordinator_is_cut_off_from_one_node() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let mut producer = Producer::start(&cluster).await;

@@ -11,9 +11,10 @@ use serde_json::json;
 
 use crate::cli::context::cluster::{ClusterNameArgs, clusters, user_dirs};
 use crate::cli::context::runtime::block_on;
+use crate::cli::output::advice::command;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
-use crate::cli::output::printer::Printer;
+use crate::cli::output::printer::{Printer, Verbosity};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -58,6 +59,7 @@ pub fn check_conflict(matches: &clap::ArgMatches) -> Result<(), clap::Error> {
 /// Stops the selected clusters. If one cannot be stopped or wiped, tries the rest and then fails.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     let names = names(printer, args)?;
+    let notes = kept_data_notes(printer, args, &names);
     block_on(async {
         let (mut stopped, mut failure) = (Vec::new(), None);
         for name in names {
@@ -70,11 +72,24 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             }
         }
         if let Some(error) = failure {
-            return Err(error.into());
+            return Err(notes.into_iter().fold(error.into(), Failure::hint));
         }
         let data = json!({ "clusters": stopped, "wiped": args.wipe });
-        Ok(Outcome::new(data))
+        Ok(Outcome::new(data).with_warnings(notes))
     })
+}
+
+/// `docker compose down -v` deletes the data. Here `-v` is `--verbose`, as in every command.
+fn kept_data_notes(printer: &Printer, args: &Args, names: &[ClusterName]) -> Vec<String> {
+    if args.wipe || printer.verbosity != Verbosity::Verbose {
+        return Vec::new();
+    }
+    names
+        .iter()
+        .filter(|name| load_spec(&user_dirs(), name).is_ok_and(|spec| !spec.ephemeral))
+        .map(|name| command(name.as_str(), "down --wipe"))
+        .map(|wipe| format!("-v means --verbose, so the data is kept; {wipe} deletes it"))
+        .collect()
 }
 
 fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {

@@ -1,12 +1,13 @@
 //! `group`: lists, describes, resets and deletes consumer groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use chronik_client::CallError;
-use chronik_client::admin::{ClusterAdmin, GroupDescription, OffsetSpec};
+use chronik_client::admin::{ClusterAdmin, GroupDescription};
 use chronik_supervisor::escape;
-use serde_json::json;
+use indexmap::IndexSet;
 
+use super::topic::Deletion;
+use crate::cli::context::log_position::LogPosition;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
@@ -34,15 +35,25 @@ enum Action {
     #[command(after_help = "Example:\n  chronik-dev group list", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group list"))]
     List(TargetArgs),
     /// Show a group's members, offsets and lag
+    #[command(alias = "show")]
     #[command(after_help = "Example:\n  chronik-dev group describe billing", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group describe billing"))]
     Describe(GroupArg),
     /// Move the committed offsets of a group that has no members
     #[command(alias = "seek")]
     #[command(after_help = "Example:\n  chronik-dev group reset billing --to start", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group reset billing --to start"))]
     Reset(ResetArgs),
-    /// Delete a group that has no members, with its offsets
+    /// Delete groups that have no members, with their offsets
     #[command(after_help = "Example:\n  chronik-dev group delete billing", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group delete billing"))]
-    Delete(GroupArg),
+    Delete(DeleteArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct DeleteArgs {
+    /// Group ids
+    #[arg(value_name = "NAME", required = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    names: Vec<String>,
+    #[command(flatten)]
+    target: TargetArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -56,9 +67,9 @@ struct GroupArg {
 
 #[derive(Debug, clap::Args)]
 struct ResetArgs {
-    /// start, end, an offset, or @MS for a time in ms since 1970
+    /// start, end, an offset, or a time: @-5m, @2026-01-31T09:00:00Z, @MS since 1970
     #[arg(long, value_name = "WHERE", value_parser = destination)]
-    to: Destination,
+    to: LogPosition,
     /// Only these topics [default: those with a committed offset]
     #[arg(long, alias = "topics", value_name = "NAME", value_delimiter = ',')]
     topic: Vec<String>,
@@ -66,26 +77,11 @@ struct ResetArgs {
     group: GroupArg,
 }
 
-#[derive(Debug, Clone, Copy)]
-enum Destination {
-    /// The nearest offset that the log has.
-    Offset(i64),
-    Time(i64),
-}
-
-fn destination(text: &str) -> Result<Destination, &'static str> {
-    let number = |digits: &str| {
-        digits
-            .parse()
-            .ok()
-            .filter(|number| *number >= 0)
-            .ok_or("expected start, end, an offset, or @MS")
-    };
-    match (text, text.strip_prefix('@')) {
-        ("start" | "earliest" | "beginning", _) => Ok(Destination::Offset(0)),
-        ("end" | "latest", _) => Ok(Destination::Offset(i64::MAX)),
-        (_, Some(time)) => number(time).map(Destination::Time),
-        (_, None) => number(text).map(Destination::Offset),
+/// Refuses a negative number, which Kafka's tool counts from the committed offset, and `consume` from the end.
+fn destination(text: &str) -> Result<LogPosition, &'static str> {
+    match text.parse()? {
+        LogPosition::BeforeEnd(_) => Err("an offset cannot be negative"),
+        position => Ok(position),
     }
 }
 
@@ -101,7 +97,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             Action::Reset(args) => {
                 reset(&args.group.target.resolve_named(printer).await?, args).await
             }
-            Action::Delete(group) => delete(printer, group).await,
+            Action::Delete(args) => delete(printer, args).await,
         }
     })
 }
@@ -188,7 +184,7 @@ async fn reset(target: &Target, args: &ResetArgs) -> CommandResult {
         target
             .run_admin("commit the offsets", async |admin| {
                 admin
-                    .commit(name, topic, &offsets(admin, topic, args.to).await?)
+                    .commit(name, topic, &args.to.offsets(admin, topic, None).await?)
                     .await
             })
             .await?;
@@ -196,34 +192,27 @@ async fn reset(target: &Target, args: &ResetArgs) -> CommandResult {
     describe(target, name).await
 }
 
-async fn offsets(
-    admin: &ClusterAdmin,
-    topic: &str,
-    to: Destination,
-) -> Result<BTreeMap<u32, i64>, CallError> {
-    let mut offsets = BTreeMap::new();
-    for (partition, range) in admin.offset_ranges(topic, None).await? {
-        let offset = match to {
-            Destination::Offset(offset) => offset.max(range.start).min(range.end),
-            Destination::Time(ms) => admin.offset(topic, partition, OffsetSpec::Time(ms)).await?,
-        };
-        offsets.insert(partition, if offset < 0 { range.end } else { offset });
+/// Deletes no group unless all exist and have no members.
+async fn delete(printer: &Printer, args: &DeleteArgs) -> CommandResult {
+    let target = args.target.resolve_named(printer).await?;
+    let names: IndexSet<&String> = args.names.iter().collect();
+    for name in &names {
+        find_without_members(&target, name)
+            .await?
+            .ok_or_else(|| no_group(&target, name))?;
     }
-    Ok(offsets)
-}
-
-async fn delete(printer: &Printer, args: &GroupArg) -> CommandResult {
-    let (target, name) = (args.target.resolve_named(printer).await?, &args.name);
-    find_without_members(&target, name)
-        .await?
-        .ok_or_else(|| no_group(&target, name))?;
-    target
-        .run_admin("delete the group", async |admin| {
-            admin.delete_group(name).await
-        })
-        .await?;
-    printer.print_progress(format!("deleted group {}", escape(name)));
-    Ok(Outcome::new(json!({ "name": name })))
+    for name in &names {
+        target
+            .run_admin("delete the group", async |admin| {
+                admin.delete_group(name).await
+            })
+            .await?;
+        printer.print_progress(format!("deleted group {}", escape(name)));
+    }
+    Ok(Outcome::new(to_json(&Deletion {
+        name: &args.names[0],
+        deleted: names,
+    })))
 }
 
 async fn find(target: &Target, name: &str) -> Result<Option<GroupDescription>, Failure> {

@@ -25,6 +25,7 @@ pub mod repair;
 pub mod reset;
 pub mod run;
 pub mod scenario;
+pub mod schema;
 pub mod search;
 pub mod status;
 pub mod supervise;

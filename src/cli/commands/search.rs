@@ -197,15 +197,11 @@ fn refused(args: &Args, cluster: &Cluster, (status, body): (u16, &[u8])) -> Fail
         }
         (400, true) => {
             let message = format!("topic {topic:?} is not searchable");
-            let create = "topic create NAME --config searchable.enabled=true";
-            let down = cluster.command_line("down");
-            let default = cluster.command_line("up -d --set search.default=true");
+            let alter = cluster.command_line(&format!(
+                "topic alter {topic} --config searchable.enabled=true"
+            ));
             Failure::new(Exit::Precondition, "NOT_SEARCHABLE", message)
-                .fact("a topic can be made searchable only when it is created")
-                .hint(cluster.command_line(create))
-                .hint(format!(
-                    "{down}, then {default} makes every new topic searchable"
-                ))
+                .hint(format!("{alter} makes its old and new records searchable"))
         }
         (400 | 413, false) => Failure::new(Exit::Usage, "QUERY", "the query was rejected")
             .fact(format!("caused by: {reason}"))

@@ -52,6 +52,8 @@ pub struct Args {
 
 #[derive(Debug, clap::Args)]
 pub struct VerdictArgs {
+    /// What must hold, such as 'orders -> invoices'
+    ///
     /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields;
     /// 'A -> B|C': in either; 'A.id -> B.id in order'; 'A -> exec:COMMAND': in the lines that it prints
     #[arg(long, value_name = "RULE", help_heading = "Verdict")]

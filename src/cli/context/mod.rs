@@ -8,6 +8,7 @@ pub mod duration;
 pub mod engine;
 pub mod fault_names;
 pub mod launch;
+pub mod log_position;
 pub mod open_files;
 pub mod project;
 pub mod runtime;

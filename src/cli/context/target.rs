@@ -29,7 +29,7 @@ pub struct TargetArgs {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Brokers of any Kafka-compatible cluster; overrides --cluster
-    #[arg(long, value_name = "HOST:PORT,...")]
+    #[arg(short, long, aliases = ["bootstrap-server", "broker-list", "brokers"], value_name = "HOST:PORT,...")]
     bootstrap: Option<String>,
 }
 

@@ -20,13 +20,15 @@ const PORTS: &str = "chronik-dev ports shows which process uses which port";
 /// Formats a `chronik-dev` command line that targets `cluster`, to suggest to the user. `arguments` begins with the
 /// subcommand.
 pub fn command(cluster: &str, arguments: &str) -> String {
-    match cluster {
-        "dev"
-            if environment::default_cluster() == "dev" && environment::project_file().is_none() =>
-        {
-            format!("chronik-dev {arguments}")
-        }
-        name => format!("chronik-dev {arguments} --cluster {name}"),
+    // A detached supervisor runs in `/`, so it cannot see whether the user is in a project.
+    let is_implied = cluster == "dev"
+        && environment::default_cluster() == "dev"
+        && environment::project_file().is_none()
+        && !environment::is_detached_supervisor();
+    if is_implied {
+        format!("chronik-dev {arguments}")
+    } else {
+        format!("chronik-dev {arguments} --cluster {cluster}")
     }
 }
 

@@ -110,6 +110,13 @@ pub fn temp_dir() -> PathBuf {
         .unwrap_or_else(|| PathBuf::from("/tmp"))
 }
 
+/// Whether this process is a supervisor that another command, such as `up -d`, has started.
+pub fn is_detached_supervisor() -> bool {
+    std::env::args_os()
+        .nth(1)
+        .is_some_and(|word| word == "supervise")
+}
+
 /// Name of the login shell, such as `fish`. `None` if `SHELL` is not set.
 pub fn shell() -> Option<String> {
     let shell = variable("SHELL")?;

@@ -8,8 +8,8 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-use super::TIMEOUT;
-use crate::admin::topic_name;
+use super::{AbortedBatches, Isolation, TIMEOUT};
+use crate::admin::{Admin, OffsetSpec, topic_name};
 use crate::connection::Connection;
 use crate::error::{CallError, ClientError, ErrorCode};
 
@@ -38,6 +38,8 @@ pub struct FetchedPartition {
     pub error: Option<ErrorCode>,
     /// Records below this offset are committed, as far as this replica knows.
     pub high_watermark: i64,
+    /// The first offset of an open transaction, or else the high watermark.
+    pub last_stable: i64,
     pub log_start: i64,
     /// The records from the requested offset on, without control records.
     pub records: Vec<Record>,
@@ -64,7 +66,35 @@ pub async fn fetch(
     topic: &str,
     positions: &[Position],
 ) -> Result<Vec<FetchedPartition>, CallError> {
-    let request = fetch_request(topic, positions, OPTIONS);
+    fetch_isolated(connection, topic, positions, Isolation::ReadUncommitted).await
+}
+
+/// Like [`fetch`], and looks up the log start offset after `OFFSET_OUT_OF_RANGE`, which brokers send without it.
+pub(super) async fn with_log_starts(
+    connection: &Connection,
+    topic: &str,
+    positions: &[Position],
+    isolation: Isolation,
+) -> Result<Vec<FetchedPartition>, CallError> {
+    let mut fetched = fetch_isolated(connection, topic, positions, isolation).await?;
+    for part in &mut fetched {
+        if part.error == Some(ErrorCode::OFFSET_OUT_OF_RANGE) && part.log_start < 0 {
+            let leader = Admin::connect(connection.addr(), TIMEOUT).await?;
+            part.log_start = leader
+                .list_offset(topic, part.partition, OffsetSpec::Earliest)
+                .await?;
+        }
+    }
+    Ok(fetched)
+}
+
+async fn fetch_isolated(
+    connection: &Connection,
+    topic: &str,
+    positions: &[Position],
+    isolation: Isolation,
+) -> Result<Vec<FetchedPartition>, CallError> {
+    let request = fetch_request(topic, positions, OPTIONS).with_isolation_level(isolation as i8);
     let answer = connection.call(request, OPTIONS.wait + TIMEOUT).await?;
     ErrorCode::check(answer.error_code).map_err(|code| CallError::Broker {
         addr: connection.addr(),
@@ -120,18 +150,25 @@ fn read(
         partition: at.partition,
         error: ErrorCode::of(data.error_code),
         high_watermark: data.high_watermark,
+        // A broker without transactions sends -1.
+        last_stable: match data.last_stable_offset {
+            ..0 => data.high_watermark,
+            offset => offset,
+        },
         log_start: data.log_start_offset,
         records: Vec::new(),
         next: at.offset,
         batches: Vec::new(),
     };
+    // Brokers list aborted transactions only for `read_committed`.
+    let mut aborted = AbortedBatches::new(data.aborted_transactions);
     for batch in split(data.records.unwrap_or_default()).map_err(malformed)? {
         let header = verify(&batch).map_err(malformed)?;
         // The last offset comes from the header, because compaction may have removed the last
         // records.
         fetched.next = fetched.next.max(header.last_offset().saturating_add(1));
         fetched.batches.push(header);
-        if !header.is_control() {
+        if !aborted.is_aborted(&batch) && !header.is_control() {
             let wanted = records(&batch).map_err(malformed)?.into_iter();
             fetched
                 .records

@@ -6,6 +6,7 @@
 //! between partitions. The consumer works only while [`Consumer::next`] runs.
 
 mod fetch;
+mod isolation;
 mod resolve_offsets;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -14,10 +15,11 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use chronik_model::NodeId;
-use chronik_protocol::records::Record;
+use chronik_protocol::records::{BatchHeader, Record};
 pub use fetch::{FETCH_BYTES, FetchOptions, FetchedPartition, Position, fetch, fetch_request};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+pub use isolation::{AbortedBatches, Isolation};
 
 use super::admin::{self, ClusterView};
 use super::bootstrap::{self, BootstrapError};
@@ -78,6 +80,7 @@ pub struct ConsumerSettings {
     pub partitions: Partitions,
     pub start: Start,
     pub end: End,
+    pub isolation: Isolation,
     /// How long the lookup of start and end offsets is retried; zero means one attempt.
     pub place_within: Duration,
     /// Reading fails if a partition has had no successful fetch for this long.
@@ -92,6 +95,8 @@ pub enum ConsumerEvent {
     },
     /// A request failed; the consumer retries with other brokers.
     Trouble(CallError),
+    /// The topic has transactions, so with [`Isolation::ReadUncommitted`] records may be aborted ones. Sent once.
+    Transactional,
     /// Records were deleted before they could be read.
     Skipped {
         partition: u32,
@@ -189,6 +194,7 @@ pub struct Consumer {
     idle: BTreeMap<NodeId, Connection>,
     turn: usize,
     refreshing: bool,
+    has_seen_transactions: bool,
     work: FuturesUnordered<PendingRead>,
     pending: VecDeque<ConsumerEvent>,
     last: Option<CallError>,
@@ -211,6 +217,7 @@ impl Consumer {
             idle: BTreeMap::new(),
             turn: 0,
             refreshing: false,
+            has_seen_transactions: false,
             work: FuturesUnordered::new(),
             pending: VecDeque::new(),
             last: None,
@@ -312,11 +319,21 @@ impl Consumer {
         }
         let (addr, idle) = (self.addrs[&node], self.idle.remove(&node));
         let topic = self.settings.topic.clone();
+        let isolation = self.settings.isolation;
         self.work.push(Box::pin(async move {
+            let fetched = async {
+                let connection = match idle {
+                    Some(connection) => connection,
+                    None => Connection::open(addr, TIMEOUT).await?,
+                };
+                let fetched =
+                    fetch::with_log_starts(&connection, &topic, &positions, isolation).await?;
+                Ok((connection, fetched))
+            };
             ReadOutcome::Fetched {
                 node,
                 partitions,
-                fetched: fetch_from(addr, idle, &topic, &positions).await,
+                fetched: fetched.await,
             }
         }));
     }
@@ -393,6 +410,15 @@ impl Consumer {
             }
         }
         reader.offset = fetched.next;
+        if self.settings.isolation == Isolation::ReadCommitted {
+            // An open transaction may never end.
+            reader.end = reader.end.map(|end| end.min(fetched.last_stable));
+        } else if !self.has_seen_transactions
+            && fetched.batches.iter().any(BatchHeader::is_transactional)
+        {
+            self.has_seen_transactions = true;
+            self.pending.push_back(ConsumerEvent::Transactional);
+        }
         let end = reader.end.unwrap_or(i64::MAX);
         let mut records = fetched.records;
         records.retain(|record| record.offset < end);
@@ -457,29 +483,6 @@ fn reader(partition: u32) -> Reader {
         busy: false,
         last_success: Instant::now(),
     }
-}
-
-async fn fetch_from(
-    addr: SocketAddr,
-    idle: Option<Connection>,
-    topic: &str,
-    positions: &[Position],
-) -> Result<(Connection, Vec<FetchedPartition>), CallError> {
-    let connection = match idle {
-        Some(connection) => connection,
-        None => Connection::open(addr, TIMEOUT).await?,
-    };
-    let mut fetched = fetch(&connection, topic, positions).await?;
-    for part in &mut fetched {
-        // Brokers send this error without the log start offset.
-        if part.error == Some(ErrorCode::OFFSET_OUT_OF_RANGE) && part.log_start < 0 {
-            let leader = admin::Admin::connect(addr, TIMEOUT).await?;
-            part.log_start = leader
-                .list_offset(topic, part.partition, admin::OffsetSpec::Earliest)
-                .await?;
-        }
-    }
-    Ok((connection, fetched))
 }
 
 #[cfg(test)]

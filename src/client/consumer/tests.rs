@@ -30,6 +30,7 @@ fn settings(cluster: &FakeCluster) -> ConsumerSettings {
         partitions: Partitions::All,
         start: Start::Earliest,
         end: End::Now,
+        isolation: Isolation::ReadUncommitted,
         place_within: SOON,
         give_up_after: SOON,
     }

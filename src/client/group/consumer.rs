@@ -17,7 +17,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep};
 
 use super::member::{Member, MemberTimeouts, Membership, MembershipError};
 use crate::consumer::{
-    ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start,
+    ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Isolation, Partitions, Start,
 };
 use crate::error::CallError;
 
@@ -43,6 +43,7 @@ pub struct GroupSettings {
     pub topic: String,
     /// Where to begin in partitions without a committed offset.
     pub start: Start,
+    pub isolation: Isolation,
     /// The consumer fails after this long outside the group, or without a successful fetch of a
     /// partition.
     pub give_up_after: Duration,
@@ -291,6 +292,7 @@ async fn enter(
         partitions: Partitions::From(offsets),
         start: settings.start,
         end: End::Never,
+        isolation: settings.isolation,
         // The offsets are looked up only once, because the member sends no heartbeats meanwhile.
         // After a failed lookup, it rejoins the group.
         place_within: Duration::ZERO,

@@ -1,15 +1,13 @@
 //! Converts the records of a fetch response for the history.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use chronik_client::ErrorCode;
+use chronik_client::consumer::AbortedBatches;
 use chronik_protocol::records::{
-    BatchHeader, Batches, Marker, Record, Records as BatchRecords, TimestampType,
-    TransactionResult, verify,
+    BatchHeader, Batches, Record, Records as BatchRecords, TimestampType, verify,
 };
 use kafka_protocol::messages::FetchResponse;
-use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
+use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::attributes;
 use crate::history::{ParsedValue, Records, UnexpectedKind, UnexpectedRecord, parse_value};
@@ -84,47 +82,6 @@ pub fn decode_records(
         bounds.from = i64::MIN;
     }
     fetched
-}
-
-/// Finds the batches of aborted transactions, as every consumer with `read_committed` does.
-pub struct AbortedBatches {
-    /// The aborted transactions that begin later in the response.
-    transactions: Vec<AbortedTransaction>,
-    /// The producers whose current transaction is aborted.
-    producers: BTreeSet<i64>,
-}
-
-impl AbortedBatches {
-    /// Creates a filter that recognizes the aborted batches in a Fetch response. `transactions` is the response's list
-    /// of aborted transactions for one partition; `None` counts as an empty list.
-    pub fn new(transactions: Option<Vec<AbortedTransaction>>) -> Self {
-        Self {
-            transactions: transactions.unwrap_or_default(),
-            producers: BTreeSet::new(),
-        }
-    }
-
-    /// Whether a batch belongs to an aborted transaction. Call it for each batch in offset order.
-    pub fn is_aborted(&mut self, batch: &Bytes) -> bool {
-        let Ok(header) = BatchHeader::parse(batch) else {
-            return false;
-        };
-        let begun = self
-            .transactions
-            .extract_if(.., |aborted| aborted.first_offset <= header.last_offset());
-        self.producers
-            .extend(begun.map(|aborted| aborted.producer_id.0));
-        if header.is_control() {
-            // As in Java and librdkafka, a commit marker does not end an aborted transaction.
-            if let Ok(Some(marker)) = Marker::parse(batch)
-                && marker.result == TransactionResult::Abort
-            {
-                self.producers.remove(&marker.producer_id);
-            }
-            return false;
-        }
-        header.is_transactional() && self.producers.contains(&header.producer_id)
-    }
 }
 
 impl FetchedRecords {
@@ -239,7 +196,8 @@ fn mix(hash: u64, word: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use chronik_protocol::records::{BatchBuilder, patch};
+    use chronik_protocol::records::{BatchBuilder, Marker, TransactionResult, patch};
+    use kafka_protocol::messages::fetch_response::AbortedTransaction;
 
     use super::*;
     use crate::history::{ClientId, ValueHeader, ValueId, encode_value, topic_hash};

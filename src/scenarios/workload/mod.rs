@@ -45,7 +45,7 @@ use std::time::{Duration, Instant};
 use chronik_client::transactions::TransactionProtocol;
 use chronik_model::NodeId;
 use consumer::Cursor;
-pub use contents::{AbortedBatches, partition_data};
+pub use contents::partition_data;
 pub use context::{LoadTopic, RunContext};
 use futures::future::try_join_all;
 pub use group_offsets::{committed_offsets, group_of};

@@ -20,11 +20,17 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// leaves. Fails if the topic in `args` does not exist or cannot be read.
 pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) -> CommandResult {
     check_topic(target, &args.topic).await?;
+    if !args.from_beginning {
+        printer.print_progress(
+            "a new group waits for new records; --from-beginning prints stored ones",
+        );
+    }
     let mut consumer = GroupConsumer::new(GroupSettings {
         bootstrap: target.brokers.clone(),
         group: group.to_owned(),
         topic: args.topic.clone(),
         start: args.start(),
+        isolation: args.isolation(),
         give_up_after: args.timeout,
     });
     let mut reading = GroupPrinter {

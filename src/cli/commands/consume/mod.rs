@@ -2,6 +2,7 @@
 
 mod group;
 mod sink;
+mod template;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -9,28 +10,35 @@ use std::time::Duration;
 
 use chronik_client::ErrorCode;
 use chronik_client::consumer::{
-    ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Partitions, Start,
+    ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Isolation, Partitions, Start,
 };
 use chronik_model::parse_duration;
 use sink::Sink;
 
+use crate::cli::context::log_position::LogPosition;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure};
 use crate::cli::output::printer::Printer;
 
+/// Kafka's console consumer also starts at the end, but kcat and rpk do not.
+const ONLY_NEW: &str = "waiting for new records; --from-beginning or --last 10 prints stored ones";
+
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  chronik-dev consume orders --from-beginning",
     after_long_help = "With --from-beginning, --offset or --last, reading stops at the offset where the log ended at the start, unless --follow is given. \
-Without them, only new records are read, until --max or Ctrl-C.\n\n\
+Without them, or with --offset end, only new records are read, until --max or Ctrl-C.\n\n\
+A time for --offset is @-5m, @2026-01-31, @2026-01-31T09:00:00 (UTC, unless it has a zone), or @MS since 1970.\n\n\
 With --group, the partitions are shared with the group's other consumers. Any client with the range assignor can join. \
 Reading starts at the committed offset; if there is none, at the first record with --from-beginning, otherwise at new records. \
 It continues until --max or Ctrl-C. Printed records are committed every half second and at the end.\n\n\
---format is a template with {topic} {partition} {offset} {timestamp} {key} {value} \\t and \\n, or the word json.\n\n\
+--format is a template with {topic} {partition} {offset} {timestamp} {key} {value} {headers} \\t and \\n, or the word json. \
+A template without these fields may use those of kcat and rpk: %t %p %o %k %h, %s or %v for the value, and %T or %d for the timestamp.\n\n\
 Exit codes:\n  0    ok\n  2    usage error\n  3    a partition had no leader for 10 s, or --timeout has passed\n  5    no such topic or partition, or the group rejected this consumer\n  6    no such cluster, or not running\n\n\
 Example:\n  chronik-dev consume orders --offset 10 --max 5 --format '{partition}@{offset} {key}={value}'"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Args {
     /// Topic name
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -38,9 +46,9 @@ pub struct Args {
     /// Start at the earliest offset
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
-    /// Start at this offset; if negative, this far before the end of each partition
-    #[arg(short, long, value_name = "N", allow_negative_numbers = true)]
-    offset: Option<i64>,
+    /// Start of each partition: start, end, an offset, -N before the end, or a time such as @-5m
+    #[arg(short, long, value_name = "WHERE", allow_negative_numbers = true)]
+    offset: Option<LogPosition>,
     /// Start with the last N records of the topic
     #[arg(long, alias = "tail", value_name = "N", conflicts_with_all = ["offset", "from_beginning", "group"])]
     last: Option<u32>,
@@ -52,12 +60,15 @@ pub struct Args {
           value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
     /// Stop after this number of records
-    #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'n', short_alias = 'c', long, aliases = ["max-messages", "num", "count"], value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
     /// Wait for new records at the end
     #[arg(short, long)]
     follow: bool,
-    /// Output format of a record
+    /// Leave out aborted and open transactions
+    #[arg(long)]
+    read_committed: bool,
+    /// json, or a template
     #[arg(long, value_name = "FORMAT", default_value = "{value}")]
     format: String,
     /// Do not decode records with the Schema Registry
@@ -73,9 +84,20 @@ pub struct Args {
 impl Args {
     fn start(&self) -> Start {
         match self.offset {
-            Some(offset) => Start::Offset(offset),
+            Some(LogPosition::Offset(offset)) => Start::Offset(offset),
+            Some(LogPosition::Start | LogPosition::BeforeEnd(_) | LogPosition::Time(_)) => {
+                Start::Earliest
+            }
             None if self.from_beginning || self.last.is_some() => Start::Earliest,
-            None => Start::Latest,
+            Some(LogPosition::End) | None => Start::Latest,
+        }
+    }
+
+    fn isolation(&self) -> Isolation {
+        if self.read_committed {
+            Isolation::ReadCommitted
+        } else {
+            Isolation::ReadUncommitted
         }
     }
 
@@ -109,6 +131,7 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
         partitions: partitions(args, target).await?,
         start: args.start(),
         end: args.end(),
+        isolation: args.isolation(),
         place_within: args.timeout,
         give_up_after: args.timeout,
     };
@@ -119,6 +142,9 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
         }
         failure = &mut leaderless => return Err(failure),
     };
+    if args.start() == Start::Latest {
+        printer.print_progress(ONLY_NEW);
+    }
     let mut reading = TopicPrinter {
         printer,
         target,
@@ -140,36 +166,35 @@ async fn alone(printer: &Printer, args: &Args, target: &Target) -> CommandResult
     Ok(reading.sink.into_outcome(&positions))
 }
 
-/// The partitions to read, with their first offsets if these depend on the end of the log.
+/// The partitions to read, with their first offsets if these depend on the log.
 async fn partitions(args: &Args, target: &Target) -> Result<Partitions, Failure> {
     let selected = args.partition.map_or(Partitions::All, Partitions::One);
-    let from_end = args.offset.filter(|offset| *offset < 0);
-    if from_end.is_none() && args.last.is_none() {
-        return Ok(selected);
-    }
+    let position = match args.offset {
+        Some(position @ (LogPosition::BeforeEnd(_) | LogPosition::Time(_))) => position,
+        None if args.last.is_some() => LogPosition::End,
+        _ => return Ok(selected),
+    };
     target.require_topic(&args.topic).await?;
     let starts = target
-        .run_admin("find the last records", async |admin| {
-            let ranges = admin.offset_ranges(&args.topic, args.partition).await?;
-            let last = admin
-                .last_records(&args.topic, &ranges, args.last.unwrap_or(0) as usize)
-                .await?;
-            let mut starts: BTreeMap<_, _> = ranges
-                .into_iter()
-                .map(|(partition, range)| {
-                    (
-                        partition,
-                        Some(range.start.max(range.end + from_end.unwrap_or(0))),
-                    )
-                })
-                .collect();
-            starts.extend(
-                last.iter()
-                    .map(|(partition, record)| (*partition, Some(record.offset))),
-            );
+        .run_admin("find the first offsets", async |admin| {
+            let mut starts = position.offsets(admin, &args.topic, args.partition).await?;
+            if let Some(count) = args.last {
+                let ranges = admin.offset_ranges(&args.topic, args.partition).await?;
+                let last = admin
+                    .last_records(&args.topic, &ranges, count as usize)
+                    .await?;
+                starts.extend(
+                    last.iter()
+                        .map(|(partition, record)| (*partition, record.offset)),
+                );
+            }
             Ok(starts)
         })
         .await?;
+    let starts: BTreeMap<_, _> = starts
+        .into_iter()
+        .map(|(partition, offset)| (partition, Some(offset)))
+        .collect();
     // The consumer reports a partition that does not exist.
     Ok(if starts.is_empty() {
         selected
@@ -224,6 +249,9 @@ impl TopicPrinter<'_> {
 fn report(printer: &Printer, event: &ConsumerEvent) {
     match event {
         ConsumerEvent::Records { .. } => {}
+        ConsumerEvent::Transactional => printer.print_progress(
+            "the topic has transactions; --read-committed leaves out aborted and open ones",
+        ),
         ConsumerEvent::Trouble(error) => {
             printer.print_verbose(format!("{error}; looking up the leader"));
         }

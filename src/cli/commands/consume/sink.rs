@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::sync::LazyLock;
 
 use chronik_client::json_record::decoded_to_json;
 use chronik_protocol::records::Record;
 use chronik_registry::client::Decoder;
-use regex::Regex;
 use serde_json::{Value, json};
 
+use super::template::Template;
 use super::{Args, Target};
 use crate::cli::output::outcome::{Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
@@ -19,7 +18,7 @@ const MAX_IN_ENVELOPE: u64 = 10_000;
 
 pub struct Sink<'a> {
     topic: &'a str,
-    format: Style<'a>,
+    format: Style,
     /// Number of records that may still be printed.
     left: u64,
     /// Whether [`MAX_IN_ENVELOPE`] limits the output, because `--max` is not given. If the limit is
@@ -29,8 +28,8 @@ pub struct Sink<'a> {
     decoder: Decoder,
 }
 
-enum Style<'a> {
-    Template(&'a str),
+enum Style {
+    Template(Template),
     JsonLines,
     Envelope(Vec<Value>),
 }
@@ -42,7 +41,13 @@ impl<'a> Sink<'a> {
         let format = match (printer.format, args.format.as_str()) {
             (Format::Json, _) => Style::Envelope(Vec::new()),
             (Format::Text, "json") => Style::JsonLines,
-            (Format::Text, template) => Style::Template(template),
+            (Format::Text, text) => {
+                let template = Template::parse(text);
+                if let Some(warning) = template.warning() {
+                    printer.warn(format!("{} {warning}", printer.stderr.yellow("warning:")));
+                }
+                Style::Template(template)
+            }
         };
         let envelope = matches!(format, Style::Envelope(_));
         let all = if envelope { MAX_IN_ENVELOPE } else { u64::MAX };
@@ -79,7 +84,7 @@ impl<'a> Sink<'a> {
             let record = &self.decoder.decode(original);
             match &mut self.format {
                 Style::Template(template) => {
-                    fill(&mut out, template, self.topic, partition, record);
+                    template.fill(&mut out, self.topic, partition, record);
                 }
                 Style::JsonLines => out.extend(
                     decoded_to_json(partition, record, original)
@@ -126,63 +131,4 @@ fn print(out: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     let printed = stdout.write_all(out).and_then(|()| stdout.flush());
     printed.map_err(|error| Failure::from_stdout_error(&error))
-}
-
-/// Fills a template with the fields of a record. Unknown names in braces stay as they are.
-fn fill(out: &mut Vec<u8>, template: &str, topic: &str, partition: u32, record: &Record) {
-    static PLACEHOLDER: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"\{[a-z]+\}|\\[tn\\]").expect("the expression is valid"));
-    let mut rest = 0;
-    for found in PLACEHOLDER.find_iter(template) {
-        out.extend(&template.as_bytes()[rest..found.start()]);
-        rest = found.end();
-        match found.as_str() {
-            r"\t" => out.push(b'\t'),
-            r"\n" => out.push(b'\n'),
-            r"\\" => out.push(b'\\'),
-            "{topic}" => out.extend(topic.bytes()),
-            "{partition}" => out.extend(partition.to_string().bytes()),
-            "{offset}" => out.extend(record.offset.to_string().bytes()),
-            "{timestamp}" => out.extend(record.timestamp.to_string().bytes()),
-            "{key}" => out.extend(record.key.as_deref().unwrap_or_default()),
-            "{value}" => out.extend(record.value.as_deref().unwrap_or_default()),
-            unknown => out.extend(unknown.bytes()),
-        }
-    }
-    out.extend(&template.as_bytes()[rest..]);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn filled(template: &str) -> String {
-        let record = Record {
-            offset: 7,
-            timestamp: 1000,
-            key: Some("k".into()),
-            value: Some("v{key}".into()),
-            headers: Vec::new(),
-        };
-        let mut out = Vec::new();
-        fill(&mut out, template, "t", 2, &record);
-        String::from_utf8(out).unwrap()
-    }
-
-    #[test]
-    fn the_output_format_does_not_expand_placeholders_inside_a_record_value() {
-        assert_eq!(filled("{value}"), "v{key}");
-        assert_eq!(
-            filled("{topic}/{partition}@{offset}\\t{key} {timestamp}"),
-            "t/2@7\tk 1000"
-        );
-    }
-
-    #[test]
-    fn an_unknown_placeholder_in_the_output_format_is_printed_unchanged() {
-        assert_eq!(
-            filled("{\"v\": \"{value}\"} {x} \\q {"),
-            "{\"v\": \"v{key}\"} {x} \\q {"
-        );
-    }
 }

@@ -45,7 +45,7 @@ const SPINNER_FRAME: Duration = Duration::from_millis(100);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example:\n  chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service",
+    after_help = "Example:\n  chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./app",
     after_long_help = "\
 CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It is killed and started
 again many times. The first round that fails ends the test, and is explained in report/report.html.

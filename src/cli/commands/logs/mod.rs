@@ -46,6 +46,9 @@ pub struct Args {
     /// Only lines newer than this
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     since: Option<Duration>,
+    /// Only the last N lines
+    #[arg(short = 'n', long, value_name = "N")]
+    tail: Option<usize>,
     /// Only lines that match this regular expression
     #[arg(long, value_name = "RE")]
     grep: Option<Regex>,
@@ -70,6 +73,9 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         let mut lines = read_new_lines(&mut files);
         let earliest = args.since.map(|since| timestamp(SystemTime::now() - since));
         lines.retain(|line| args.selects(line, earliest.as_deref()));
+        if let Some(count) = args.tail {
+            lines.drain(..lines.len().saturating_sub(count));
+        }
         if printer.format == Format::Json {
             let data = lines
                 .iter()

@@ -3,6 +3,7 @@
 mod input;
 mod record_args;
 
+use std::io::IsTerminal;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
@@ -87,6 +88,9 @@ async fn send(printer: &Printer, args: &Args, target: &Target) -> CommandResult 
     let encoder = Encoder::of_topic(registry, &args.topic).await?;
     let sending = ProduceRun::new(args, producer, encoder);
     let mut sending = sending.map_err(|message| target.no_partition(&args.topic, message))?;
+    if args.count.is_none() && std::io::stdin().is_terminal() {
+        printer.print_progress("type one record on each line; Ctrl-D ends");
+    }
     let source = Source::new(args.count, args.size as usize);
     tokio::select! {
         sent = sending.run(printer, args, (target, source)) => sent?,

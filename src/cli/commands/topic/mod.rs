@@ -7,12 +7,15 @@ use chronik_client::{CallError, ErrorCode, bootstrap};
 use chronik_model::configs::check_topic_config;
 use chronik_model::{TopicId, closest_match, defaults};
 use clap::builder::NonEmptyStringValueParser;
+use indexmap::IndexSet;
+use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
+use crate::cli::output::render::to_json;
 
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
@@ -35,21 +38,23 @@ enum Action {
     List(List),
     /// Show a topic's partitions, leaders, replicas and configuration
     #[command(
+        alias = "show",
         after_help = "Example:\n  chronik-dev topic describe orders",
         after_long_help = "Exit codes:\n  0  ok\n  2  usage error\n  5  no such topic, or the broker did not answer\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev topic describe orders --json"
     )]
     Describe(TopicArg),
     /// Change the number of partitions or the settings of a topic
+    #[command(alias = "alter-config")]
     Alter(AlterArgs),
     /// Delete all records of a topic, and keep the topic and its offsets
     #[command(visible_alias = "empty", aliases = ["purge", "trim"], after_help = "Example:\n  chronik-dev topic truncate orders", after_long_help = "Exit codes:\n  0  emptied\n  2  usage error\n  5  no such topic, or the broker returned an error or did not answer\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev topic truncate orders")]
     Truncate(TopicArg),
-    /// Delete a topic and its records
+    /// Delete topics and their records
     #[command(
         after_help = "Example:\n  chronik-dev topic delete orders",
         after_long_help = "Exit codes:\n  0  deleted\n  2  usage error\n  5  no such topic, or the broker returned an error or did not answer\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev topic delete orders"
     )]
-    Delete(TopicArg),
+    Delete(DeleteArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -68,10 +73,10 @@ struct CreateArgs {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
     /// Replicas of each partition [default: set by the cluster]
-    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(short, long, alias = "replicas", value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
     /// Topic setting; can be repeated
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value)]
+    #[arg(short, long, alias = "topic-config", value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
     #[command(flatten)]
     target: TargetArgs,
@@ -79,6 +84,7 @@ struct CreateArgs {
 
 #[derive(Debug, clap::Args)]
 #[command(
+    override_usage = "chronik-dev topic alter [OPTIONS] <NAME>",
     after_help = "Example:\n  chronik-dev topic alter orders --partitions 6 --config retention.ms=3600000",
     after_long_help = "Exit codes:\n  0  changed\n  2  usage error\n  5  no such topic, or the broker returned an error or did not answer\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev topic alter orders --partitions 6 --config retention.ms=3600000"
 )]
@@ -96,10 +102,10 @@ struct AlterArgs {
 #[group(required = true, multiple = true)]
 struct TopicChanges {
     /// New number of partitions; it can only grow
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     partitions: Option<u32>,
     /// Topic setting; can be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
+    #[arg(short, long, alias = "set", value_name = "KEY=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
     /// Topic setting to reset to its default; can be repeated
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
@@ -123,6 +129,26 @@ struct TopicArg {
     name: String,
     #[command(flatten)]
     target: TargetArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct DeleteArgs {
+    /// Topic names
+    #[arg(value_name = "NAME", required = true, value_parser = NonEmptyStringValueParser::new())]
+    names: Vec<String>,
+    /// Skip a topic that does not exist, instead of failing
+    #[arg(long)]
+    if_exists: bool,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+/// The JSON output of `topic delete` and `group delete`.
+#[derive(Serialize)]
+pub struct Deletion<'a> {
+    /// The first name on the command line.
+    pub name: &'a str,
+    pub deleted: IndexSet<&'a String>,
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {
@@ -330,15 +356,39 @@ fn check_reset(reset: &[String], known: &[ConfigEntry]) -> Result<(), Failure> {
     Err(hint.into_iter().fold(failure, Failure::hint))
 }
 
-async fn delete(printer: &Printer, args: &TopicArg) -> CommandResult {
+/// Deletes no topic if one is missing, because that word may not have been meant as a topic.
+async fn delete(printer: &Printer, args: &DeleteArgs) -> CommandResult {
     let target = args.target.resolve_named(printer).await?;
     let admin = controller(&target).await?;
-    let doing = format!("delete topic {:?}", args.name);
-    let deleted = admin.delete_topic(&args.name).await;
-    let deleted = deleted.map_err(|error| target.request_failure(&doing, &error));
-    target.suggest_topic(&args.name, deleted).await?;
-    printer.print_progress(format!("deleted topic {}", args.name));
-    Ok(Outcome::new(json!({ "name": args.name })))
+    if args.names.len() > 1 && !args.if_exists {
+        for name in &args.names {
+            let found = target.require_topic(name).await.map_err(|mut failure| {
+                if failure.code == "NO_TOPIC" {
+                    failure.hints = vec!["--if-exists skips missing topics".into()];
+                }
+                failure.fact("no topic was deleted")
+            });
+            target.suggest_topic(name, found).await?;
+        }
+    }
+    let mut deleted = IndexSet::new();
+    for name in args.names.iter().collect::<IndexSet<_>>() {
+        match admin.delete_topic(name).await {
+            Ok(()) => {
+                printer.print_progress(format!("deleted topic {name}"));
+                deleted.insert(name);
+            }
+            Err(error) if args.if_exists && error.code() == Some(ErrorCode::UNKNOWN_TOPIC) => {}
+            Err(error) => {
+                let failure = target.request_failure(&format!("delete topic {name:?}"), &error);
+                return target.suggest_topic(name, Err(failure)).await;
+            }
+        }
+    }
+    Ok(Outcome::new(to_json(&Deletion {
+        name: &args.names[0],
+        deleted,
+    })))
 }
 
 async fn controller(target: &Target) -> Result<Admin, Failure> {

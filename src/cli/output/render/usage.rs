@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::envelope_of;
 use crate::cli::output::outcome::{Exit, Failure};
@@ -26,7 +26,11 @@ pub fn print(error: &clap::Error) -> u8 {
     let text = error.to_string();
     let text = text.strip_prefix("error: ").unwrap_or(&text).trim_end();
     let command = command(std::env::args().skip(1)).unwrap_or_default();
-    drop(Printer::raw(&envelope_of(&command, &Failure::usage(text))));
+    let mut failure = Failure::usage(text);
+    if let Some(ContextValue::StyledStrs(tips)) = error.get(ContextKind::Suggested) {
+        failure.hints.extend(tips.iter().map(ToString::to_string));
+    }
+    drop(Printer::raw(&envelope_of(&command, &failure)));
     Exit::Usage.code()
 }
 

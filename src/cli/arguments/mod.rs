@@ -3,15 +3,24 @@
 //! Command and flag names are a stable interface, because scripts use them. The arguments of a
 //! command are in its own file.
 
+mod habits;
+mod help;
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+
 use chronik_supervisor::NodeAction;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
 use serde_json::json;
 
 use super::commands::{
     bench, completions, consume, crash_test, disk, doctor, down, engine, env, faults, group, heal,
     init, logs, ls, metrics, net, node, nodes, ports, produce, repair, reset, run, scenario,
-    search, status, supervise, topic, try_schema, ui, up, verdict, verify,
+    schema, search, status, supervise, topic, try_schema, ui, up, verdict, verify,
 };
+use super::output::environment;
 use super::output::outcome::{CommandResult, Outcome};
 use super::output::printer::{Global, Printer};
 
@@ -34,17 +43,19 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Write a project file, chronik.toml, optionally from a compose file
+    /// Write chronik.toml, optionally from a compose file
     Init(init::Args),
     /// Start a cluster
     Up(up::Args),
     /// Stop a cluster
     Down(down::Args),
-    /// Delete all topics and groups, and set the cluster up from its project file again
+    /// Delete all topics and groups, and apply chronik.toml again
     Reset(reset::Args),
-    /// Show roles, terms, lag, ports, pids and faults of a running cluster
+    /// Show roles, terms, lag, ports, pids and faults of a cluster
+    #[command(alias = "ps")]
     Status(status::Args),
     /// List all clusters of this user, running or stopped
+    #[command(alias = "list")]
     Ls(ls::Args),
     /// Show planned and used ports, and the process that holds each
     Ports(ports::Args),
@@ -68,7 +79,7 @@ pub enum Command {
     /// Resume paused nodes
     #[command(after_help = nodes::RESUME.short, after_long_help = nodes::RESUME.long)]
     Resume(nodes::UntimedArgs),
-    /// Inject network faults between nodes or for clients, and heal them
+    /// Inject and heal network faults, between nodes or for clients
     Net(net::Args),
     /// Fill, damage or remove the disk of a node
     Disk(disk::Args),
@@ -86,20 +97,25 @@ pub enum Command {
     Verdict(verdict::Args),
     /// Run fault scenarios and check the result
     Scenario(scenario::Args),
-    /// Run a scenario on several engines, and show the figures side by side
+    /// Run a scenario on several engines, and compare the figures
     Compare(scenario::compare::Args),
-    /// Print the file that describes another broker, such as Apache Kafka
+    /// Print the file that describes another broker, such as Kafka
     Engine(engine::Args),
     /// Check this machine for problems, with a fix for each
     Doctor(doctor::Args),
-    /// Recover partitions that cannot elect a leader because disks were lost
+    /// Recover partitions that have no leader because disks were lost
     Repair(repair::Args),
     /// Measure produce throughput and latency
     Bench(bench::Args),
     /// Create, list, describe, change and delete topics
+    #[command(alias = "topics")]
     Topic(topic::Args),
     /// List, describe, reset and delete consumer groups
+    #[command(alias = "groups")]
     Group(group::Args),
+    /// List and show the schemas of the Schema Registry
+    #[command(alias = "schemas")]
+    Schema(schema::Args),
     /// Send records: the lines of stdin, or generated ones
     Produce(produce::Args),
     /// Print a topic's records
@@ -108,7 +124,7 @@ pub enum Command {
     Search(search::Args),
     /// Open the live dashboard
     Ui(ui::Args),
-    /// Summarize the nodes' metrics, or export a Prometheus and Grafana configuration
+    /// Summarize metrics, or export a Prometheus and Grafana setup
     Metrics(metrics::Args),
     /// Check a recorded history again
     Verify(verify::Args),
@@ -128,6 +144,30 @@ pub enum Command {
     /// Run a node of another engine (internal)
     #[command(hide = true)]
     ExecEngine { spec: std::path::PathBuf },
+}
+
+/// Parses a command line, whose first word is the program. As in clap, the help is returned as an error.
+pub fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+    let definition = || environment::without_empty_variables(Arguments::command());
+    let mut root = definition();
+    let words = habits::respell(&root, words);
+    let error = match root.try_get_matches_from_mut(&words) {
+        Ok(matches) => return Ok(matches),
+        Err(error) => error,
+    };
+    let wants_long_help = words
+        .iter()
+        .find(|word| *word == "-h" || *word == "--help" || *word == "help")
+        .is_some_and(|word| word != "-h");
+    match error.kind() {
+        ErrorKind::DisplayHelp if wants_long_help => {
+            help::long(definition()).try_get_matches_from(words)
+        }
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            help::short(definition()).try_get_matches_from(words)
+        }
+        _ => Err(habits::explain(&root, &words, error)),
+    }
 }
 
 fn version() -> Outcome {
@@ -186,6 +226,7 @@ pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Bench(args) => bench::run(printer, &args),
         Command::Topic(args) => topic::run(printer, &args),
         Command::Group(args) => group::run(printer, &args),
+        Command::Schema(args) => schema::run(printer, &args),
         Command::Produce(args) => produce::run(printer, &args),
         Command::Consume(args) => consume::run(printer, &args),
         Command::Search(args) => search::run(printer, &args),
@@ -197,33 +238,5 @@ pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Node(args) => node::run(printer, &args),
         Command::Supervise => supervise::run(printer),
         Command::TrySchema => try_schema::run(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-
-    use super::*;
-
-    #[test]
-    fn the_argument_definitions_pass_the_consistency_checks_of_clap() {
-        Arguments::command().debug_assert();
-    }
-
-    #[test]
-    fn the_long_help_of_every_command_includes_an_example_and_the_exit_codes() {
-        let mut root = Arguments::command();
-        root.build();
-        for command in root.get_subcommands_mut() {
-            if command.is_hide_set() || command.get_name() == "help" {
-                continue;
-            }
-            let short = command.render_help().to_string();
-            let long = command.render_long_help().to_string();
-            let name = command.get_name();
-            assert!(short.contains("Example"), "{name}:\n{short}");
-            assert!(long.contains("Example"), "{name}:\n{long}");
-            assert!(long.contains("Exit codes"), "{name}:\n{long}");
-        }
     }
 }

@@ -16,7 +16,6 @@ use arguments::Arguments;
 use chronik_supervisor::{reset_inherited_signals, run_as_init};
 use clap::FromArgMatches;
 
-use self::commands::down;
 use self::context::open_files;
 use self::output::outcome::Exit;
 use self::output::printer::Printer;
@@ -40,7 +39,6 @@ fn execute() -> u8 {
     }
     let matches = arguments::parse(std::env::args_os().collect());
     let parsed = matches.and_then(|matches| {
-        down::check_conflict(&matches)?;
         let name = matches.subcommand_name().unwrap_or_default().to_owned();
         Ok((Arguments::from_arg_matches(&matches)?, name))
     });

@@ -5,8 +5,6 @@ use std::path::PathBuf;
 use chronik_supervisor::{
     ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, load_spec, register,
 };
-use clap::error::ErrorKind;
-use clap::parser::ValueSource;
 use serde_json::json;
 
 use crate::cli::context::cluster::{ClusterNameArgs, clusters, user_dirs};
@@ -33,7 +31,7 @@ pub struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Stop all clusters of this user; --wipe also removes the stopped ones
-    #[arg(long)]
+    #[arg(long, conflicts_with = "cluster")]
     all: bool,
     /// Also remove the data
     #[arg(long)]
@@ -41,19 +39,6 @@ pub struct Args {
     /// Act only on a cluster that is stored in this directory
     #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-}
-
-/// Fails if the command line has both `down --all` and `--cluster`. This replaces clap's `conflicts_with`, which would
-/// also reject a cluster name from the environment variable `CHRONIK_CLUSTER`.
-pub fn check_conflict(matches: &clap::ArgMatches) -> Result<(), clap::Error> {
-    let Some(down) = matches.subcommand_matches("down") else {
-        return Ok(());
-    };
-    if down.get_flag("all") && down.value_source("cluster") == Some(ValueSource::CommandLine) {
-        let message = "the argument '--all' cannot be used with '--cluster <NAME>'\n";
-        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
-    }
-    Ok(())
 }
 
 /// Stops the selected clusters. If one cannot be stopped or wiped, tries the rest and then fails.

@@ -16,9 +16,10 @@ from registries import INSTALLED, need, once, run
 
 SINKS = EXAMPLES / "postgres"
 FAILING_ROUNDS = {
-    "auto_commit": "kill-before-write",
-    "two_transactions": "kill-before-write",
-    "logs_errors": "failed-write",
+    "auto_commit": ("kill-before-write", "missing-output"),
+    "two_transactions": ("kill-before-write", "missing-output"),
+    "logs_errors": ("failed-write", "missing-output"),
+    "check_then_insert": ("frozen-instance", "repeated-output"),
     "fixed": None,
 }
 QUICK = "two_transactions"
@@ -66,7 +67,7 @@ def crash_test(binary, sink):
     assert data, result.stdout + result.stderr
     if failing := FAILING_ROUNDS[sink]:
         found = result.returncode, data["rounds"][-1]["round"], data["findings"][0]["kind"]
-        assert found == (1, failing, "missing-output"), data["text"]
+        assert found == (1, *failing), data["text"]
     else:
         assert result.returncode == 0 and not data["partial"], data["text"]
 

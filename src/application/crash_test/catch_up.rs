@@ -56,8 +56,14 @@ impl CrashTest<'_> {
                 since = Instant::now();
                 exits = self.service.exits;
             }
-            let status = self.decision(&report, since.elapsed());
-            if status.is_some()
+            let status = self.decision(&report, since.elapsed()).or_else(|| {
+                (self.service.exits - exits >= MAX_EXITS).then(|| {
+                    RoundStatus::Failed(format!(
+                        "the service exited {MAX_EXITS} times without a new output"
+                    ))
+                })
+            });
+            if status.as_ref().is_some_and(RoundStatus::ends_the_test)
                 && self.rounds.is_empty()
                 && self.has_one_output_for_each_sample(&report)
             {
@@ -66,11 +72,6 @@ impl CrashTest<'_> {
             self.recording = report.recording;
             if let Some(status) = status {
                 return Ok(status);
-            }
-            if self.service.exits - exits >= MAX_EXITS {
-                return Ok(RoundStatus::Failed(format!(
-                    "the service exited {MAX_EXITS} times without a new output"
-                )));
             }
             self.wait(
                 Load::Idle,
@@ -82,18 +83,18 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    /// The feed repeats the other fields of a sample, and a correct service may take one of them for the id.
+    /// The feed repeats the other fields of a sample, and a correct service may take one of them for the id, or
+    /// store it in a unique column.
     fn has_one_output_for_each_sample(&self, report: &ApplicationReport) -> bool {
         self.plan
             .feed
             .topics
             .values()
             .any(|samples| !samples.is_empty())
-            && report.has(FindingKind::MissingOutput)
             && report
                 .rules
                 .iter()
-                .any(|rule| rule.done == self.feed.sample_count())
+                .any(|rule| (1..=self.feed.sample_count()).contains(&rule.done))
     }
 
     pub(super) async fn check(&mut self) -> Result<ApplicationReport> {

@@ -51,6 +51,10 @@ impl CrashTest<'_> {
         self.activity.heartbeat_interval.unwrap_or(HEARTBEAT)
     }
 
+    pub(super) fn join_timeout(&self) -> Duration {
+        JOIN_TIMEOUT + 3 * self.service.start_time.unwrap_or_default()
+    }
+
     pub(super) async fn add_instance(&mut self) -> Result<RoundStatus> {
         let status = self.scale_out_and_in().await?;
         if let Some(obstacle) = self.service.second.obstacle() {
@@ -231,7 +235,13 @@ impl CrashTest<'_> {
         };
         // Only an instance that works meanwhile shows what the frozen one repeats.
         let untested = self.service.second.obstacle().map(RoundStatus::NotTested);
-        Ok(status.or_worse(untested.unwrap_or(RoundStatus::Passed)))
+        match untested {
+            Some(untested) => Ok(status.or_worse(untested)),
+            None if status == RoundStatus::Passed && !self.relays.is_empty() => {
+                self.freeze_between_messages().await
+            }
+            None => Ok(status),
+        }
     }
 
     /// Keeps the instance frozen until a second one has had its partitions for `duration`.
@@ -247,11 +257,7 @@ impl CrashTest<'_> {
         if !is_busy {
             return Ok(RoundStatus::Missed("the service was idle".into()));
         }
-        self.runner.signal(Signal::SIGSTOP).await?;
-        self.heal_network().await?;
-        self.runner.record(ServiceFault::Pause).await?;
-        self.runner.instances[0].members.clear();
-        self.remove_members().await?;
+        self.pause_and_expire().await?;
         let mut status = RoundStatus::Passed;
         if self.service.second.obstacle().is_none() {
             self.spawn_second().await?;
@@ -272,6 +278,15 @@ impl CrashTest<'_> {
         self.heal_network().await?;
         self.stop_instance(1).await?;
         Ok(status)
+    }
+
+    /// Freezes the only instance, and takes its partitions as a session timeout would.
+    pub(super) async fn pause_and_expire(&mut self) -> Result<()> {
+        self.runner.signal(Signal::SIGSTOP).await?;
+        self.heal_network().await?;
+        self.runner.record(ServiceFault::Pause).await?;
+        self.runner.instances[0].members.clear();
+        self.remove_members().await
     }
 
     /// Returns true when the service has fetched the record. More records could fill its batch, and start a write.
@@ -296,11 +311,11 @@ impl CrashTest<'_> {
         })
     }
 
-    fn has_started_or_exited(&self) -> bool {
+    pub(super) fn has_started_or_exited(&self) -> bool {
         self.has_started() || self.service.has_newest_exited
     }
 
-    async fn spawn_second(&mut self) -> Result<()> {
+    pub(super) async fn spawn_second(&mut self) -> Result<()> {
         self.runner.record(ServiceFault::SecondInstance).await?;
         self.spawn().await
     }
@@ -357,9 +372,12 @@ impl CrashTest<'_> {
     /// Finds out whether the instance that has just been spawned runs beside the first one.
     async fn observe_second(&mut self) -> Result<SecondInstance> {
         let exits = self.service.exits;
-        let within = JOIN_TIMEOUT + 3 * self.service.start_time.unwrap_or_default();
-        self.wait(Load::Steady, within, Self::has_started_or_exited)
-            .await?;
+        self.wait(
+            Load::Steady,
+            self.join_timeout(),
+            Self::has_started_or_exited,
+        )
+        .await?;
         if !self.has_started_or_exited() && self.unclaimed_members().await?.is_empty() {
             return Ok(SecondInstance::DoesNotJoin);
         }

@@ -9,6 +9,7 @@ mod early_commits;
 mod extra_member;
 mod faults;
 mod feed;
+mod frozen_writes;
 mod inputs;
 mod instances;
 mod round_choice;
@@ -80,7 +81,7 @@ pub enum CrashTestError {
     #[error("the service connected, but fetched no input within {} s", .0.as_secs())]
     NotFetching(Duration),
     #[error(
-        "only one record of each sample has an output, so the service may drop the others as duplicates"
+        "at most one record of each sample has an output, so the service may drop or reject the others as duplicates"
     )]
     RepeatedSamples,
     #[error("cannot reset the store: {0}")]

@@ -5,6 +5,7 @@
 //! handle each in another way. A last attempt hits a batch of records.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 use chronik_supervisor::{DependencyFault, ServiceFault};
@@ -18,9 +19,9 @@ use crate::rule::Side;
 use crate::topics::run_command;
 
 /// Enough for two new connections with TLS and a password, and a transaction on each.
-const MAX_MESSAGES: u32 = 32;
+pub const MAX_MESSAGES: u32 = 32;
 /// Each message of each sample costs two restarts.
-const MAX_SAMPLES: u64 = 8;
+pub const MAX_SAMPLES: u64 = 8;
 /// Pings that are rarer than this seldom fall among the messages of a record.
 const IDLE_WATCH: Duration = Duration::from_millis(1200);
 /// A message may have no response, or wait for a lock of a connection that is held.
@@ -72,7 +73,7 @@ impl CrashTest<'_> {
         Ok(status)
     }
 
-    async fn learn_idle_messages(&mut self) -> Result<RoundStatus> {
+    pub(super) async fn learn_idle_messages(&mut self) -> Result<RoundStatus> {
         if std::mem::replace(&mut self.service.has_learned_idle_messages, true) {
             return Ok(RoundStatus::Passed);
         }
@@ -133,8 +134,27 @@ impl CrashTest<'_> {
         sample: u64,
         attempt: WriteAttempt,
     ) -> Result<AttemptResult> {
-        let mut held = self.relays[attempt.dependency]
-            .hold_message(attempt.message, HoldScope::AllConnections);
+        let message = match self
+            .hold_message_of(sample, attempt.dependency, attempt.message)
+            .await?
+        {
+            Continue(message) => message,
+            Break(status) => return Ok(AttemptResult::NoMessage.unless_ended(status)),
+        };
+        self.relays.iter().for_each(DependencyRelay::pause);
+        let result = self.hit(message, attempt).await?;
+        Ok(result.unless_ended(self.catch_up().await?))
+    }
+
+    /// Feeds one record, and holds the message with this number. Breaks with the status of the rules if the record causes
+    /// fewer messages.
+    pub(super) async fn hold_message_of(
+        &mut self,
+        sample: u64,
+        dependency: usize,
+        number: u32,
+    ) -> Result<ControlFlow<RoundStatus, HeldMessage>> {
+        let mut held = self.relays[dependency].hold_message(number, HoldScope::AllConnections);
         self.feed.push_sample(sample)?;
         let is_held = |_: &Self| !held.is_empty();
         // The query of a rule could wait for a lock of the held transaction.
@@ -143,13 +163,11 @@ impl CrashTest<'_> {
         // Messages can follow the output, such as the one that marks it as sent.
         self.wait(Load::Idle, MOMENT, is_held).await?;
         held.close();
-        let Some(message) = held.try_recv().ok().filter(|_| !status.ends_the_test()) else {
-            self.heal_network().await?;
-            return Ok(AttemptResult::NoMessage.unless_ended(status));
-        };
-        self.relays.iter().for_each(DependencyRelay::pause);
-        let result = self.hit(message, attempt).await?;
-        Ok(result.unless_ended(self.catch_up().await?))
+        if let Some(message) = held.try_recv().ok().filter(|_| !status.ends_the_test()) {
+            return Ok(Continue(message));
+        }
+        self.heal_network().await?;
+        Ok(Break(status))
     }
 
     /// Hits a message in the middle of many records. `last` is the attempt that was too late for a single one.
@@ -286,7 +304,7 @@ impl CrashTest<'_> {
         Ok(())
     }
 
-    async fn record_for(&self, dependency: usize, fault: DependencyFault) -> Result<()> {
+    pub(super) async fn record_for(&self, dependency: usize, fault: DependencyFault) -> Result<()> {
         let port = self.plan.dependencies[dependency].port;
         self.runner
             .record(ServiceFault::Dependency(port, fault))

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 /// The last group of a UUID has this length. It also fits the ends of other long ids, such as a ULID.
 const RANDOM_TAIL: usize = 12;
 const MIN_RANDOM_ID: usize = 20;
+const UUID_LENGTH: usize = 36;
 
 pub struct Sample {
     record: InputRecord,
@@ -17,9 +18,12 @@ pub struct Sample {
 impl Sample {
     /// A line is a value, unless it is a record with a key or headers as `consume --format json` prints it.
     pub fn parse(line: &str) -> Self {
+        let has_key = serde_json::from_str(line).is_ok_and(|json: Value| json.get("key").is_some());
         let record = InputRecord::from_json(line.as_bytes())
             .ok()
-            .filter(|record| record.key.is_some() || !record.headers.is_empty() || record.is_copy)
+            .filter(|record| {
+                has_key || record.key.is_some() || !record.headers.is_empty() || record.is_copy
+            })
             .unwrap_or_else(|| InputRecord {
                 value: Some(line.to_owned().into()),
                 ..InputRecord::default()
@@ -68,15 +72,11 @@ impl Sample {
                 *value = Some(with_number(text, number).into());
             }
         }
-        let names = self
-            .object
+        let paths = self.object.as_ref().map(event_id_paths).unwrap_or_default();
+        let event_ids = paths
             .iter()
-            .filter_map(Value::as_object)
-            .flat_map(|object| object.keys());
-        // In a value, `id` often names an entity that the service looks up.
-        let event_ids = names.map(String::as_str).filter(|name| {
-            *name != "id" && names_event_id(name.as_bytes()) && !fields.contains(name)
-        });
+            .map(String::as_str)
+            .filter(|path| !fields.contains(path));
         let fields: Vec<_> = event_ids.chain(fields.iter().copied()).collect();
         let object = self.object.clone().filter(|_| !fields.is_empty());
         let value = object.map(|object| numbered(object, &fields, number).to_string().into());
@@ -94,12 +94,47 @@ impl Sample {
     }
 }
 
+/// The paths of the fields that identify the event. `id` often names an entity that the service looks up, so it counts
+/// only in a CloudEvent.
+fn event_id_paths(value: &Value) -> Vec<String> {
+    let mut paths = Vec::new();
+    for (name, field) in value
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(name, _)| !name.contains('.'))
+    {
+        if field.is_object() {
+            paths.extend(
+                event_id_paths(field)
+                    .iter()
+                    .map(|rest| format!("{name}.{rest}")),
+            );
+        } else if names_event_id(name.as_bytes())
+            && !field.is_null()
+            && (!name.trim_start_matches('_').eq_ignore_ascii_case("id")
+                || value.get("specversion").is_some())
+        {
+            paths.push(name.clone());
+        }
+    }
+    paths
+}
+
 /// Services drop a record that repeats such a header or field. Other ids, such as that of a tenant, must stay.
 fn names_event_id(name: &[u8]) -> bool {
     let name = String::from_utf8_lossy(name)
         .to_lowercase()
         .replace(['-', '_'], "");
-    ["id", "ceid", "eventid", "messageid", "idempotencykey"].contains(&name.trim_start_matches('x'))
+    [
+        "id",
+        "ceid",
+        "eventid",
+        "eventuuid",
+        "messageid",
+        "idempotencykey",
+    ]
+    .contains(&name.trim_start_matches('x'))
 }
 
 fn numbered(mut object: Value, fields: &[&str], number: u64) -> Value {
@@ -126,7 +161,15 @@ fn with_number(id: &str, number: u64) -> String {
         .take_while(u8::is_ascii_alphanumeric)
         .count();
     if id.len() >= MIN_RANDOM_ID && random >= RANDOM_TAIL && !closing.starts_with('}') {
-        let start = &id[..id.len() - RANDOM_TAIL];
+        let mut start = id[..id.len() - RANDOM_TAIL].to_owned();
+        if id.len() == UUID_LENGTH
+            && id
+                .chars()
+                .all(|letter| letter.is_ascii_hexdigit() || letter == '-')
+        {
+            // Databases print a UUID in their own case, which digits do not have. 8 is also a valid variant.
+            start = start.replace(char::is_alphabetic, "8");
+        }
         return format!("{start}{number:0RANDOM_TAIL$}{closing}");
     }
     let is_digit = |letter: char| letter.is_ascii_digit();
@@ -152,6 +195,10 @@ mod tests {
             r#"{"a":"x7","b":{"id":7},"c":1}"#
         );
         assert_eq!(value(r#"{"eventId":"e1"}"#, &[]), r#"{"eventId":"e7"}"#);
+        assert_eq!(
+            value(r#"{"key":null,"value":{"meta":{"eventId":1,"id":1}}}"#, &[]),
+            r#"{"meta":{"eventId":7,"id":1}}"#
+        );
         assert_eq!(value("no JSON", &["id"]), "no JSON");
     }
 
@@ -160,7 +207,7 @@ mod tests {
         for (sample, numbered) in [
             (
                 "0b9f6c1e-5d0a-4c57-9a34-2f6f3d1e8a77",
-                "0b9f6c1e-5d0a-4c57-9a34-000000000042",
+                "08986818-5808-4857-9834-000000000042",
             ),
             ("ORD-2026-0001", "ORD-2026-0042"),
             ("123", "42"),

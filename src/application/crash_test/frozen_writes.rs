@@ -1,0 +1,112 @@
+//! Freezes the service between the messages that one record causes, while a second instance handles the same record.
+//!
+//! A service that looks for a row and then inserts it survives each kill. Here both instances find no row.
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use chronik_supervisor::{DependencyFault, ServiceFault};
+use nix::sys::signal::Signal;
+use tokio::time::Instant;
+
+use super::dependency::{DependencyRelay, HeldMessage};
+use super::faults::MOMENT;
+use super::writes::{MAX_MESSAGES, MAX_SAMPLES};
+use super::{CrashTest, Load, Result};
+use crate::round::RoundStatus;
+
+impl CrashTest<'_> {
+    pub(super) async fn freeze_between_messages(&mut self) -> Result<RoundStatus> {
+        let mut status = self.redeploy().await?;
+        if status == RoundStatus::Passed {
+            status = self.learn_idle_messages().await?;
+        }
+        for dependency in 0..self.relays.len() {
+            for sample in 0..self.feed.sample_count().min(MAX_SAMPLES) {
+                if status == RoundStatus::Passed {
+                    status = self.freeze_at_each_message(sample, dependency).await?;
+                }
+            }
+        }
+        Ok(status)
+    }
+
+    async fn freeze_at_each_message(
+        &mut self,
+        sample: u64,
+        dependency: usize,
+    ) -> Result<RoundStatus> {
+        // Before its first message, the service can only have looked into another dependency.
+        let first = if self.relays.len() > 1 { 1 } else { 2 };
+        for number in first..=MAX_MESSAGES {
+            let message = match self.hold_message_of(sample, dependency, number).await? {
+                Continue(message) => message,
+                Break(status) => return Ok(status),
+            };
+            self.record_for(dependency, DependencyFault::HoldMessage(number))
+                .await?;
+            let overtaken = self.overtake(message).await?;
+            let status = overtaken.or_worse(self.redeploy().await?);
+            if status != RoundStatus::Passed {
+                return Ok(status);
+            }
+        }
+        Ok(RoundStatus::NotTested(format!(
+            "freezes hit only the first {MAX_MESSAGES} messages of a record"
+        )))
+    }
+
+    async fn overtake(&mut self, message: HeldMessage) -> Result<RoundStatus> {
+        self.pause_and_expire().await?;
+        self.spawn_second().await?;
+        // The second instance may wait for a lock of the frozen one, even at its start. That is a correct way to fence.
+        self.wait(Load::Idle, self.join_timeout(), Self::has_started_or_exited)
+            .await?;
+        let status = if self.has_started() {
+            self.wait_until_overtaken().await?;
+            RoundStatus::Passed
+        } else {
+            RoundStatus::NotTested(
+                "a second instance did not start while the first was frozen in a write".into(),
+            )
+        };
+        // Without a receiver, the response passes.
+        drop(message.forward());
+        self.runner.signal(Signal::SIGCONT).await?;
+        self.runner.record(ServiceFault::Resume).await?;
+        self.wait_for_last_message().await?;
+        Ok(status)
+    }
+
+    /// Waits until the second instance has handled the record, or waits for a lock. It may collect a batch first.
+    async fn wait_until_overtaken(&mut self) -> Result<()> {
+        let commits = self.activity.commits;
+        // The first record of an instance can be as slow as its start.
+        let warm_up = self.service.start_time.unwrap_or_default().max(2 * MOMENT);
+        let within = warm_up + self.commit_interval + 2 * self.time_per_record;
+        self.wait(Load::Idle, within, |test| test.activity.commits > commits)
+            .await?;
+        self.wait_for_last_message().await
+    }
+
+    /// Waits for a pause in the messages to all dependencies. A service that polls one may make none.
+    async fn wait_for_last_message(&mut self) -> Result<()> {
+        let count = |test: &Self| {
+            test.relays
+                .iter()
+                .map(DependencyRelay::message_count)
+                .sum::<u64>()
+        };
+        let deadline = Instant::now() + self.plan.options.settle;
+        loop {
+            let before = count(self);
+            let pause = MOMENT + self.time_per_record;
+            if !self
+                .wait(Load::Idle, pause, |test| count(test) > before)
+                .await?
+                || Instant::now() > deadline
+            {
+                return Ok(());
+            }
+        }
+    }
+}

@@ -236,7 +236,9 @@ impl Member {
 
     /// Returns the assigned partitions.
     async fn join(&mut self, member: &mut group::Member) -> Result<Vec<u32>, MembershipError> {
-        if self.interrupted_at.take() == Some(member.coordinator()) {
+        // A member that was expelled before it lost the coordinator has no generation, and so no partitions.
+        let has_generation = self.last.0 == member.membership().generation;
+        if self.interrupted_at.take() == Some(member.coordinator()) && has_generation {
             return Ok(self.last.1.keys().copied().collect());
         }
         let partitions = member.join(&self.topic.name).await?;

@@ -1,11 +1,16 @@
 //! The data of a run's charts: the load in bins of 10 ms, latencies over time, and a row for each
 //! node and partition.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_model::NodeId;
+use kafka_protocol::ResponseError;
 
-use crate::history::{FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition};
+use crate::history::{
+    FaultKind, History, LoadClient, Micros, NodeChange, ProduceAttempt, RecordedFault,
+    TopicPartition,
+};
 use crate::metrics::{self, Interval, Metric, Metrics};
 
 /// Time in µs that the detail chart shows before and after the outage and the election.
@@ -150,7 +155,7 @@ impl LoadSeries {
             missed: vec![0; bins],
             latencies: latencies(history),
         };
-        for attempt in &history.attempts {
+        for attempt in charted_attempts(history) {
             let bin = (attempt.answered.0 / BIN) as usize;
             let place = palette.binary_search(&attempt.broker);
             let row = match (attempt.is_acked(), place) {
@@ -168,6 +173,20 @@ impl LoadSeries {
     pub fn total(&self, bin: usize) -> u32 {
         self.acked.iter().map(|row| row[bin]).sum()
     }
+}
+
+/// Some producers stay with one broker, to provoke a wrong ack. Followers refuse them throughout a healthy run, so the
+/// chart omits these refusals. Such a producer has no span.
+fn charted_attempts(history: &History) -> impl Iterator<Item = &ProduceAttempt> {
+    let producers = history.spans.iter().filter_map(|span| match span.client {
+        LoadClient::Producer { id, .. } => Some(id),
+        _ => None,
+    });
+    let seeking_the_leader: BTreeSet<_> = producers.collect();
+    history.attempts.iter().filter(move |attempt| {
+        seeking_the_leader.contains(&attempt.client)
+            || attempt.code() != Some(ResponseError::NotLeaderOrFollower.code())
+    })
 }
 
 fn latencies(history: &History) -> Vec<LatencyWindow> {

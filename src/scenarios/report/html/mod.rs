@@ -4,9 +4,11 @@
 //! page works without JavaScript, which only shows the exact values at the pointer.
 
 mod charts;
+mod reasons;
 mod timeline;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use reasons::{first_reasons, reasons};
 use timeline::timelines;
 pub use timeline::{Axis, LEFT, RIGHT, shorten_to_fit, svg_number};
 
@@ -20,6 +22,7 @@ pub fn html(report: &Report) -> String {
     let body = html! {
         (head(report))
         main {
+            @if report.scenarios.len() > 1 { (first_reasons(report)) }
             (overview(report))
             @for scenario in &report.scenarios { (section(scenario)) }
         }
@@ -166,6 +169,7 @@ fn section(scenario: &ScenarioReport) -> Markup {
                 (badge(scenario.conclusion()))
                 span.aside { (seconds(scenario.total_duration())) }
             }
+            (reasons(scenario.reported_run()))
             (tiles(scenario))
             @match scenario.runs.as_slice() {
                 [only] => (run(only)),
@@ -187,6 +191,7 @@ fn several(runs: &[RunReport]) -> Markup {
                     "Run " (number) " " (badge(one.conclusion)) " "
                     span.aside { (seconds(one.took)) ", seed " (one.header.seed) }
                 }
+                (reasons(one))
                 (run(one))
             }
         }
@@ -201,11 +206,6 @@ fn several(runs: &[RunReport]) -> Markup {
 
 fn run(run: &RunReport) -> Markup {
     html! {
-        @if run.conclusion != Conclusion::Pass && !run.check.reasons.is_empty() {
-            div class=(format!("reasons {}", run.conclusion.name())) {
-                @for reason in &run.check.reasons { p { (reason) } }
-            }
-        }
         (timelines(&run.timeline))
         (checks(run))
         (faults(run))

@@ -3,6 +3,9 @@
 use super::wellformed::{assert_balanced, tags};
 use super::*;
 use crate::checker::{Conclusion, Verdict};
+use crate::history::{ClientId, ProduceOutcome};
+use crate::metrics::measure;
+use crate::report::timeline_data::TimelineData;
 
 #[test]
 fn a_run_with_lost_records_is_reported_as_failed() {
@@ -140,4 +143,33 @@ fn a_report_without_any_scenario_runs_is_inconclusive() {
     assert_eq!(empty.conclusion(), Conclusion::Unknown);
     assert_balanced(&html(&empty));
     assert_balanced(&junit(&empty));
+}
+
+#[test]
+fn the_html_report_has_the_reason_for_a_failure_before_all_figures() {
+    let good = samples::scenario(&[SampleRun::good()]);
+    let lossy = samples::scenario(&[SampleRun::lossy()]);
+    assert!(!html(&samples::report(vec![good.clone()])).contains("class=\"reasons"));
+    for scenarios in [vec![lossy.clone()], vec![good, lossy]] {
+        let page = html(&samples::report(scenarios));
+        let reason = page.find("class=\"reasons fail").unwrap();
+        assert!(reason < page.find("class=\"tiles").unwrap());
+        assert!(reason < page.find("<table").unwrap());
+    }
+}
+
+#[test]
+fn the_chart_omits_the_refusals_of_a_producer_that_stays_with_a_follower() {
+    let not_acked = |client, code| {
+        let mut history = SampleRun::good().history();
+        let metrics = measure(&history);
+        history.attempts.truncate(1);
+        history.attempts[0].client = ClientId(client);
+        history.attempts[0].outcome = ProduceOutcome::Failed { code };
+        let load = TimelineData::from_history(&history, &metrics).load;
+        load.missed.iter().sum::<u32>()
+    };
+    assert_eq!(not_acked(99, 6), 0);
+    assert_eq!(not_acked(99, 19), 2, "another error");
+    assert_eq!(not_acked(1, 6), 2, "a producer that seeks the leader");
 }

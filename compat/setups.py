@@ -1,4 +1,4 @@
-"""What teams do with their development Kafka: browse it, run frameworks on it, and reset it between tests."""
+"""What teams do with their development Kafka: run frameworks on it, and reset it between tests."""
 
 import json
 import os
@@ -9,16 +9,10 @@ import time
 from functools import partial
 from pathlib import Path
 
-from registries import HERE, INSTALLED, PROGRAMS, need, npm, once, run
+from registries import HERE, INSTALLED, PROGRAMS, need, once, run
 
-QUICK = "browser|flink|spring"
+QUICK = "flink|spring"
 ROUNDS = 15
-
-
-def browser(binary):
-    need("chromium", "chromium")
-    command = npm("playwright-core@{}")(INSTALLED / "playwright", "1.55.0")
-    run("env", f"CHRONIK_BIN={binary}", binary, "run", "--", *command("browser.js"))
 
 
 def java(framework, classes, *sources):
@@ -76,5 +70,5 @@ def benchmark(binary):
 
 
 def cases(binary):
-    for case in browser, flink, spring, benchmark:
+    for case in flink, spring, benchmark:
         yield case.__name__, partial(case, os.path.abspath(binary))

@@ -6,6 +6,7 @@ mod acked_batches;
 mod advice;
 mod alter_topics;
 mod application;
+mod browser_page;
 #[cfg(feature = "planted-bugs")]
 mod bug_effects;
 mod cli_snapshots;

@@ -1,7 +1,7 @@
 //! The HTTP API of search: the read-only part of Elasticsearch's API, and a web page.
 //!
-//! Any node answers for the whole cluster. The API accepts requests from this machine only and
-//! changes nothing. Unsupported requests get an error in Elasticsearch's format that names what is
+//! Any node answers for the whole cluster. The API accepts requests from this machine only, and only the page's
+//! form for records writes. Unsupported requests get an error in Elasticsearch's format that names what is
 //! unsupported.
 
 mod aggregations;
@@ -14,6 +14,7 @@ mod health;
 mod hits;
 mod mapping;
 mod msearch;
+mod origins;
 mod page;
 mod parse;
 mod search;
@@ -22,11 +23,12 @@ mod topics;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
-use axum::middleware::Next;
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, get, on};
 use axum::{Json, Router};
@@ -37,6 +39,7 @@ use chronik_ports::http_guard;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::json;
+use tokio::sync::Semaphore;
 
 use self::api_request::ApiRequest;
 use self::error::ErrorResponse;
@@ -45,6 +48,8 @@ use super::Search;
 
 /// Time limit for reading mappings, index statistics and single documents.
 const SOON: Duration = Duration::from_secs(2);
+/// The requests of the browser page that read or write records at the same time. This limits their memory.
+const MAX_PAGE_THREADS: usize = 4;
 /// The reported version of Elasticsearch; the official clients check it.
 const ELASTICSEARCH_VERSION: &str = "8.15.0";
 
@@ -52,6 +57,7 @@ const ELASTICSEARCH_VERSION: &str = "8.15.0";
 pub struct SearchApi {
     search: Search,
     node: StatusSources,
+    page_threads: Arc<Semaphore>,
 }
 
 impl SearchApi {
@@ -66,6 +72,7 @@ impl SearchApi {
         Self {
             search,
             node: status_sources,
+            page_threads: Arc::new(Semaphore::new(MAX_PAGE_THREADS)),
         }
     }
 }
@@ -97,14 +104,9 @@ pub fn router(api: SearchApi) -> Router {
         mapping::describe_index(api, request).boxed()
     });
     let cluster = route(READ, |api, request| page::cluster(api, request).boxed());
-    let page_data = Router::new()
+    let page_data = browse::router()
         .route("/_ui/cluster", cluster)
-        .route("/_ui/records", get(browse::records))
-        .route("/_ui/groups", get(browse::groups))
-        .route_layer(axum::middleware::map_response_with_state(
-            api.clone(),
-            page::allow_other_nodes,
-        ));
+        .route_layer(from_fn_with_state(api.clone(), origins::own_pages_only));
     Router::new()
         .route(
             "/",
@@ -129,10 +131,8 @@ pub fn router(api: SearchApi) -> Router {
         .route("/{topic}", topic)
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
-        .layer(axum::middleware::from_fn_with_state(
-            api.clone(),
-            authenticated_only,
-        ))
+        .layer(from_fn_with_state(api.clone(), authenticated_only))
+        .layer(from_fn_with_state(api.clone(), origins::allow_other_nodes))
         .layer(axum::middleware::map_response(with_product))
         .layer(axum::middleware::from_fn(local_only))
         .with_state(api)

@@ -7,47 +7,62 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderName, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{Html, IntoResponse, Response};
 use chronik_model::GroupId;
 use chronik_node::{Cluster, TopicImage};
+use chronik_protocol::topic::SCHEMAS_TOPIC;
 use serde_json::{Value, json};
 
 use super::api_request::ApiRequest;
 use super::topics::shards;
-use super::{Reply, SOON, SearchApi};
+use super::{Reply, SOON, SearchApi, origins};
 use crate::fan_out::ShardRequest;
 use crate::{IndexStats, is_searchable};
 
 const HTML: &str = include_str!("ui/page.html");
 const CSS: &str = include_str!("ui/page.css");
-const SCRIPT: &str = concat!(include_str!("ui/page.js"), include_str!("ui/browse.js"));
+/// The file that starts the page comes last.
+const SCRIPT: &str = concat!(
+    include_str!("ui/elements.js"),
+    include_str!("ui/cluster.js"),
+    include_str!("ui/records.js"),
+    include_str!("ui/produce.js"),
+    include_str!("ui/tables.js"),
+    include_str!("ui/search.js"),
+    include_str!("ui/page.js"),
+);
 
 /// The content security policy: only the page's own script and styles run, and the page connects
-/// only to the nodes of this cluster.
+/// only to the nodes of this cluster. No other page can frame it, and the browser refuses to parse a string as HTML.
 fn policy(nonce: &str, origins: &str) -> String {
     format!(
         "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; \
          connect-src 'self' {origins}; img-src data:; base-uri 'none'; form-action 'none'; \
-         frame-ancestors 'none'"
+         frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
     )
 }
 
-/// The HTML page of the web UI.
-pub async fn page(State(api): State<SearchApi>) -> Response {
+/// The HTML page. It contains the credentials of the request, because a browser does not send them to the other nodes
+/// by itself.
+pub async fn page(State(api): State<SearchApi>, request: HeaderMap) -> Response {
     let nonce = format!("{:032x}", rand::random::<u128>());
+    let credentials = request
+        .get(header::AUTHORIZATION)
+        .map(HeaderValue::as_bytes);
+    let credentials: String =
+        form_urlencoded::byte_serialize(credentials.unwrap_or_default()).collect();
     let html = HTML
         .replace("{{nonce}}", &nonce)
+        .replace("{{credentials}}", &credentials)
         .replace("{{css}}", CSS)
         .replace("{{script}}", SCRIPT);
-    let headers: [(HeaderName, String); 4] = [
-        (
-            header::CONTENT_SECURITY_POLICY,
-            policy(&nonce, &origins(&api).join(" ")),
-        ),
-        (header::X_CONTENT_TYPE_OPTIONS, String::from("nosniff")),
-        (header::REFERRER_POLICY, String::from("no-referrer")),
-        (header::CACHE_CONTROL, String::from("no-store")),
+    let policy = policy(&nonce, &origins::of_nodes(&api).join(" "));
+    let headers = [
+        ("content-security-policy", policy.as_str()),
+        ("referrer-policy", "no-referrer"),
+        ("cross-origin-opener-policy", "same-origin"),
+        ("cross-origin-resource-policy", "same-origin"),
     ];
     (headers, Html(html)).into_response()
 }
@@ -74,7 +89,7 @@ pub async fn cluster(api: &SearchApi, request: &ApiRequest) -> Reply {
         let partitions = groups.map(|group| partition(cluster, topic, group, stats_of(group)));
         json!({
             "name": topic.name,
-            "internal": topic.is_internal(),
+            "internal": topic.is_internal() || topic.name == SCHEMAS_TOPIC,
             "searchable": is_searchable(cluster, topic),
             "partitions": partitions.collect::<Value>(),
         })
@@ -89,34 +104,9 @@ pub async fn cluster(api: &SearchApi, request: &ApiRequest) -> Reply {
         "controller": node.metadata.leader,
         "term": node.metadata.term,
         "nodes": nodes(cluster),
-        "origins": origins(api),
+        "origins": origins::of_nodes(api),
         "topics": image.topics.values().map(topic).collect::<Value>(),
     })))
-}
-
-/// Adds a CORS header to `response` if the request comes from a browser page that a node of this cluster served. This
-/// lets the page switch to another node when its own node goes down.
-pub async fn allow_other_nodes(
-    State(api): State<SearchApi>,
-    headers: HeaderMap,
-    mut response: Response,
-) -> Response {
-    let is_node = |origin: &str| origins(&api).contains(&origin.replace("localhost", "127.0.0.1"));
-    if let Some(origin) = headers.get(header::ORIGIN)
-        && origin.to_str().is_ok_and(is_node)
-    {
-        response
-            .headers_mut()
-            .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
-    }
-    response
-}
-
-fn origins(api: &SearchApi) -> Vec<String> {
-    let nodes = api.search.cluster.spec().all_ports.iter();
-    nodes
-        .filter_map(|ports| Some(format!("http://127.0.0.1:{}", ports.search?)))
-        .collect()
 }
 
 fn partition(

@@ -65,7 +65,7 @@ impl CrashTest<'_> {
             });
             if status.as_ref().is_some_and(RoundStatus::ends_the_test)
                 && self.rounds.is_empty()
-                && self.has_one_output_for_each_sample(&report)
+                && self.rejects_repeated_samples(&report)
             {
                 return Err(CrashTestError::RepeatedSamples);
             }
@@ -85,16 +85,17 @@ impl CrashTest<'_> {
 
     /// The feed repeats the other fields of a sample, and a correct service may take one of them for the id, or
     /// store it in a unique column.
-    fn has_one_output_for_each_sample(&self, report: &ApplicationReport) -> bool {
+    fn rejects_repeated_samples(&self, report: &ApplicationReport) -> bool {
         self.plan
             .feed
             .topics
             .values()
             .any(|samples| !samples.is_empty())
+            && (report.has(FindingKind::MissingOutput) || self.service.exits >= MAX_EXITS)
             && report
                 .rules
                 .iter()
-                .any(|rule| (1..=self.feed.sample_count()).contains(&rule.done))
+                .any(|rule| [1, self.feed.sample_count()].contains(&rule.done))
     }
 
     pub(super) async fn check(&mut self) -> Result<ApplicationReport> {

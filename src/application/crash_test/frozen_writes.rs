@@ -27,6 +27,11 @@ impl CrashTest<'_> {
                 }
             }
         }
+        if self.feed.sample_count() > MAX_SAMPLES {
+            status = status.or_worse(RoundStatus::NotTested(format!(
+                "freezes hit only the first {MAX_SAMPLES} samples"
+            )));
+        }
         Ok(status)
     }
 
@@ -44,7 +49,7 @@ impl CrashTest<'_> {
             };
             self.record_for(dependency, DependencyFault::HoldMessage(number))
                 .await?;
-            let overtaken = self.overtake(message).await?;
+            let overtaken = self.freeze_beside_second(message).await?;
             let status = overtaken.or_worse(self.redeploy().await?);
             if status != RoundStatus::Passed {
                 return Ok(status);
@@ -55,7 +60,7 @@ impl CrashTest<'_> {
         )))
     }
 
-    async fn overtake(&mut self, message: HeldMessage) -> Result<RoundStatus> {
+    async fn freeze_beside_second(&mut self, message: HeldMessage) -> Result<RoundStatus> {
         self.pause_and_expire().await?;
         self.spawn_second().await?;
         // The second instance may wait for a lock of the frozen one, even at its start. That is a correct way to fence.

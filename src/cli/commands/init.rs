@@ -16,6 +16,12 @@ use crate::cli::output::render;
 
 /// Compose does not read this name by itself, so a plain `docker compose up` works as before.
 const OVERRIDE_FILE: &str = "chronik.override.yml";
+const DEFAULT_OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
 /// File modes, before the umask.
 const SHARED: u32 = 0o666;
 const PRIVATE: u32 = 0o600;
@@ -91,7 +97,9 @@ impl InitResult {
             ("not needed", &self.not_needed),
             ("not supported", &self.not_supported),
         ] {
-            lines.extend((!entries.is_empty()).then(|| format!("{heading}:")));
+            if !entries.is_empty() {
+                lines.push(format!("{heading}:"));
+            }
             lines.extend(entries.iter().map(|entry| format!("  {}", escape(entry))));
         }
         lines.push(format!(
@@ -115,8 +123,7 @@ fn default_override(paths: &[PathBuf]) -> Option<PathBuf> {
     let [path] = paths else { return None };
     path.file_stem()
         .filter(|stem| *stem == "compose" || *stem == "docker-compose")?;
-    let candidates =
-        ["override.yml", "override.yaml"].map(|extension| path.with_extension(extension));
+    let candidates = DEFAULT_OVERRIDES.map(|name| path.with_file_name(name));
     candidates.into_iter().find(|path| path.is_file())
 }
 

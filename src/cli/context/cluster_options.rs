@@ -82,7 +82,7 @@ impl ClusterOptions {
     /// Gives the cluster of a fault test enough nodes and replicas for a failover, unless `--nodes` asks for fewer.
     pub fn allow_failover(&self, printer: &Printer, project: &mut Project) {
         if self.nodes.is_none_or(|nodes| nodes >= defaults::NODES) && project.allow_failover() {
-            printer.print_progress("a failover needs 3 nodes and replicas, so this test has more than chronik.toml; --nodes 1 keeps one");
+            printer.print_progress("a failover needs 3 nodes and replicas, so this test uses 3, although chronik.toml sets fewer; --nodes 1 keeps one");
         }
     }
 
@@ -98,7 +98,7 @@ impl ClusterOptions {
         {
             printer.warn(format!(
                 "warning: the ports of chronik.toml lead to the running cluster {}, so this cluster has others; \
-                 your command must read KAFKA_BOOTSTRAP_SERVERS, or run `{}` first",
+                 your command must read KAFKA_BOOTSTRAP_SERVERS (in a container, CONTAINER_BOOTSTRAP_SERVERS), or run `{}` first",
                 own.name,
                 own.command_line("down")
             ));

@@ -40,13 +40,44 @@ impl Replacement<'_> {
                 .add(&address.to_string(), "a broker has the same port");
         }
         for client in &self.remaining {
-            if client.service.is_internal && self.replaced.iter().any(|server| client.dials(server))
-            {
+            self.note_network(client, setup);
+        }
+    }
+
+    fn note_network(&self, client: &ClassifiedService<'_>, setup: &mut ImportedSetup) {
+        let service = client.service;
+        for server in &self.replaced {
+            if service.is_internal && client.dials(server) {
                 setup.not_supported.add(
-                    &client.service.label(),
-                    "an internal network does not lead to the host",
+                    &service.label(),
+                    "an internal network does not reach the host",
                 );
             }
+            if service.network_mode.strip_prefix("service:") == Some(&server.service.name) {
+                setup.not_supported.add(
+                    &format!("network_mode of {}", service.label()),
+                    "its localhost no longer has the broker",
+                );
+            }
+        }
+        // A proxy keeps its name, and its upstream port is served.
+        let Some(broker) = self
+            .replaced
+            .iter()
+            .find(|server| server.role == Role::Broker)
+        else {
+            return;
+        };
+        for address in
+            setup.dialed.kafka.iter_mut().filter(|address| {
+                client.role == Role::Client && service.hosts.contains(&address.host)
+            })
+        {
+            setup.not_supported.add(
+                &address.to_string(),
+                "clients bypass this proxy after their first request",
+            );
+            address.host.clone_from(&broker.service.name);
         }
     }
 }

@@ -9,7 +9,7 @@ use super::compose_file::Services;
 use super::role::{ClassifiedService, Role};
 use super::setup::ImportedSetup;
 
-/// The services of a file, divided by their fate.
+/// The services of a file, split into replaced and remaining.
 pub struct Replacement<'a> {
     pub replaced: Vec<&'a ClassifiedService<'a>>,
     /// These stay in containers.
@@ -197,18 +197,18 @@ impl<'a> Replacement<'a> {
                 "part of another cluster".into()
             }
             _ if script.has_unknown_topics => {
-                "it creates topics that only a run would show, so chronik.toml lacks them".into()
+                "it creates topics that are computed at run time, so chronik.toml lacks them".into()
             }
-            _ if !script.topics.is_empty() && !script.others.is_empty() => format!(
+            _ if !script.topics.is_empty() && !script.other_programs.is_empty() => format!(
                 "it creates topics, but also runs {}",
-                Vec::from_iter(script.others.clone()).join(", ")
+                Vec::from_iter(script.other_programs.clone()).join(", ")
             ),
             _ => "with the same addresses as before".into(),
         };
         setup.in_containers.add(&label, &reason);
         if classified.role == Role::Client {
             self.add_script(classified, setup);
-            if script.needs_new_topics {
+            if script.fails_if_topic_exists {
                 setup.warnings.insert(format!("{label} creates topics that `up` has created before; add --if-not-exists to its script"));
             }
         }
@@ -228,7 +228,7 @@ fn warn_of_broker_scripts(broker: &ClassifiedService<'_>, setup: &mut ImportedSe
     }
     for program in ["kafka-configs", "kafka-console-producer"]
         .into_iter()
-        .filter(|program| script.others.contains(*program))
+        .filter(|program| script.other_programs.contains(*program))
     {
         setup.not_supported.add(
             &format!("`{program}` in {label}"),

@@ -1,4 +1,4 @@
-//! Writes the compose file that switches off the replaced services, and leads their names to the host.
+//! Writes the compose file that switches off the replaced services, and maps their names to the host.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::role::Role;
 use super::service::ComposeService;
 
 const HEADER: &str = "\
-# Switches off the services that chronik-dev replaces, and leads their names to the host.
+# Switches off the services that chronik-dev replaces, and maps their names to the host.
 # Give it as the last -f of `docker compose`, version 2.24.4 or later.
 services:
 ";
@@ -66,7 +66,9 @@ impl Replacement<'_> {
             .chain(linked)
             .chain(shared_network);
         let dropped: BTreeSet<_> = needed.filter(is_replaced).collect();
-        lines.extend((!dropped.is_empty()).then(|| "depends_on:".to_owned()));
+        if !dropped.is_empty() {
+            lines.push("depends_on:".to_owned());
+        }
         lines.extend(
             dropped
                 .iter()
@@ -81,11 +83,11 @@ impl Replacement<'_> {
             lines.push(format!("links: !override {}", json!(kept)));
         }
         if shared_network.is_some() {
-            // The service expects the broker on its own localhost.
-            lines.push("network_mode: host".into());
+            lines.push("network_mode: !reset null".into());
         }
-        let added: Vec<_> = (&(hosts - &service.extra_hosts) - &service.hosts)
-            .iter()
+        let added: Vec<_> = hosts
+            .difference(&service.extra_hosts)
+            .filter(|host| !service.hosts.contains(*host))
             .map(|host| format!("{host}:host-gateway"))
             .collect();
         // Docker refuses host entries for a container in the network of another.

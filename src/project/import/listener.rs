@@ -7,6 +7,7 @@ use chronik_model::defaults;
 use super::setup::BrokerProperties;
 
 pub const PLAINTEXT: &str = "PLAINTEXT";
+const REGISTRY_PORT: u16 = 8081;
 const SECURED: [&str; 3] = ["SSL", "SASL_SSL", "SASL_PLAINTEXT"];
 
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +30,7 @@ impl Listener<'_> {
 }
 
 /// Parses a list of `[NAME://]HOST:PORT`, and skips invalid entries.
-pub fn parse_listeners(list: &str) -> impl Iterator<Item = Listener<'_>> {
+fn parse_listeners(list: &str) -> impl Iterator<Item = Listener<'_>> {
     list.split(',').map(str::trim).filter_map(|entry| {
         let (name, address) = entry.split_once("://").unwrap_or(("", entry));
         let (host, port) = address.rsplit_once(':')?;
@@ -92,4 +93,16 @@ pub fn client_listeners(properties: &BrokerProperties) -> Vec<Listener<'_>> {
         });
     }
     all
+}
+
+/// The ports in a list of the Schema Registry's listeners, or else its default port.
+pub fn registry_ports_in(list: &str) -> Vec<u16> {
+    let ports: Vec<_> = parse_listeners(list)
+        .map(|listener| listener.port)
+        .collect();
+    if ports.is_empty() {
+        vec![REGISTRY_PORT]
+    } else {
+        ports
+    }
 }

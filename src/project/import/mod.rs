@@ -55,6 +55,8 @@ pub enum ImportError {
     Cycle(PathBuf),
     #[error(transparent)]
     Properties(#[from] java_properties::PropertiesError),
+    #[error("only compose files that are regular files can be combined")]
+    CannotCombine,
     #[error("it describes no Kafka broker")]
     NoBroker,
 }
@@ -77,7 +79,11 @@ pub async fn import(
         path.extension().and_then(OsStr::to_str),
         Some("yml" | "yaml" | "json")
     );
-    if !is_yaml && !text.lines().any(|line| line.starts_with("services:")) {
+    let is_compose = is_yaml || text.lines().any(|line| line.starts_with("services:"));
+    if paths.len() > 1 && !(is_compose && path.is_file()) {
+        return Err(ImportError::CannotCombine);
+    }
+    if !is_compose {
         let properties = java_properties::read(&content[..])?;
         return ImportedSetup::of_properties(&properties.into_iter().collect())
             .ok_or(ImportError::NoBroker);
@@ -89,6 +95,10 @@ pub async fn import(
         Some(text.to_string())
     };
     let mut setup = import_compose(paths, merged.as_deref(), &variables)?;
+    let has_tags = |text: String| text.contains("!reset") || text.contains("!override");
+    if merged.is_none() && paths.iter().flat_map(|path| read_text(path)).any(has_tags) {
+        setup.warnings.insert("!reset and !override were ignored, because Compose is missing or has refused the files".into());
+    }
     let about_kafka = text
         .lines()
         .filter(|line| line.contains("KAFKA") && !line.trim_start().starts_with('#'));

@@ -1,11 +1,10 @@
 //! Translates the options of `redpanda start` into the settings of Apache Kafka.
 
-use super::listener::parse_listeners;
+use super::listener::registry_ports_in;
 use super::setup::BrokerProperties;
 use super::shell::ShellCommand;
 use super::variables::assignment;
 
-pub const REGISTRY_PORT: u16 = 8081;
 /// Redpanda's names, and Kafka's.
 const SETTINGS: [(&str, &str); 9] = [
     ("auto_create_topics_enabled", "auto.create.topics.enable"),
@@ -71,14 +70,7 @@ impl RedpandaStart {
 
     /// The ports of its built-in Schema Registry.
     pub fn registry_ports(&self) -> Vec<u16> {
-        let ports: Vec<_> = parse_listeners(&self.list("--schema-registry-addr"))
-            .map(|listener| listener.port)
-            .collect();
-        if ports.is_empty() {
-            vec![REGISTRY_PORT]
-        } else {
-            ports
-        }
+        registry_ports_in(&self.list("--schema-registry-addr"))
     }
 
     /// The brokers that it joins, separated by commas.

@@ -7,8 +7,8 @@ use std::sync::LazyLock;
 use chronik_model::HostPort;
 use regex::Regex;
 
-use super::listener::parse_listeners;
-use super::redpanda::{REGISTRY_PORT, RedpandaStart};
+use super::listener::{client_listeners, registry_ports_in};
+use super::redpanda::RedpandaStart;
 use super::service::ComposeService;
 use super::setup::BrokerProperties;
 use super::shell::{ScriptReader, ShellCommand};
@@ -42,7 +42,12 @@ const UNPREFIXED: [&str; 6] = [
     "NODE_ID",
     "ZOOKEEPER_CONNECT",
 ];
-const START_SCRIPTS: [&str; 4] = ["kafka-server-start", "start-kafka", "run", "launch"];
+const CONNECT_SCRIPTS: [&str; 3] = [
+    "connect-distributed",
+    "connect-standalone",
+    "connect-mirror-maker",
+];
+const START_SCRIPTS: [&str; 4] = ["schema-registry-start", "start-kafka", "run", "launch"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -90,6 +95,9 @@ impl<'a> ClassifiedService<'a> {
         };
         classified.read_settings(&reader.commands);
         classified.role = classified.find_role(&reader.commands);
+        if !matches!(classified.role, Role::Broker | Role::Registry) {
+            classified.registry_ports.clear();
+        }
         if classified.role == Role::Broker {
             let startup = service
                 .mounted_files()
@@ -117,7 +125,7 @@ impl<'a> ClassifiedService<'a> {
                 .any(|address| hosts.contains(&address.host))
     }
 
-    pub fn has_kafka_image(&self) -> bool {
+    fn has_kafka_image(&self) -> bool {
         BROKER_IMAGES.contains(&self.service.image.as_str())
     }
 
@@ -138,7 +146,7 @@ impl<'a> ClassifiedService<'a> {
                     .to_owned(),
             )
         };
-        let has_own_id = equal(["node.id", "broker.id"]).map(|is_equal| !is_equal);
+        let ids_differ = equal(["node.id", "broker.id"]).map(|is_equal| !is_equal);
         let is_connected = !(&self.peers | &self.service.hosts)
             .is_disjoint(&(&other.peers | &other.service.hosts));
         let has_no_peers = self.peers.is_empty()
@@ -146,8 +154,8 @@ impl<'a> ClassifiedService<'a> {
             && !self.properties.contains_key("controller.quorum.voters");
         equal(["cluster.id", "kraft.cluster.id"]) != Some(false)
             && chroot(self) == chroot(other)
-            && has_own_id.map_or(is_connected, |has_own_id| {
-                has_own_id && (is_connected || has_no_peers)
+            && ids_differ.map_or(is_connected, |ids_differ| {
+                ids_differ && (is_connected || has_no_peers)
             })
     }
 
@@ -241,32 +249,17 @@ impl<'a> ClassifiedService<'a> {
     }
 
     fn find_role(&self, commands: &[ShellCommand]) -> Role {
-        let runs = |program: &str| commands.iter().any(|command| command.program == program);
-        let has_key = BROKER_KEYS
-            .iter()
-            .any(|key| self.properties.contains_key(*key));
-        let has_ports = !self.service.ports.is_empty();
-        let is_tool = [
-            "connect-distributed",
-            "connect-standalone",
-            "connect-mirror-maker",
-        ]
-        .into_iter()
-        .any(runs);
-        // An application may share an env file with the broker, but it also names the broker.
-        let is_application = !self.has_kafka_image()
-            && !self.service.image.contains("kafka")
-            && !self.advertises_itself()
-            && self
-                .service
-                .depends_on
-                .iter()
-                .any(|name| !self.peers.contains(name));
-        if self.service.image.contains("zookeeper")
-            || runs("zookeeper-server-start") && !runs("kafka-server-start")
+        let image = &self.service.image;
+        let starts_broker = runs_any(commands, &["kafka-server-start"]);
+        if !starts_broker
+            && (image.contains("zookeeper") || runs_any(commands, &["zookeeper-server-start"]))
         {
             Role::ZooKeeper
-        } else if !self.registry_ports.is_empty() && self.service.image.ends_with("registry") {
+        } else if image.ends_with("schema-registry")
+            && (commands.is_empty()
+                || !self.service.ports.is_empty()
+                || runs_any(commands, &START_SCRIPTS))
+        {
             Role::Registry
         } else if !commands.is_empty() && self.script.is_replaceable() {
             Role::TopicJob
@@ -276,25 +269,46 @@ impl<'a> ClassifiedService<'a> {
             .is_some_and(|roles| roles == "controller")
         {
             Role::Controller
-        } else if runs("kafka-server-start")
-            || !is_tool && has_key && !is_application
-            || !is_tool
-                && self.has_kafka_image()
-                && (commands.is_empty() || has_ports || START_SCRIPTS.into_iter().any(runs))
-        {
+        } else if starts_broker || self.is_broker(commands) {
             Role::Broker
         } else {
             Role::Client
         }
     }
 
+    fn is_broker(&self, commands: &[ShellCommand]) -> bool {
+        if runs_any(commands, &CONNECT_SCRIPTS) {
+            return false;
+        }
+        let has_broker_setting = BROKER_KEYS
+            .iter()
+            .any(|key| self.properties.contains_key(*key));
+        if !self.has_kafka_image() {
+            return has_broker_setting && !self.is_application();
+        }
+        let runs_image_default = commands.is_empty() || runs_any(commands, &START_SCRIPTS);
+        has_broker_setting || runs_image_default || !self.service.ports.is_empty()
+    }
+
+    /// An application may share an env file with the broker, and so have its settings.
+    fn is_application(&self) -> bool {
+        let needs_more_than_peers = !self.service.depends_on.is_subset(&self.peers);
+        needs_more_than_peers && !self.advertises_itself()
+    }
+
     fn advertises_itself(&self) -> bool {
-        let listeners = super::listener::client_listeners(&self.properties);
+        let listeners = client_listeners(&self.properties);
         listeners.iter().any(|listener| {
             self.service.hosts.contains(listener.host)
                 || self.service.published(listener.bound_port).is_some()
         })
     }
+}
+
+fn runs_any(commands: &[ShellCommand], programs: &[&str]) -> bool {
+    commands
+        .iter()
+        .any(|command| programs.contains(&command.program.as_str()))
 }
 
 /// The entrypoint of Redpanda's image is `rpk`.
@@ -324,14 +338,15 @@ fn registry_ports(service: &ComposeService) -> Vec<u16> {
         .environment
         .get("SCHEMA_REGISTRY_LISTENERS")
         .map_or("", String::as_str);
-    let ports: Vec<_> = parse_listeners(listeners)
-        .map(|listener| listener.port)
-        .collect();
-    if ports.is_empty() {
-        vec![REGISTRY_PORT]
-    } else {
-        ports
+    let mut ports = registry_ports_in(listeners);
+    if listeners.is_empty()
+        && image.ends_with("schema-registry")
+        && service.published(ports[0]).is_none()
+    {
+        // A mounted file or a variable of an older image has chosen another port.
+        ports.extend(service.ports.values());
     }
+    ports
 }
 
 /// Finds `HOST:PORT`, and `-z HOST PORT` as `nc` takes it.

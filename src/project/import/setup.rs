@@ -15,7 +15,7 @@ use crate::{is_low_replication_factor, prevents_failover};
 
 /// A name that is further from every setting belongs to the image or to a plugin.
 const MAX_TYPOS: usize = 2;
-const FAILOVER: &str = "three nodes and replicas let a leader fail over";
+const FAILOVER_REASON: &str = "three nodes and replicas let a leader fail over";
 
 /// The configs of one broker, by Kafka's names.
 pub type BrokerProperties = BTreeMap<String, String>;
@@ -114,7 +114,7 @@ impl ImportedSetup {
                 continue;
             }
             if is_low_replication_factor(name, value) {
-                self.not_needed.add(name, FAILOVER);
+                self.not_needed.add(name, FAILOVER_REASON);
                 continue;
             }
             // `add_host_ports` has read the protocols of the listeners.
@@ -156,7 +156,7 @@ impl ImportedSetup {
             .is_some()
         {
             self.not_needed
-                .add("the replication factors of topics", FAILOVER);
+                .add("the replication factors of topics", FAILOVER_REASON);
         }
         self.topics.entry(topic.name.clone()).or_insert(topic);
     }

@@ -15,15 +15,16 @@ use super::variables::Variables;
 
 const SHELLS: [&str; 6] = ["sh", "bash", "ash", "dash", "source", "."];
 /// A command may follow these words.
-const PREFIXES: [&str; 15] = [
-    "if", "then", "elif", "else", "fi", "while", "until", "!", "exec", "eval", "export", "local",
-    "readonly", "declare", "-a",
+const PREFIXES: [&str; 11] = [
+    "then", "elif", "else", "!", "exec", "eval", "export", "local", "readonly", "declare", "-a",
 ];
+/// Each of these is a statement of its own.
+const KEYWORDS: [&str; 8] = ["if", "fi", "while", "until", "do", "done", "{", "}"];
 /// These three bound the work for a script with recursion or nested loops.
 const MAX_DEPTH: usize = 16;
 const MAX_STATEMENTS: usize = 20_000;
 const MAX_VALUE_BYTES: usize = 16 << 10;
-/// Stands for a value or a command that only a run would show.
+/// Stands for a value or a command that is computed at run time.
 const UNKNOWN: &str = "$?";
 
 #[derive(Debug, Clone)]
@@ -58,6 +59,10 @@ pub struct ScriptReader<'a> {
     variables: Variables,
     functions: BTreeMap<String, Vec<String>>,
     statement_count: usize,
+    /// The number of `if` blocks around the present statement.
+    open_conditions: usize,
+    /// Whether the last statement was a test, as in `[ -z "$N" ] && N=1`.
+    follows_test: bool,
     pub commands: Vec<ShellCommand>,
     pub warnings: Vec<String>,
 }
@@ -69,6 +74,8 @@ impl<'a> ScriptReader<'a> {
             variables: service.environment.clone(),
             functions: BTreeMap::new(),
             statement_count: 0,
+            open_conditions: 0,
+            follows_test: false,
             commands: Vec::new(),
             warnings: Vec::new(),
         }
@@ -88,7 +95,9 @@ impl<'a> ScriptReader<'a> {
             if depth > MAX_DEPTH || self.statement_count > MAX_STATEMENTS {
                 return self.add(UNKNOWN, &[]);
             }
-            if self.assign(statement) {
+            let is_assignment = self.assign(statement);
+            self.follows_test = statement.starts_with('[') || statement.starts_with("test ");
+            if is_assignment {
                 continue;
             }
             match &words(&self.expand(statement))[..] {
@@ -103,9 +112,32 @@ impl<'a> ScriptReader<'a> {
                     self.functions
                         .insert(name.clone(), take_body(&mut block, ["{", "}"]).to_vec());
                 }
-                [keyword] if ["do", "done", "{", "}"].contains(&keyword.as_str()) => {}
+                [keyword] if KEYWORDS.contains(&keyword.as_str()) => {
+                    self.read_keyword(keyword, block)
+                }
                 words => self.read_command(words, depth + 1),
             }
+        }
+    }
+
+    fn read_keyword(&mut self, keyword: &str, following: &[String]) {
+        match keyword {
+            "if" => self.open_conditions += 1,
+            "fi" => self.open_conditions = self.open_conditions.saturating_sub(1),
+            // The body is read once, so a variable that it changes has no single value.
+            "while" | "until" => {
+                let start = following
+                    .iter()
+                    .take_while(|statement| *statement != "do")
+                    .count();
+                let body = take_body(&mut &following[start..], ["do", "done"]);
+                let assigned = body
+                    .iter()
+                    .filter_map(|statement| statement.split_once('='));
+                self.variables
+                    .extend(assigned.map(|(name, _)| (name.into(), UNKNOWN.into())));
+            }
+            _ => {}
         }
     }
 
@@ -120,7 +152,14 @@ impl<'a> ScriptReader<'a> {
             .map(|word| word.split_once('=').filter(|(name, _)| is_name(name)))
             .collect();
         for (name, value) in assignments.iter().flatten() {
-            self.variables.insert((*name).into(), self.expand(value));
+            let value = self.expand(value);
+            let is_conditional = self.open_conditions > 0 || self.follows_test;
+            let is_uncertain =
+                is_conditional && self.variables.get(*name).is_some_and(|old| *old != value);
+            self.variables.insert(
+                (*name).into(),
+                if is_uncertain { UNKNOWN.into() } else { value },
+            );
         }
         assignments.is_some()
     }
@@ -193,6 +232,21 @@ impl<'a> ScriptReader<'a> {
             word.trim_start_matches(['1', '2', '&'])
                 .starts_with(['<', '>'])
         };
+        let redirections: String = arguments
+            .iter()
+            .skip_while(|word| !is_redirection(word))
+            .map(String::as_str)
+            .collect();
+        let mut targets = redirections
+            .split('>')
+            .skip(1)
+            .filter(|target| !target.is_empty());
+        if let Some(file) =
+            targets.find(|target| !target.starts_with('&') && !target.starts_with("/dev/"))
+        {
+            // Another service may wait for this file.
+            self.add(&format!("{program} > {file}"), &[]);
+        }
         let arguments = arguments
             .iter()
             .take_while(|word| !is_redirection(word))
@@ -247,16 +301,19 @@ fn take_body<'a>(block: &mut &'a [String], [open, close]: [&str; 2]) -> &'a [Str
     body
 }
 
-/// Splits a script into simple commands, with their quotes. `do`, `done` and braces are statements of their own.
+/// Splits a script into simple commands, with their quotes.
 fn statements(script: &str) -> Vec<String> {
     let script = script.replace('\r', "").replace("\\\n", "");
     let mut letters = script.chars();
     let mut all = Vec::new();
     while !letters.as_str().is_empty() {
-        let statement = next_statement(&mut letters);
+        let mut substitutions = Vec::new();
+        let statement = next_statement(&mut letters, &mut substitutions);
+        let scripts = substitutions.iter().filter(|text| !text.starts_with('('));
+        all.extend(scripts.filter_map(|script| shlex::try_join(["sh", "-c", script]).ok()));
         let mut rest = statement.trim();
         while let Some(word) = rest.split_whitespace().next() {
-            if ["do", "done", "{", "}"].contains(&word) {
+            if KEYWORDS.contains(&word) {
                 all.push(word.to_owned());
             } else if !PREFIXES.contains(&word) {
                 all.push(rest.to_owned());
@@ -268,7 +325,8 @@ fn statements(script: &str) -> Vec<String> {
     all
 }
 
-fn next_statement(letters: &mut Chars<'_>) -> String {
+/// Moves the texts within `$(...)` and backticks to `substitutions`.
+fn next_statement(letters: &mut Chars<'_>, substitutions: &mut Vec<String>) -> String {
     let mut text = String::new();
     let mut quote = None;
     while let Some(letter) = letters.next() {
@@ -280,12 +338,12 @@ fn next_statement(letters: &mut Chars<'_>) -> String {
                 continue;
             }
             '(' if text.ends_with('$') => {
-                take_parenthesized(letters);
+                substitutions.push(take_parenthesized(letters));
                 text.push('?');
                 continue;
             }
             '`' => {
-                letters.find(|letter| *letter == '`');
+                substitutions.push(letters.take_while(|letter| *letter != '`').collect());
                 text.push_str(UNKNOWN);
                 continue;
             }

@@ -75,14 +75,21 @@ fn a_script_that_is_not_fully_understood_stays_in_its_container() {
     for script in [
         "for t in $(cat list); do kafka-topics --create --topic $t; done",
         "kafka-topics --create --topic a --partitions $UNSET",
+        "i=1; while [ $i -le 5 ]; do kafka-topics --create --topic t$i; i=$((i+1)); done",
+        "if true; then T=a; else T=b; fi; kafka-topics --create --topic $T",
+        "[ -z $COUNT ] && COUNT=1; kafka-topics --create --topic a --partitions $COUNT",
         "xargs -I{} kafka-topics --create --topic {} < list",
     ] {
-        let text = assert_script_gives(script, &["only a run would show", "job:\n    extra_hosts"]);
+        let text = assert_script_gives(script, &["computed at run time", "job:\n    extra_hosts"]);
         assert!(!text.contains("[topics"), "{text}");
     }
     assert_script_gives(
-        "kafka-topics --create --topic a; curl connect",
-        &["[topics.a]", "also runs curl", "add --if-not-exists"],
+        "kafka-topics --create --topic a; id=$(curl connect); echo > /ready",
+        &[
+            "[topics.a]",
+            "also runs curl, echo > /ready",
+            "add --if-not-exists",
+        ],
     );
 }
 

@@ -9,26 +9,30 @@ use super::shell::{ShellCommand, words};
 use super::variables::{Variables, assignment};
 
 /// Scripts use these to wait and to print.
-const WITHOUT_EFFECT: [&str; 28] = [
+const WITHOUT_EFFECT: [&str; 32] = [
     ":",
     "[",
     "[[",
     "break",
+    "cat",
     "cd",
     "chmod",
     "continue",
     "cub",
     "date",
+    "dirname",
     "dub",
     "echo",
     "exit",
     "false",
     "grep",
+    "head",
     "kafka-broker-api-versions",
     "kafka-cluster",
     "nc",
     "printf",
     "return",
+    "seq",
     "set",
     "sleep",
     "sort",
@@ -52,14 +56,14 @@ const RPK_FLAGS: [&str; 5] = [
 #[derive(Debug, Default)]
 pub struct TopicScript {
     pub topics: Vec<NewTopic>,
-    /// Whether it also creates topics whose names or settings only a run would show.
+    /// Whether it also creates topics whose names or settings are computed at run time.
     pub has_unknown_topics: bool,
     /// Whether a creation fails if the topic exists.
-    pub needs_new_topics: bool,
+    pub fails_if_topic_exists: bool,
     /// The commands that chronik-dev would refuse.
     pub unsupported: BTreeSet<String>,
     /// The programs that do something else.
-    pub others: BTreeSet<String>,
+    pub other_programs: BTreeSet<String>,
 }
 
 impl TopicScript {
@@ -74,12 +78,14 @@ impl TopicScript {
                     script.add(command, command.values(&["--topic"]).take(1).collect());
                 }
                 "kafka-topics" if command.has("--list") || command.has("--describe") => {}
-                "kafka-acls" => script.unsupported.extend([command.program.clone()]),
+                "kafka-acls" => {
+                    script.unsupported.insert(command.program.clone());
+                }
                 "rpk" => script.add_rpk(command),
                 program if WITHOUT_EFFECT.contains(&program) => {}
                 program => {
                     script.has_unknown_topics |= command.has("--create") && command.has("--topic");
-                    script.others.insert(program.into());
+                    script.other_programs.insert(program.into());
                 }
             }
         }
@@ -90,7 +96,7 @@ impl TopicScript {
     pub fn is_replaceable(&self) -> bool {
         (!self.topics.is_empty() || !self.unsupported.is_empty())
             && !self.has_unknown_topics
-            && self.others.is_empty()
+            && self.other_programs.is_empty()
     }
 
     fn add_rpk(&mut self, command: &ShellCommand) {
@@ -98,10 +104,12 @@ impl TopicScript {
             ["topic", "create", ref names @ ..] => self.add(command, names.to_vec()),
             ["topic", "list" | "ls" | "describe", ..]
             | ["cluster", "info" | "health" | "metadata" | "status"] => {}
-            [group @ ("cluster" | "acl" | "security"), subcommand, ..] => self
-                .unsupported
-                .extend([format!("rpk {group} {subcommand}")]),
-            _ => self.others.extend([command.program.clone()]),
+            [group @ ("cluster" | "acl" | "security"), subcommand, ..] => {
+                self.unsupported.insert(format!("rpk {group} {subcommand}"));
+            }
+            _ => {
+                self.other_programs.insert(command.program.clone());
+            }
         }
     }
 
@@ -125,7 +133,7 @@ impl TopicScript {
                 Ok(partitions)
                     if is_known && check_name(name).is_ok() && !name.starts_with("--") =>
                 {
-                    self.needs_new_topics |= !command.has("--if-not-exists");
+                    self.fails_if_topic_exists |= !command.has("--if-not-exists");
                     self.topics.push(NewTopic {
                         name: name.into(),
                         partitions,
@@ -181,7 +189,12 @@ fn declared_topics(variables: &Variables) -> impl Iterator<Item = NewTopic> {
             program: String::new(),
             arguments: words(entry),
         };
-        let mut parts = options.arguments.first()?.split(':');
+        // An application may have a switch of the same name.
+        let mut parts = options
+            .arguments
+            .first()
+            .filter(|word| !["true", "false", "0", "1"].contains(&&*word.to_lowercase()))?
+            .split(':');
         Some(NewTopic {
             name: parts.next()?.to_owned(),
             partitions: parts.next().and_then(|count| count.parse().ok()),

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 /// The last group of a UUID has this length. It also fits the ends of other long ids, such as a ULID.
 const RANDOM_TAIL: usize = 12;
 const MIN_RANDOM_ID: usize = 20;
+/// In other nested objects, an event id refers to another event.
+const ENVELOPES: [&str; 5] = ["meta", "metadata", "header", "headers", "envelope"];
 const UUID_LENGTH: usize = 36;
 
 pub struct Sample {
@@ -104,14 +106,14 @@ fn event_id_paths(value: &Value) -> Vec<String> {
         .flatten()
         .filter(|(name, _)| !name.contains('.'))
     {
-        if field.is_object() {
+        if ENVELOPES.contains(&name.trim_start_matches('_')) {
             paths.extend(
                 event_id_paths(field)
                     .iter()
                     .map(|rest| format!("{name}.{rest}")),
             );
         } else if names_event_id(name.as_bytes())
-            && !field.is_null()
+            && (field.is_string() || field.is_number())
             && (!name.trim_start_matches('_').eq_ignore_ascii_case("id")
                 || value.get("specversion").is_some())
         {

@@ -1,5 +1,6 @@
 //! `up` for a cluster that is running: starts the nodes that are down, as `docker compose up` does.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use chronik_model::{ClientListener, ClusterSpec};
@@ -195,7 +196,7 @@ pub fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Vec<Strin
         words.push("--client-links".into());
     }
     match (&request.containers, &spec.containers) {
-        (Some(asked), Some(open)) if is_served_by(asked, open) => {}
+        (Some(asked), Some(open)) if is_served_by(asked, open, spec) => {}
         (Some(asked), _) => words.push(format!("--listen-containers={}", asked.address)),
         (None, Some(_)) if !spec.ephemeral => words.push("--listen-containers=false".into()),
         (None, _) => {}
@@ -210,6 +211,13 @@ pub fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Vec<Strin
     words
 }
 
-fn is_served_by(asked: &ClientListener, open: &ClientListener) -> bool {
-    asked.address == open.address && asked.host == open.host && asked.dialed == open.dialed
+fn is_served_by(asked: &ClientListener, open: &ClientListener, spec: &ClusterSpec) -> bool {
+    // The start has dropped these addresses with a notice, and a restart would do so again.
+    let is_occupied = |port| {
+        (open.address == Ipv4Addr::LOCALHOST || open.address.is_unspecified())
+            && spec.ports.0.iter().any(|node| node.kafka == port)
+    };
+    let mut dialed = asked.dialed.clone();
+    dialed.kafka.retain(|address| !is_occupied(address.port));
+    asked.address == open.address && asked.host == open.host && dialed == open.dialed
 }

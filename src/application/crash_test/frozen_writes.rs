@@ -3,8 +3,9 @@
 //! A service that looks for a row and then inserts it survives each kill. Here both instances find no row.
 
 use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
 
-use chronik_supervisor::{DependencyFault, ServiceFault};
+use chronik_supervisor::{DependencyFault, FaultApi, ServiceFault};
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
@@ -13,6 +14,9 @@ use super::faults::MOMENT;
 use super::writes::{MAX_MESSAGES, MAX_SAMPLES};
 use super::{CrashTest, Load, Result};
 use crate::round::RoundStatus;
+
+/// A service that polls its database never pauses.
+const MAX_WAIT_FOR_PAUSE: Duration = Duration::from_secs(3);
 
 impl CrashTest<'_> {
     pub(super) async fn freeze_between_messages(&mut self) -> Result<RoundStatus> {
@@ -26,6 +30,13 @@ impl CrashTest<'_> {
                     status = self.freeze_at_each_message(sample, dependency).await?;
                 }
             }
+        }
+        if self.plan.feed.command.is_some() && self.activity.steps.contains(&FaultApi::Produce) {
+            // A handler, an outbox and a consumer send their messages in no fixed order.
+            status = status.or_worse(RoundStatus::NotTested(
+                "the freezes may have missed a message of the consumer; test it alone with --feed"
+                    .into(),
+            ));
         }
         if self.feed.sample_count() > MAX_SAMPLES {
             status = status.or_worse(RoundStatus::NotTested(format!(
@@ -71,7 +82,7 @@ impl CrashTest<'_> {
             RoundStatus::Passed
         } else {
             RoundStatus::NotTested(
-                "a second instance did not start while the first was frozen in a write".into(),
+                "a second instance did not start while the first was frozen in a write; if it migrates the schema, move that to --reset".into(),
             )
         };
         // Without a receiver, the response passes.
@@ -93,7 +104,7 @@ impl CrashTest<'_> {
         self.wait_for_last_message().await
     }
 
-    /// Waits for a pause in the messages to all dependencies. A service that polls one may make none.
+    /// Waits for a pause in the messages to all dependencies.
     async fn wait_for_last_message(&mut self) -> Result<()> {
         let count = |test: &Self| {
             test.relays
@@ -101,7 +112,7 @@ impl CrashTest<'_> {
                 .map(DependencyRelay::message_count)
                 .sum::<u64>()
         };
-        let deadline = Instant::now() + self.plan.options.settle;
+        let deadline = Instant::now() + MAX_WAIT_FOR_PAUSE + 2 * self.time_per_record;
         loop {
             let before = count(self);
             let pause = MOMENT + self.time_per_record;

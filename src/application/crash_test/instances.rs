@@ -36,7 +36,7 @@ impl SecondInstance {
         let why = match self {
             Self::Untried | Self::Runs => return None,
             Self::Exits => "exits",
-            Self::DoesNotJoin => "does not join the group",
+            Self::DoesNotJoin => "does not join the group, or waits for a lock of the first",
             Self::SharesIds => "has the same transactional.id or group.instance.id",
         };
         Some(format!(

@@ -97,7 +97,7 @@ impl Sample {
 }
 
 /// The paths of the fields that identify the event. `id` often names an entity that the service looks up, so it counts
-/// only in a CloudEvent.
+/// only in a CloudEvent. A number is often a foreign key.
 fn event_id_paths(value: &Value) -> Vec<String> {
     let mut paths = Vec::new();
     for (name, field) in value
@@ -113,7 +113,7 @@ fn event_id_paths(value: &Value) -> Vec<String> {
                     .map(|rest| format!("{name}.{rest}")),
             );
         } else if names_event_id(name.as_bytes())
-            && (field.is_string() || field.is_number())
+            && field.is_string()
             && (!name.trim_start_matches('_').eq_ignore_ascii_case("id")
                 || value.get("specversion").is_some())
         {
@@ -155,6 +155,9 @@ fn numbered(mut object: Value, fields: &[&str], number: u64) -> Value {
 
 /// Puts `number` at the end of a long random id, or in place of the last digits of another one, or else appends it.
 fn with_number(id: &str, number: u64) -> String {
+    if let Some((user, domain)) = id.split_once('@') {
+        return format!("{}@{domain}", with_number(user, number));
+    }
     // A key may be JSON.
     let (id, closing) = id.split_at(id.trim_end_matches(['"', '}', ' ']).len());
     let random = id
@@ -198,8 +201,11 @@ mod tests {
         );
         assert_eq!(value(r#"{"eventId":"e1"}"#, &[]), r#"{"eventId":"e7"}"#);
         assert_eq!(
-            value(r#"{"key":null,"value":{"meta":{"eventId":1,"id":1}}}"#, &[]),
-            r#"{"meta":{"eventId":7,"id":1}}"#
+            value(
+                r#"{"key":null,"value":{"meta":{"eventId":"1","id":1}}}"#,
+                &[]
+            ),
+            r#"{"meta":{"eventId":"7","id":1}}"#
         );
         assert_eq!(value("no JSON", &["id"]), "no JSON");
     }
@@ -213,6 +219,7 @@ mod tests {
             ),
             ("ORD-2026-0001", "ORD-2026-0042"),
             ("123", "42"),
+            ("ann@example.com", "ann42@example.com"),
             ("größe", "größe42"),
             (r#"{"id":100}"#, r#"{"id":42}"#),
             (r#"{"id":"a"}"#, r#"{"id":"a42"}"#),

@@ -16,13 +16,17 @@ fn registry_response(port: u16, host: &str) -> String {
 }
 
 #[test]
-fn the_bootstrap_address_works_whichever_node_is_killed() {
+fn the_bootstrap_address_works_whichever_node_is_down() {
     let user = User::new();
     let port = base();
     user.file("chronik.toml", &format!("port_base = {port}\n[containers]\nlisten = '{BRIDGE}'\nkafka = ['{BRIDGE}:{port}']\n[topics.orders]"));
     for node in 1..=3 {
         user.script(&format!("chronik-dev up -d; chronik-dev kill {node}; chronik-dev produce orders --count 1 --bootstrap {BRIDGE}:{port}"));
     }
+    let list = format!("chronik-dev topic list --bootstrap {BRIDGE}:{port}");
+    user.script(&format!(
+        "chronik-dev up -d; chronik-dev pause 3; {list}; {list}; {list}"
+    ));
     user.expect("chronik-dev down; chronik-dev run -- sh -c 'chronik-dev topic list --bootstrap $CONTAINER_BOOTSTRAP_SERVERS'", 0, "orders");
 }
 

@@ -306,7 +306,9 @@ fn only_the_cluster_option_reaches_the_cluster_of_another_project() {
             ),
         );
     }
-    user.script("cd shop; chronik-dev up -d; chronik-dev produce orders --count 1");
+    user.script(
+        "cd shop; chronik-dev up -d --schema-registry; chronik-dev produce orders --count 1",
+    );
     user.expect("cd other; chronik-dev down", 5, "add --cluster shop");
     for directory in ["blog", "other"] {
         for command in [
@@ -328,6 +330,12 @@ fn only_the_cluster_option_reaches_the_cluster_of_another_project() {
         "cd blog; chronik-dev up -d; CHRONIK_CLUSTER=shop chronik-dev env --shell bash",
         0,
         "CHRONIK_CLUSTER='blog'",
+    );
+    user.expect(r#"cd shop; eval "$(chronik-dev env --shell bash)"; cd ../other; chronik-dev run -- printenv SCHEMA_REGISTRY_URL"#, 1, "");
+    user.expect(
+        "mv shop moved; cp moved/chronik.toml other; cd other; chronik-dev down --wipe",
+        5,
+        "was not set up from",
     );
     let records =
         user.script("cd blog; chronik-dev consume orders --from-beginning --cluster shop");

@@ -118,7 +118,7 @@ def test_reset_restores_the_seed_and_discards_the_traffic(tmp_path, monkeypatch)
     (tmp_path / "seed").write_text('{"value": "seed"}')
     monkeypatch.chdir(tmp_path)
     with start() as cluster:
-        (node,) = cluster.command("status")["nodes"]
+        node, _, _ = cluster.command("status")["nodes"]
         assert node["ports"]["kafka"] != 9092
         producer = Producer({"bootstrap.servers": cluster.bootstrap_servers, "enable.idempotence": True})
         produce(producer, range(10))

@@ -117,7 +117,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 fn destroy(args: &LossArgs, fault: DiskFault) -> CommandResult {
-    let cluster = args.target.cluster.named_cluster()?;
+    let cluster = args.target.cluster.cluster_for_deletion()?;
     if !cluster.spec()?.ephemeral && !args.accept_loss {
         let message = format!(
             "cluster {} is stored, and would lose the records that only this node has",

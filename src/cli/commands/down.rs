@@ -98,7 +98,7 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
     }
     // `--wipe` deletes data, so it acts only on the cluster that the user named, or on the default one.
     let cluster = if args.wipe {
-        args.cluster.named_cluster()?
+        args.cluster.cluster_for_deletion()?
     } else {
         args.cluster.choose(printer)?
     };

@@ -1,12 +1,13 @@
 //! `env`: prints the environment variables that clients need, in the syntax of a shell.
 
 use chronik_model::ClusterSpec;
+use chronik_supervisor::load_spec;
 use serde_json::{Value, json};
 
-use crate::cli::context::cluster::ClusterNameArgs;
+use crate::cli::context::cluster::{ClusterNameArgs, exported_name, user_dirs};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Outcome};
-use crate::cli::output::printer::Printer;
+use crate::cli::output::printer::{Format, Printer};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -52,7 +53,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     } else {
         args.cluster.choose_for_export(printer)?
     };
-    let variables = variables(&cluster.spec()?);
+    let spec = cluster.spec()?;
+    let variables = variables(&spec);
     let stopped = (!args.unset && cluster.is_stopped()).then(|| {
         let up = cluster.command_line("up -d");
         format!(
@@ -66,9 +68,12 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             Some("fish") => Shell::Fish,
             _ => Shell::Bash,
         });
+    let is_evaluated = printer.format == Format::Text && matches!(shell, Shell::Bash | Shell::Fish);
+    let stale = stale_names(&spec).into_iter().filter(|_| is_evaluated);
     let variables = variables.into_iter();
     let variables: Vec<Variable> = variables
         .map(|(name, value)| (name, (!args.unset).then_some(value)))
+        .chain(stale.map(|name| (name, None)))
         .collect();
     let data: Value = variables
         .iter()
@@ -103,6 +108,20 @@ pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
     variables.extend(spec.feature_variables());
     variables
+}
+
+/// The inherited variables of another cluster that those of `spec` do not replace, such as the URL of its registry.
+pub fn stale_names(spec: &ClusterSpec) -> Vec<&'static str> {
+    let own = variables(spec);
+    let other = exported_name().and_then(|name| load_spec(&user_dirs(), &name).ok());
+    let inherited = other
+        .iter()
+        .flat_map(variables)
+        .filter(|(name, value)| environment::variable(name).as_ref() == Some(value));
+    inherited
+        .map(|(name, _)| name)
+        .filter(|name| own.iter().all(|(own, _)| own != name))
+        .collect()
 }
 
 /// Name and value of an environment variable. Without a value, the variable is unset.

@@ -144,7 +144,8 @@ async fn import(paths: &[PathBuf]) -> Result<ImportedSetup, Failure> {
 }
 
 fn write_files(setup: &mut ImportedSetup) -> Result<(), Failure> {
-    let has_passwords = !setup.security.users.is_empty();
+    let has_passwords =
+        setup.security.protocol.starts_with("SASL") && !setup.security.users.is_empty();
     setup.warnings.extend(has_passwords.then(|| {
         format!("{PROJECT_FILE} has the passwords of the users; check them before you commit it")
     }));

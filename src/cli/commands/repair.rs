@@ -61,7 +61,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         let cluster = if args.accept_loss {
             // `--accept-loss` can lose records, so it repairs only the cluster that the user named,
             // or `dev`.
-            args.cluster.named_cluster()?
+            args.cluster.cluster_for_deletion()?
         } else {
             args.cluster.choose(printer)?
         };

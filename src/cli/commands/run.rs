@@ -282,9 +282,14 @@ async fn judge(
     Ok(outcome)
 }
 
-/// The environment variables that the user's command gets.
+/// The environment variables that the user's command gets. An empty value removes a variable.
 pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let mut variables = env::variables(spec);
+    variables.extend(
+        env::stale_names(spec)
+            .into_iter()
+            .map(|name| (name, String::new())),
+    );
     variables.push(environment::run_clusters_variable(&spec.name));
     variables
 }

@@ -56,20 +56,41 @@ impl ClusterNameArgs {
     }
 
     /// Returns the cluster that `--cluster`, `CHRONIK_CLUSTER` or the project file names, or else `dev`. Fails if that
-    /// name is invalid, or if it does not come from `--cluster` and the cluster belongs elsewhere.
+    /// name is invalid, or if it comes from the variable and the cluster belongs elsewhere.
     pub fn named_cluster(&self) -> Result<Cluster, Failure> {
         if let Some(name) = self.cluster.clone() {
             return Ok(Cluster { name });
         }
-        let name = match environment::variable(CLUSTER_VARIABLE) {
-            Some(text) => text
-                .parse()
-                .map_err(|why| Failure::usage(format!("{CLUSTER_VARIABLE}: {why}")))?,
-            None if let Some(name) = project::cluster_name()? => return Ok(Cluster { name }),
-            None => "dev".parse().expect("the name is valid"),
+        let Some(text) = environment::variable(CLUSTER_VARIABLE) else {
+            return Cluster::of_directory();
         };
+        let name = text
+            .parse()
+            .map_err(|why| Failure::usage(format!("{CLUSTER_VARIABLE}: {why}")))?;
         refuse_foreign(&name)?;
         Ok(Cluster { name })
+    }
+
+    /// Like [`Self::named_cluster`], for a command that deletes data. A project may have the name of a cluster without a
+    /// project, or of one whose project has moved, so this also fails until `up` has taken that cluster over.
+    pub fn cluster_for_deletion(&self) -> Result<Cluster, Failure> {
+        let cluster = self.named_cluster()?;
+        let name = &cluster.name;
+        if self.cluster.is_some() {
+            return Ok(cluster);
+        }
+        // A project may have the default name.
+        refuse_foreign(name)?;
+        let is_stored = load_spec(&user_dirs(), name).is_ok_and(|spec| !spec.ephemeral);
+        let is_unowned = is_stored && file_of(&user_dirs(), name).is_none();
+        match environment::project_file() {
+            Some(here) if is_unowned && ClusterName::of_project(&here) != *name => {
+                let message = format!("cluster {name} was not set up from {}", here.display());
+                Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
+                    .hint(format!("if you mean that cluster, add --cluster {name}")))
+            }
+            _ => Ok(cluster),
+        }
     }
 
     /// Like [`Self::choose`], but `env` replaces a variable that is left over from another project.
@@ -82,8 +103,7 @@ impl ClusterNameArgs {
 
     /// The cluster whose variables `env --unset` removes, in any directory.
     pub fn exported(&self, printer: &Printer) -> Result<Cluster, Failure> {
-        let exported = environment::variable(CLUSTER_VARIABLE).and_then(|text| text.parse().ok());
-        let name = self.cluster.clone().or(exported);
+        let name = self.cluster.clone().or_else(exported_name);
         name.map_or_else(|| self.choose(printer), |name| Ok(Cluster { name }))
     }
 
@@ -91,6 +111,11 @@ impl ClusterNameArgs {
     pub fn is_given(&self) -> bool {
         self.cluster.is_some() || environment::variable(CLUSTER_VARIABLE).is_some()
     }
+}
+
+/// The cluster whose variables this process has inherited from `env` or `run`.
+pub fn exported_name() -> Option<ClusterName> {
+    environment::variable(CLUSTER_VARIABLE)?.parse().ok()
 }
 
 /// Fails if an existing cluster and the working directory do not have the same project, or both none.
@@ -124,6 +149,13 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// The cluster of the project file, or else `dev`. Fails if that file yields no valid name.
+    pub fn of_directory() -> Result<Self, Failure> {
+        let name =
+            project::cluster_name()?.unwrap_or_else(|| "dev".parse().expect("the name is valid"));
+        Ok(Self { name })
+    }
+
     /// Connects to the cluster's supervisor process. Fails if the cluster is not running, or if `CHRONIK_DATA_DIR`
     /// names a directory other than the cluster's.
     pub async fn connect(&self) -> Result<ClusterHandle, Failure> {

@@ -68,7 +68,7 @@ impl ContainerArgs {
             found => found?,
         };
         if listener.address.is_unspecified() {
-            printer.warn("warning: --listen-containers=0.0.0.0 opens ports on all addresses, without authentication");
+            printer.warn("warning: --listen-containers=0.0.0.0 opens ports on all addresses; only --sasl adds authentication");
         }
         if let Some(file) = file {
             listener.dialed = file.dialed.clone();

@@ -59,7 +59,7 @@ impl TargetArgs {
     pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
-            None => Target::from_cluster(self.cluster.named_cluster()?).await,
+            None => Target::from_cluster(self.cluster.cluster_for_deletion()?).await,
         }
     }
 

@@ -60,6 +60,13 @@ impl Replacement<'_> {
                 );
             }
         }
+        for address in setup
+            .dialed
+            .all()
+            .filter(|address| service.ports.contains_key(&address.port))
+        {
+            setup.warnings.insert(format!("{} now publishes port {} on 127.0.0.1 only, because the cluster needs it on the bridge", service.label(), address.port));
+        }
         // A proxy keeps its name, and its upstream port is served.
         let Some(broker) = self
             .replaced

@@ -27,6 +27,9 @@ pub fn import(mut services: Services) -> Option<ImportedSetup> {
     }
     for service in &replacement.remaining {
         replacement.describe_remaining(service, &mut setup);
+        if service.role == Role::Client {
+            setup.leave_ports_to(service.service);
+        }
     }
     replacement.add_addresses(&mut setup);
     setup.compose_override = Some(replacement.override_text(&setup.dialed));
@@ -203,7 +206,7 @@ impl<'a> Replacement<'a> {
                 "it creates topics, but also runs {}",
                 Vec::from_iter(script.other_programs.clone()).join(", ")
             ),
-            _ => "with the same addresses as before".into(),
+            _ => "the override maps the replaced names to the host".into(),
         };
         setup.in_containers.add(&label, &reason);
         if classified.role == Role::Client {

@@ -127,6 +127,7 @@ impl<'a> ComposeFile<'a> {
             .environment
             .extend(self.environment(&keys["environment"]));
         service.depends_on.extend(names(&keys["depends_on"]));
+        service.volumes_from.extend(names(&keys["volumes_from"]));
         service.has_profile |= items(&keys["profiles"]).next().is_some();
         Ok(())
     }
@@ -149,6 +150,7 @@ impl<'a> ComposeFile<'a> {
         service
             .ports
             .extend(items(&keys["ports"]).flat_map(published));
+        service.port_entries.extend(items(&keys["ports"]).cloned());
         if let Some(mode) = keys.get("network_mode") {
             service.network_mode = text(mode);
         }
@@ -240,7 +242,7 @@ fn apply_commands(keys: &Value, service: &mut ComposeService) {
 }
 
 /// The ports in the container by those on the host.
-fn published(port: &Value) -> BTreeMap<u16, u16> {
+pub fn published(port: &Value) -> BTreeMap<u16, u16> {
     let short = short_syntax(port, ["published", "target"]);
     let mut ranges = short.trim_end_matches("/tcp").rsplit(':').map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));

@@ -6,11 +6,12 @@ use chronik_model::{ContainerAddresses, HostPort};
 use serde_json::json;
 
 use super::compose::Replacement;
+use super::compose_file::published;
 use super::role::Role;
 use super::service::ComposeService;
 
 const HEADER: &str = "\
-# Switches off the services that chronik-dev replaces, and maps their names to the host.
+# Switches off the services that chronik.toml replaces, and maps their names to the host.
 # Give it as the last -f of `docker compose`, version 2.24.4 or later.
 services:
 ";
@@ -35,10 +36,11 @@ impl Replacement<'_> {
                 &["profiles: !override [replaced-by-chronik]".into()],
             )
         });
-        let repaired = self
-            .remaining
-            .iter()
-            .map(|client| entry(client.service, &self.repairs(client.service, &hosts)));
+        let repaired = self.remaining.iter().map(|client| {
+            let mut lines = self.repairs(client.service, &hosts);
+            lines.extend(ports_on_loopback(client.service, dialed));
+            entry(client.service, &lines)
+        });
         [HEADER.to_owned()]
             .into_iter()
             .chain(off)
@@ -53,12 +55,16 @@ impl Replacement<'_> {
                 .any(|server| server.service.name == *name)
         };
         let mut lines = Vec::new();
-        // Compose derives dependencies from these two keys.
+        // Compose derives dependencies from these keys.
         let shared_network = service
             .network_mode
             .strip_prefix("service:")
             .filter(is_replaced);
-        let linked = service.links.iter().map(|link| linked_service(link));
+        let linked = service
+            .links
+            .iter()
+            .chain(&service.volumes_from)
+            .map(|link| linked_service(link));
         let needed = service
             .depends_on
             .iter()
@@ -74,13 +80,17 @@ impl Replacement<'_> {
                 .iter()
                 .map(|name| format!("  {}: !reset null", key(name))),
         );
-        let kept: Vec<_> = service
-            .links
-            .iter()
-            .filter(|link| !is_replaced(&linked_service(link)))
-            .collect();
-        if kept.len() < service.links.len() {
-            lines.push(format!("links: !override {}", json!(kept)));
+        for (name, entries) in [
+            ("links", &service.links),
+            ("volumes_from", &service.volumes_from),
+        ] {
+            let kept: Vec<_> = entries
+                .iter()
+                .filter(|entry| !is_replaced(&linked_service(entry)))
+                .collect();
+            if kept.len() < entries.len() {
+                lines.push(format!("{name}: !override {}", json!(kept)));
+            }
         }
         if shared_network.is_some() {
             lines.push("network_mode: !reset null".into());
@@ -96,6 +106,26 @@ impl Replacement<'_> {
         }
         lines
     }
+}
+
+/// Docker publishes a port on all addresses, so it would also take the port on the bridge. `None` without such a port.
+fn ports_on_loopback(service: &ComposeService, dialed: &ContainerAddresses) -> Option<String> {
+    let is_needed = |port: &u16| dialed.all().any(|address| address.port == *port);
+    service.ports.keys().find(|port| is_needed(port))?;
+    let mut entries = Vec::new();
+    for entry in &service.port_entries {
+        let ports = published(entry);
+        if ports.keys().any(is_needed) {
+            entries.extend(
+                ports
+                    .iter()
+                    .map(|(on_host, inside)| json!(format!("127.0.0.1:{on_host}:{inside}"))),
+            );
+        } else {
+            entries.push(entry.clone());
+        }
+    }
+    Some(format!("ports: !override {}", json!(entries)))
 }
 
 fn linked_service(link: &str) -> &str {

@@ -99,6 +99,11 @@ impl<'a> ClassifiedService<'a> {
             classified.registry_ports.clear();
         }
         if classified.role == Role::Broker {
+            if !classified.has_kafka_image() {
+                classified
+                    .warnings
+                    .push("settings that are built into its image are not imported".into());
+            }
             let startup = service
                 .mounted_files()
                 .into_keys()
@@ -175,6 +180,7 @@ impl<'a> ClassifiedService<'a> {
             self.properties
                 .extend(overrides.filter(|(_, value)| !value.contains('$')));
         }
+        self.warn_of_unread_settings();
         let keys = [
             "zookeeper.connect",
             "controller.quorum.voters",
@@ -191,6 +197,26 @@ impl<'a> ClassifiedService<'a> {
             .filter(|host| !["", "localhost", "127.0.0.1", "0.0.0.0"].contains(host))
             .map(str::to_owned)
             .collect();
+    }
+
+    fn warn_of_unread_settings(&mut self) {
+        let service = self.service;
+        let files = service
+            .mounts
+            .keys()
+            .filter(|path| service.image == "redpanda" && path.starts_with("/etc/redpanda"));
+        let user = service
+            .environment
+            .keys()
+            .filter(|name| *name == "RP_BOOTSTRAP_USER");
+        for name in files
+            .map(|path| path.display().to_string())
+            .chain(user.cloned())
+        {
+            self.warnings.push(format!(
+                "{name} is not imported, so its settings or users are missing"
+            ));
+        }
     }
 
     fn read_variables(&mut self) {
@@ -225,7 +251,7 @@ impl<'a> ClassifiedService<'a> {
         let start = commands
             .iter()
             .find(|command| command.program == "kafka-server-start");
-        if start.is_none() && !self.has_kafka_image() {
+        if start.is_none() && !self.has_kafka_image() && !self.service.image.contains("kafka") {
             return;
         }
         let is_named = |path: &Path| {
@@ -241,9 +267,6 @@ impl<'a> ClassifiedService<'a> {
                         .warnings
                         .push(format!("cannot read {}: {error}", path.display())),
                 }
-            } else if path.starts_with("/etc/redpanda") {
-                self.warnings
-                    .push(format!("{} is not imported", path.display()));
             }
         }
     }

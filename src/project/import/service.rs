@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+
 use super::read_text;
 use super::variables::Variables;
 
@@ -33,6 +35,10 @@ pub struct ComposeService {
     pub environment: Variables,
     /// The ports in the container by those on the host.
     pub ports: BTreeMap<u16, u16>,
+    /// The entries of `ports` as they are written.
+    pub port_entries: Vec<Value>,
+    /// Each is `SERVICE` or `SERVICE:MODE`.
+    pub volumes_from: BTreeSet<String>,
     /// By the path in the container.
     pub mounts: BTreeMap<PathBuf, Mount>,
     pub entrypoint: Vec<String>,

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::listener::{Listener, PLAINTEXT, client_listeners};
 use super::security::{ImportedSecurity, is_replaced};
+use super::service::ComposeService;
 use crate::{is_low_replication_factor, prevents_failover};
 
 /// A name that is further from every setting belongs to the image or to a plugin.
@@ -78,6 +79,11 @@ impl ImportedSetup {
             .into_iter()
             .filter_map(|name| setup.settings.get(name)?.parse().ok());
         setup.brokers = needed.fold(1, u16::max);
+        if let Some(first) = setup.ports.first() {
+            setup
+                .further_ports
+                .extend((*first..u16::MAX).take(setup.brokers.into()));
+        }
         Some(setup)
     }
 
@@ -93,6 +99,18 @@ impl ImportedSetup {
         all.filter(|port| (1..=defaults::MAX_KAFKA_PORT).contains(port) && seen.insert(*port))
             .take(self.nodes().into())
             .collect()
+    }
+
+    /// Gives up the Kafka ports that a remaining service publishes, such as a proxy.
+    pub(super) fn leave_ports_to(&mut self, service: &ComposeService) {
+        for ports in [&mut self.ports, &mut self.further_ports] {
+            for port in ports.extract_if(.., |port| service.ports.contains_key(port)) {
+                self.not_supported.add(
+                    &format!("localhost:{port}"),
+                    &format!("{} publishes it", service.label()),
+                );
+            }
+        }
     }
 
     /// Imports a broker of the user's existing setup as one more node, with the client port and settings from its
@@ -290,10 +308,15 @@ impl ImportedSetup {
             }
         };
         let mut listeners = client_listeners(properties);
-        if listeners.iter().any(|listener| port_of(listener).is_some()) {
-            listeners.retain(|listener| port_of(listener).is_some());
-        }
-        listeners.sort_by_key(|listener| (!listener.is_local(), listener.protocol != PLAINTEXT));
+        listeners.sort_by_key(|listener| {
+            let is_published = on_host(listener.bound_port).is_some();
+            (
+                !is_published,
+                !listener.is_local(),
+                listener.protocol != PLAINTEXT,
+                listener.bound_port != defaults::PORT_BASE,
+            )
+        });
         let secured = listeners
             .iter()
             .position(|listener| listener.protocol != PLAINTEXT);

@@ -113,7 +113,7 @@ impl<'a> ScriptReader<'a> {
                         .insert(name.clone(), take_body(&mut block, ["{", "}"]).to_vec());
                 }
                 [keyword] if KEYWORDS.contains(&keyword.as_str()) => {
-                    self.read_keyword(keyword, block)
+                    self.read_keyword(keyword, block);
                 }
                 words => self.read_command(words, depth + 1),
             }

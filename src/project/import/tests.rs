@@ -210,3 +210,16 @@ fn a_dialed_listener_with_another_security_protocol_is_named() {
         &["kafka:29092 for service shop (it has SSL"],
     );
 }
+
+#[test]
+fn a_remaining_service_does_not_take_a_port_on_the_bridge() {
+    let rest = "  registry: {image: cp-schema-registry}\n  shop: {ports: ['8081:80', '53:53/udp'], volumes_from: ['kafka:ro']}";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &[
+            r#"ports: !override ["127.0.0.1:8081:80","53:53/udp"]"#,
+            "on 127.0.0.1 only",
+            "volumes_from: !override []",
+        ],
+    );
+}

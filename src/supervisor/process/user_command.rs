@@ -63,7 +63,7 @@ impl UserCommand {
     /// executed.
     ///
     /// `environment` holds additional variables. It must set `CHRONIK_CLUSTER` to a value unique to this command,
-    /// because cleanup finds the command's processes by that value.
+    /// because cleanup finds the command's processes by that value. An empty value removes a variable.
     pub async fn spawn(
         command_line: &[OsString],
         environment: &[(&str, String)],
@@ -78,6 +78,9 @@ impl UserCommand {
             .args(arguments)
             .envs(environment.iter().map(|(key, value)| (key, value)))
             .kill_on_drop(true);
+        for (name, _) in environment.iter().filter(|(_, value)| value.is_empty()) {
+            command.env_remove(name);
+        }
         if group == ProcessGroup::New {
             command.process_group(0);
             if io::stdin().is_terminal() {

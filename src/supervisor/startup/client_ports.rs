@@ -75,7 +75,7 @@ fn drop_occupied_addresses(listener: &mut ClientListener, plan: &PortPlan) -> Ve
         .kafka
         .extract_if(.., |address| is_occupied(ip, address.port, plan));
     occupied
-        .map(|address| format!("containers cannot use {address}, because that port of {ip} serves the clients on this machine"))
+        .map(|address| format!("containers cannot use {address}, because that port of {ip} serves the clients on this machine (`ports` in chronik.toml)"))
         .collect()
 }
 

@@ -49,7 +49,7 @@ pub fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Fa
             "the service must keep running; `chronik-dev run --faults` tests a command that ends"
         }
         CrashTestError::NotConnected(_) => {
-            "let it connect to $KAFKA_BOOTSTRAP_SERVERS, or use --port-base 9092 for a fixed address; for a slow start, raise --timeout"
+            "let it connect to $KAFKA_BOOTSTRAP_SERVERS, or for a fixed address stop the cluster that has it and use --port-base 9092; for a slow start, raise --timeout"
         }
         CrashTestError::NotFetching(_) => {
             "does it subscribe to the topic of --feed, with the security protocol of the cluster? --topic creates other topics that it needs, and --timeout waits longer"

@@ -295,6 +295,10 @@ impl Args {
                 ));
             }
             if let Some(topic) = project.topics.get_mut(&name) {
+                let is_chosen = self.topic.iter().any(|(chosen, _)| *chosen == name);
+                if !is_chosen && topic.partitions.take_if(|count| *count == 1).is_some() {
+                    printer.print_progress(format!("a rebalance needs several partitions, so topic {name} has {PARTITIONS}; --topic {name}:1 keeps one"));
+                }
                 self.topic
                     .push((name, *topic.partitions.get_or_insert(PARTITIONS)));
             }

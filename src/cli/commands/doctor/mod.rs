@@ -9,7 +9,7 @@ use chronik_supervisor::find;
 use serde_json::{Value, json};
 
 use super::ports::default_plan;
-use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
+use crate::cli::context::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Outcome};
 use crate::cli::output::printer::Printer;
@@ -36,7 +36,10 @@ pub struct Args {
 /// Runs the `doctor` command, which checks whether this machine can run a cluster. A serious problem results in a
 /// nonzero exit code. Returns `Err` only if the checks cannot start.
 pub fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = args.cluster.choose(printer)?;
+    let cluster = args
+        .cluster
+        .choose(printer)
+        .or_else(|_foreign| Cluster::of_directory())?;
     let plan_of = match find(&user_dirs(), &cluster.name) {
         Some(directory) if directory.is_locked() => PortPlanOwner::Running(&cluster.name),
         Some(_) => PortPlanOwner::Stopped(&cluster.name),

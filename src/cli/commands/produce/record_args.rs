@@ -4,6 +4,7 @@ use bytes::Bytes;
 use chronik_client::json_record::InputRecord;
 use chronik_protocol::records::Header;
 use chronik_registry::client::Encoder;
+use clap::builder::{StringValueParser, TypedValueParser};
 
 #[derive(Debug, clap::Args)]
 pub struct RecordArgs {
@@ -11,7 +12,7 @@ pub struct RecordArgs {
     #[arg(long, value_enum, default_value_t = LineFormat::Text, conflicts_with = "count")]
     pub format: LineFormat,
     /// Separator of key and value in a line; without it, records have no key
-    #[arg(short = 'K', long, value_name = "TEXT", conflicts_with_all = ["count", "format"])]
+    #[arg(short = 'K', long, value_name = "TEXT", value_parser = StringValueParser::new().map(|text| text.replace(r"\t", "\t")), conflicts_with_all = ["count", "format"])]
     key_separator: Option<String>,
     /// Key of the records that have none
     #[arg(short, long)]

@@ -223,9 +223,11 @@ impl Args {
             .clients
             .like
             .and_then(|like| like.setting(printer, &running));
+        // Ports on all addresses must be asked for at each start.
         let stored_listener = stored
             .filter(|spec| !spec.ephemeral)
-            .and_then(|spec| spec.containers);
+            .and_then(|spec| spec.containers)
+            .filter(|listener| !listener.address.is_unspecified());
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
             direct_clients: false,

@@ -48,6 +48,15 @@ pub(super) struct RowFilter {
     pub lacks_schemas: bool,
 }
 
+/// The page formats JSON, so text that is copied from it may be stored without spaces, or with escaped letters.
+fn pattern_of(text: &str) -> String {
+    let letters = text.chars().map(|letter| match letter {
+        '\u{80}'..='\u{ffff}' => format!(r"(?:{letter}|\\u{:04x})", u32::from(letter)),
+        _ => regex::escape(&letter.to_string()),
+    });
+    letters.collect::<String>().replace("\": ", "\": ?")
+}
+
 impl RowFilter {
     /// Matches the records that have `text` in the key, the value or a header, ignoring case. Fails if it is too long.
     pub fn new(text: &str, registry: Option<RegistryClient>) -> Result<Self> {
@@ -55,7 +64,7 @@ impl RowFilter {
             return Err(BrowseError::LongFilter);
         }
         let pattern = || {
-            RegexBuilder::new(&regex::escape(text))
+            RegexBuilder::new(&pattern_of(text))
                 .case_insensitive(true)
                 .build()
         };
@@ -128,4 +137,22 @@ fn shortened(mut record: Record) -> Record {
         left -= bytes.len();
     }
     record
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_matches_json_however_it_is_written() {
+        let pattern = RowFilter::new(r#""name": "Mü."#, None)
+            .unwrap()
+            .text
+            .unwrap();
+        let stored = [r#""name": "Mü."#, r#""name":"M\u00fc."#, r#""name":"Mül"#];
+        assert_eq!(
+            stored.map(|text| pattern.is_match(text.as_ref())),
+            [true, true, false]
+        );
+    }
 }

@@ -18,19 +18,25 @@ mod rewrite;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use chronik_client::tls::Transport;
 use chronik_model::{ClientListener, ClusterSpec, NodeId};
 use chronik_ports::{BindError, accept, bind_address};
 use connection::{ClientRoute, LateRequests};
 use recorder::SharedRecorder;
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use self::connection::ActiveClientFault;
 use super::runtime::RelayRuntime;
 use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
+
+/// A bootstrap port tries all nodes with each of these in turn. The second is for a busy machine.
+const PROBE_TIMEOUTS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 
 #[derive(Debug)]
 pub struct ClientRelays {
@@ -95,7 +101,7 @@ impl ClientRelays {
     }
 
     /// A container often knows only one address, which must work after a kill. Metadata never names these ports. Each
-    /// connection begins with another node, so that a retry gets past a paused or isolated one.
+    /// connection begins with another node, so that a retry gets past an isolated one.
     fn open_bootstrap_ports(&mut self, spec: &ClusterSpec) -> Result<(), BindError> {
         let _entered = self.runtime.handle().enter();
         for listener in &self.listeners {
@@ -199,12 +205,18 @@ async fn serve<F>(
 }
 
 async fn relay_to_first_running(client: TcpStream, routes: Vec<ClientRoute>) {
-    for route in routes {
-        if TcpStream::connect((Ipv4Addr::LOCALHOST, route.kafka_port))
-            .await
-            .is_ok()
-        {
-            return connection::relay(client, route).await;
+    for limit in PROBE_TIMEOUTS {
+        for route in &routes {
+            if let Ok(Ok(())) = timeout(limit, probe(route.kafka_port)).await {
+                return connection::relay(client, route.clone()).await;
+            }
         }
     }
+}
+
+/// The kernel also accepts connections for a paused node, but only a running one closes its side.
+async fn probe(port: u16) -> io::Result<()> {
+    let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    node.shutdown().await?;
+    node.peek(&mut [0]).await.map(drop)
 }

@@ -36,6 +36,7 @@ pub struct TopicReader {
     pub limit: Duration,
     pub registry: Option<RegistryClient>,
     pub timeout: Duration,
+    pub max_transaction_timeout: Duration,
     /// For the commands of rules and feeds.
     pub variables: Vec<(&'static str, String)>,
 }
@@ -71,6 +72,7 @@ impl TopicReader {
         Self {
             brokers: brokers.collect(),
             registry: RegistryClient::of(&spec.ports.0),
+            max_transaction_timeout: spec.settings.max_transaction_timeout(),
             variables: [
                 &servers[..],
                 &[("CHRONIK_CLUSTER", spec.name.clone())],

@@ -1,10 +1,9 @@
 //! `env`: prints the environment variables that clients need, in the syntax of a shell.
 
 use chronik_model::ClusterSpec;
-use chronik_supervisor::load_spec;
 use serde_json::{Value, json};
 
-use crate::cli::context::cluster::{ClusterNameArgs, exported_name, user_dirs};
+use crate::cli::context::cluster::{ClusterNameArgs, clusters, exported_name};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::printer::{Format, Printer};
@@ -113,7 +112,18 @@ pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
 /// The inherited variables of another cluster that those of `spec` do not replace, such as the URL of its registry.
 pub fn stale_names(spec: &ClusterSpec) -> Vec<&'static str> {
     let own = variables(spec);
-    let other = exported_name().and_then(|name| load_spec(&user_dirs(), &name).ok());
+    // The user may have unset CHRONIK_CLUSTER alone, so the addresses identify the cluster.
+    let Some(exported) = environment::variable("BOOTSTRAP_SERVERS") else {
+        return Vec::new();
+    };
+    let specs = clusters()
+        .unwrap_or_default()
+        .into_iter()
+        .filter_map(|entry| entry.dir.load_spec().ok().flatten());
+    let name = exported_name().map(|name| name.to_string());
+    let other: Vec<_> = specs
+        .filter(|other| other.bootstrap() == exported || Some(&other.name) == name.as_ref())
+        .collect();
     let inherited = other
         .iter()
         .flat_map(variables)

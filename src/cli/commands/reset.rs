@@ -100,7 +100,10 @@ fn project_file(
                 cluster.name
             ),
         )
-        .hint("if the project has moved, run `chronik-dev up -d` in it first")
+        .hint(format!(
+            "if the project has moved, run `{}` in it first",
+            cluster.command_line("up -d")
+        ))
         .hint(format!(
             "CHRONIK_PROJECT=none chronik-dev reset --cluster {} deletes all data of that cluster",
             cluster.name

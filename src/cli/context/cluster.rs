@@ -72,7 +72,7 @@ impl ClusterNameArgs {
     }
 
     /// Like [`Self::named_cluster`], for a command that deletes data. A project may have the name of a cluster without a
-    /// project, or of one whose project has moved, so this also fails until `up` has taken that cluster over.
+    /// project, so this also fails until `up` has taken that cluster over.
     pub fn cluster_for_deletion(&self) -> Result<Cluster, Failure> {
         let cluster = self.named_cluster()?;
         let name = &cluster.name;
@@ -127,8 +127,8 @@ fn refuse_foreign(name: &ClusterName) -> Result<(), Failure> {
     let message = match (file_of(&dirs, name), environment::project_file()) {
         (None, None) => return Ok(()),
         (Some(_), Some(here)) if refuse_other_project(&dirs, name, &here).is_ok() => return Ok(()),
-        // `up` has not set it up yet, or the project has moved.
-        (None, Some(_)) if project::cluster_name()?.as_ref() == Some(name) => return Ok(()),
+        // `up` has not set it up yet.
+        (None, Some(_)) if Cluster::of_directory()?.name == *name => return Ok(()),
         (None, Some(here)) => format!("cluster {name} was not set up from {}", here.display()),
         (Some(owner), _) => format!(
             "cluster {name} belongs to another project, {}",
@@ -149,11 +149,31 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The cluster of the project file, or else `dev`. Fails if that file yields no valid name.
+    /// The cluster of the project file, or else `dev`. Fails if that file yields no valid name, or the name of a cluster
+    /// whose project has moved: only the user knows whether this is the same project.
     pub fn of_directory() -> Result<Self, Failure> {
-        let name =
-            project::cluster_name()?.unwrap_or_else(|| "dev".parse().expect("the name is valid"));
-        Ok(Self { name })
+        let Some(name) = project::cluster_name()? else {
+            return Ok(Self {
+                name: "dev".parse().expect("the name is valid"),
+            });
+        };
+        let recorded = find(&user_dirs(), &name).and_then(|dir| dir.project_state().ok()?.file);
+        let cluster = Self { name };
+        let Some(moved) = recorded.filter(|_| file_of(&user_dirs(), &cluster.name).is_none())
+        else {
+            return Ok(cluster);
+        };
+        let message = format!(
+            "cluster {} was set up from {}, which no longer exists",
+            cluster.name,
+            moved.display()
+        );
+        Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
+            .hint(format!(
+                "if that project has moved here, `{}` takes over its data",
+                cluster.command_line("up -d")
+            ))
+            .hint("otherwise change `name` in chronik.toml"))
     }
 
     /// Connects to the cluster's supervisor process. Fails if the cluster is not running, or if `CHRONIK_DATA_DIR`

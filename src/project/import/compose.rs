@@ -31,6 +31,11 @@ pub fn import(mut services: Services) -> Option<ImportedSetup> {
             setup.leave_ports_to(service.service);
         }
     }
+    let published = replacement
+        .remaining
+        .iter()
+        .flat_map(|other| other.service.ports.keys().copied());
+    setup.avoid_default_ports(&published.collect());
     replacement.add_addresses(&mut setup);
     setup.compose_override = Some(replacement.override_text(&setup.dialed));
     Some(setup)

@@ -101,6 +101,16 @@ impl ImportedSetup {
             .collect()
     }
 
+    /// Without `ports`, the cluster takes its default ports, which containers may publish. With one, the others are random.
+    pub(super) fn avoid_default_ports(&mut self, published: &BTreeSet<u16>) {
+        let mut usual = defaults::PORT_BASE
+            ..defaults::PORT_BASE + self.nodes().min(defaults::MAX_NODES) * defaults::PORT_STRIDE;
+        if self.host_ports().is_empty() && published.range(usual.clone()).next().is_some() {
+            self.ports
+                .extend(usual.find(|port| !published.contains(port)));
+        }
+    }
+
     /// Gives up the Kafka ports that a remaining service publishes, such as a proxy.
     pub(super) fn leave_ports_to(&mut self, service: &ComposeService) {
         for ports in [&mut self.ports, &mut self.further_ports] {

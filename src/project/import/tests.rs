@@ -223,3 +223,9 @@ fn a_remaining_service_does_not_take_a_port_on_the_bridge() {
         ],
     );
 }
+
+#[test]
+fn a_broker_without_a_host_port_leaves_published_ports_free() {
+    let text = "services: {kafka: {image: apache/kafka}, alerts: {ports: ['9092-9093:1-2']}}";
+    assert_imports(&[("compose.yml", text)], &["ports = [9094]"]);
+}

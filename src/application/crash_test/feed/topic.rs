@@ -242,7 +242,10 @@ impl<'a> FedTopic<'a> {
             .await?;
         let id = TransactionalId(TRANSACTIONAL_ID.into());
         let started = coordinator
-            .call(init_request(&id, Duration::from_mins(1)))
+            .call(init_request(
+                &id,
+                reader.max_transaction_timeout.min(Duration::from_mins(1)),
+            ))
             .await?;
         check(started.error_code)?;
         let identity = ProducerIdentity {

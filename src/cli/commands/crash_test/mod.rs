@@ -295,7 +295,9 @@ impl Args {
                 ));
             }
             if let Some(topic) = project.topics.get_mut(&name) {
-                let is_chosen = self.topic.iter().any(|(chosen, _)| *chosen == name);
+                // A service may rely on a single partition for its order.
+                let is_ordered = self.verdict.expect.iter().any(|rule| rule.in_order);
+                let is_chosen = is_ordered || self.topic.iter().any(|(chosen, _)| *chosen == name);
                 if !is_chosen && topic.partitions.take_if(|count| *count == 1).is_some() {
                     printer.print_progress(format!("a rebalance needs several partitions, so topic {name} has {PARTITIONS}; --topic {name}:1 keeps one"));
                 }

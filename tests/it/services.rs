@@ -182,3 +182,18 @@ fn a_service_that_drops_the_repeats_of_a_sample_gets_a_hint_instead_of_a_verdict
         "{error}"
     );
 }
+
+#[test]
+fn a_service_that_rejects_the_numbered_event_ids_gets_a_hint_instead_of_a_verdict() {
+    let user = User::new();
+    fs::write(user.path("tmp/samples"), r#"{"eventId":"concert"}"#).unwrap();
+    let (code, error) = crash_test(
+        &user,
+        &["--feed=a=samples", "--expect=a -> exec:true"],
+        SINK,
+    );
+    assert!(
+        code == 5 && error.to_string().contains("a new eventId"),
+        "{error}"
+    );
+}

@@ -63,11 +63,8 @@ impl CrashTest<'_> {
                     ))
                 })
             });
-            if status.as_ref().is_some_and(RoundStatus::ends_the_test)
-                && self.rounds.is_empty()
-                && self.rejects_repeated_samples(&report)
-            {
-                return Err(CrashTestError::RepeatedSamples);
+            if status.as_ref().is_some_and(RoundStatus::ends_the_test) && self.rounds.is_empty() {
+                self.check_samples(&report)?;
             }
             self.recording = report.recording;
             if let Some(status) = status {
@@ -83,19 +80,28 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    /// The feed repeats the other fields of a sample, and a correct service may take one of them for the id, or
-    /// store it in a unique column.
-    fn rejects_repeated_samples(&self, report: &ApplicationReport) -> bool {
-        self.plan
+    /// Fails if the feed may have caused the failure of the first round. It numbers some fields of a sample and repeats
+    /// the others, and a correct service may have a foreign key or a unique column for either.
+    fn check_samples(&self, report: &ApplicationReport) -> Result<()> {
+        let has_samples = self
+            .plan
             .feed
             .topics
             .values()
-            .any(|samples| !samples.is_empty())
-            && (report.has(FindingKind::MissingOutput) || self.service.exits >= MAX_EXITS)
-            && report
-                .rules
-                .iter()
-                .any(|rule| [1, self.feed.sample_count()].contains(&rule.done))
+            .any(|samples| !samples.is_empty());
+        let rejects_records =
+            report.has(FindingKind::MissingOutput) || self.service.exits >= MAX_EXITS;
+        if !has_samples || !rejects_records {
+            return Ok(());
+        }
+        let has_done = |count| report.rules.iter().any(|rule| rule.done == count);
+        match self.feed.event_id_path() {
+            Some(path) if has_done(0) => Err(CrashTestError::ChangedSamples(path)),
+            _ if has_done(1) || has_done(self.feed.sample_count()) => {
+                Err(CrashTestError::RepeatedSamples)
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) async fn check(&mut self) -> Result<ApplicationReport> {

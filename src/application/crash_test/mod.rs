@@ -84,6 +84,10 @@ pub enum CrashTestError {
         "at most one record of each sample has an output, so the service may drop or reject the others as duplicates"
     )]
     RepeatedSamples,
+    #[error(
+        "no record has an output, and the feed has given each a new {0}, which the service may reject"
+    )]
+    ChangedSamples(String),
     #[error("cannot reset the store: {0}")]
     Reset(ScenarioError),
     #[error("cannot feed the service: {0}")]

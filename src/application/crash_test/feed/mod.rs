@@ -102,6 +102,12 @@ impl<'a> Feed<'a> {
             .fold(1, u64::max)
     }
 
+    /// A field of a sample that the feed takes for the id of the event.
+    pub fn event_id_path(&self) -> Option<String> {
+        let mut samples = self.topics.iter().flat_map(|topic| &topic.samples);
+        samples.find_map(|sample| sample.event_id_paths().pop())
+    }
+
     /// Queues one record of the sample with this index. Fails if a producer's buffer is full.
     pub fn push_sample(&mut self, index: u64) -> Result<()> {
         // Each topic takes its samples in turn, so all begin again at a common multiple.

@@ -74,7 +74,7 @@ impl Sample {
                 *value = Some(with_number(text, number).into());
             }
         }
-        let paths = self.object.as_ref().map(event_id_paths).unwrap_or_default();
+        let paths = self.event_id_paths();
         let event_ids = paths
             .iter()
             .map(String::as_str)
@@ -87,6 +87,11 @@ impl Sample {
             headers,
             ..InputRecord::default()
         }
+    }
+
+    /// The fields that get the number although no rule names them.
+    pub fn event_id_paths(&self) -> Vec<String> {
+        self.object.as_ref().map(event_id_paths).unwrap_or_default()
     }
 
     fn text_at(&self, path: &str) -> Option<&str> {

@@ -29,6 +29,9 @@ pub fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Fa
         CrashTestError::RepeatedSamples => {
             "name the unique field in the rule, or write unique records with --feed-command"
         }
+        CrashTestError::ChangedSamples(_) => {
+            "check the rule; if that field is a foreign key, write the records with --feed-command"
+        }
         CrashTestError::Reset(_) => {
             "the command of --reset must also succeed before the first test"
         }

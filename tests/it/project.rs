@@ -364,7 +364,7 @@ fn the_run_command_starts_beside_the_running_cluster_of_its_project() {
 #[test]
 fn a_fault_test_can_fail_over_in_a_project_with_one_node_and_one_replica() {
     let user = project(
-        "nodes = 1\nsettings.default.replication.factor = 1\ntopics.orders.replication_factor = 1",
+        "nodes = 1\nsettings.default.replication.factor = 1\ntopics.orders.replication_factor = 1\ntopics.other = {}",
         1,
     );
     let test = "chronik-dev reset && chronik-dev kill leader:orders/0 && chronik-dev produce orders --count 1";

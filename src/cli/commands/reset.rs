@@ -131,7 +131,8 @@ fn settings_in_effect(spec: &ClusterSpec) -> Settings {
         replicas: spec.settings.replication_factor(spec.node_count()),
     };
     let mut settings = spec.settings.clone();
-    for key in broker_keys() {
+    // The cluster may have more nodes than the file, against whose number a replication factor is checked.
+    for key in broker_keys().filter(|key| key.name != "default.replication.factor") {
         // Another engine may have a value that ours refuses. It is in `settings` already.
         drop(settings.set(key.name, &key.default_value(&inputs)));
     }

@@ -95,13 +95,12 @@ impl CrashTest<'_> {
             return Ok(());
         }
         let has_done = |count| report.rules.iter().any(|rule| rule.done == count);
-        match self.feed.event_id_path() {
-            Some(path) if has_done(0) => Err(CrashTestError::ChangedSamples(path)),
-            _ if has_done(1) || has_done(self.feed.sample_count()) => {
-                Err(CrashTestError::RepeatedSamples)
-            }
-            _ => Ok(()),
+        if has_done(1) || has_done(self.feed.sample_count()) {
+            return Err(CrashTestError::RepeatedSamples);
         }
+        self.feed
+            .event_id_path()
+            .map_or(Ok(()), |path| Err(CrashTestError::ChangedSamples(path)))
     }
 
     pub(super) async fn check(&mut self) -> Result<ApplicationReport> {

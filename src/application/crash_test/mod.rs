@@ -85,7 +85,7 @@ pub enum CrashTestError {
     )]
     RepeatedSamples,
     #[error(
-        "no record has an output, and the feed has given each a new {0}, which the service may reject"
+        "outputs are missing without any fault, and the feed has given each record a new {0}, which the service may reject"
     )]
     ChangedSamples(String),
     #[error("cannot reset the store: {0}")]

@@ -30,7 +30,7 @@ pub fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Fa
             "name the unique field in the rule, or write unique records with --feed-command"
         }
         CrashTestError::ChangedSamples(_) => {
-            "check the rule; if that field is a foreign key, write the records with --feed-command"
+            "check the rule and the service; if that field is a foreign key, write the records with --feed-command"
         }
         CrashTestError::Reset(_) => {
             "the command of --reset must also succeed before the first test"

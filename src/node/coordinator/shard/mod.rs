@@ -117,6 +117,11 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(request))
     }
 
+    /// Fails unless a majority confirms that this node still leads.
+    pub async fn confirm_leadership(&self) -> Result<(), ResponseError> {
+        self.log.confirm_leadership().await
+    }
+
     /// Calls `request` with the coordinator's state machine, and waits for the response to that request. Returns `None`
     /// if there is no response within `max_wait`. Fails if this node is not the coordinator, is still loading its state
     /// from the log, or has too many queued writes.

@@ -204,7 +204,16 @@ async fn verify<L: StateLog>(
             let results = results.map(|partition| known.verify(producer(transaction), partition));
             Ok(results.collect())
         };
-        shard?.execute(verify).await?
+        let shard = shard?;
+        let results: Result<Vec<PartitionResult>, ResponseError> = shard.execute(verify).await?;
+        if !results
+            .as_ref()
+            .is_ok_and(|results| results.iter().all(Result::is_ok))
+        {
+            // A newer coordinator may know the producer and its partitions.
+            shard.confirm_leadership().await?;
+        }
+        results
     };
     let verified = verified.await;
     verified.unwrap_or_else(|error| vec![Err(error); partitions.len()])

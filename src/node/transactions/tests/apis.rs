@@ -319,3 +319,22 @@ async fn describe_and_list_transactions_both_report_an_ongoing_transaction() {
     let refused = describe::list(vec![shard], broken).await;
     assert_eq!(refused.error_code, 128);
 }
+
+#[tokio::test]
+async fn a_replaced_coordinator_does_not_answer_a_commit_from_its_old_state() {
+    let log = Arc::new(MemoryLog::default());
+    log.lead(1);
+    let shard = over(Arc::clone(&log));
+    let request = ending(session(&shard).await);
+    let commit = || end::handle(lookup(&shard), 5, &request, Ok(end_context()));
+    assert_eq!(
+        commit().await.error_code,
+        ResponseError::InvalidTxnState.code()
+    );
+
+    log.lose_leadership_silently();
+    assert_eq!(
+        commit().await.error_code,
+        ResponseError::NotCoordinator.code()
+    );
+}

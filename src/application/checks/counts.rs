@@ -46,10 +46,10 @@ pub fn find_orphan_outputs<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a
         .values()
         .map(|outputs| outputs[0]);
     let extra = firsts.filter(|output| {
-        !inputs.committed.contains_key(output.id) && !inputs.open.contains_key(output.id)
+        !inputs.committed.contains_key(&output.id) && !inputs.open.contains_key(&output.id)
     });
     let (aborted, others): (Vec<_>, _) =
-        extra.partition(|output| inputs.aborted.contains_key(output.id));
+        extra.partition(|output| inputs.aborted.contains_key(&output.id));
     let others = non_empty(others)
         .filter(|_| matching.rule.exactly_once && !matching.topics.has_unreadable_input)
         .map(RuleProblem::WithoutInput);

@@ -4,6 +4,7 @@ use std::fmt;
 
 use chronik_supervisor::traffic::Partition;
 use indexmap::IndexMap;
+use uuid::Uuid;
 
 use super::record_times::RecordTimes;
 use crate::Recording;
@@ -22,10 +23,25 @@ pub struct Matching<'a> {
     pub recording: &'a Recording,
 }
 
+/// Links an output to its input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum RecordId<'a> {
+    /// A database prints a UUID in its own case, and with or without dashes.
+    Uuid(Uuid),
+    Text(&'a str),
+}
+
+impl<'a> RecordId<'a> {
+    fn parse(text: &'a str) -> Self {
+        Uuid::try_parse(text).map_or(Self::Text(text), Self::Uuid)
+    }
+}
+
 /// A record of a topic, or a line that a command has printed.
 #[derive(Debug, Clone, Copy)]
 pub struct Occurrence<'a> {
-    pub id: &'a str,
+    pub id: RecordId<'a>,
+    id_text: &'a str,
     pub key: Option<&'a str>,
     /// Its ids for all rules.
     ids: &'a [Option<String>],
@@ -35,7 +51,7 @@ pub struct Occurrence<'a> {
     pub offset: i64,
 }
 
-type OccurrencesById<'a> = IndexMap<&'a str, Vec<Occurrence<'a>>>;
+type OccurrencesById<'a> = IndexMap<RecordId<'a>, Vec<Occurrence<'a>>>;
 
 /// The ids on one side of a rule, in the order of partitions and offsets.
 #[derive(Default)]
@@ -60,9 +76,11 @@ impl<'a> Occurrences<'a> {
                 .get(side)
                 .into_iter()
                 .flat_map(|listing| &listing.ids);
-            for (offset, id) in (1..).zip(lines) {
+            for (offset, id_text) in (1..).zip(lines) {
+                let id = RecordId::parse(id_text);
                 all.committed.entry(id).or_default().push(Occurrence {
                     id,
+                    id_text,
                     key: None,
                     ids: &[],
                     partition: None,
@@ -94,9 +112,11 @@ impl<'a> Occurrences<'a> {
                 if bad.is_some_and(|bad| bad.contains(&record.offset)) {
                     continue;
                 }
-                if let Some(Some(id)) = record.ids.get(index) {
+                if let Some(Some(id_text)) = record.ids.get(index) {
+                    let id = RecordId::parse(id_text);
                     by_id.entry(id).or_default().push(Occurrence {
                         id,
+                        id_text,
                         key: record.key.as_deref(),
                         ids: &record.ids,
                         partition: Some(partition),
@@ -174,7 +194,7 @@ impl<'a> Matching<'a> {
 
 impl fmt::Display for Occurrence<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let id: String = self.id.chars().take(ID_SHOWN).collect();
+        let id: String = self.id_text.chars().take(ID_SHOWN).collect();
         match self.partition {
             Some(partition) => write!(f, "{partition} offset {} ({id:?})", self.offset),
             None => write!(f, "line {} ({id:?})", self.offset),

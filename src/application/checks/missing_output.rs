@@ -33,7 +33,7 @@ pub fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
                     .entry(partition)
                     .or_insert_with(|| passed_offset(matching, partition))
         };
-        if matching.outputs.open.contains_key(input.id) {
+        if matching.outputs.open.contains_key(&input.id) {
             in_transaction.push(input);
         } else if input.partition.is_none_or(is_passed) {
             lost.push(input);

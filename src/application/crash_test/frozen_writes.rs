@@ -54,6 +54,8 @@ impl CrashTest<'_> {
         // Before its first message, the service can only have looked into another dependency.
         let first = if self.relays.len() > 1 { 1 } else { 2 };
         for number in first..=MAX_MESSAGES {
+            // After a start, a pool opens its connections in the background. Those messages are not the record's.
+            self.wait_for_last_message().await?;
             let message = match self.hold_message_of(sample, dependency, number).await? {
                 Continue(message) => message,
                 Break(status) => return Ok(status),

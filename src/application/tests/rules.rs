@@ -156,6 +156,23 @@ fn an_expect_rule_with_several_destinations_accepts_a_record_in_any_of_them() {
 }
 
 #[test]
+fn a_uuid_matches_in_any_notation() {
+    let stored_as = |id: &str| {
+        fetched_two("in => exec:ls").committed(2).with(|run| {
+            run.log("in").batches[0].records[1].ids =
+                vec![Some("3FA85F6457174562B3FC2C963F66AFA6".into())];
+            let listing = Listing {
+                ids: vec!["a".into(), id.into()],
+                ..Listing::default()
+            };
+            run.topics.listings = [(Side::Command("ls".into()), listing)].into();
+        })
+    };
+    stored_as("3fa85f64-5717-4562-b3fc-2c963f66afa6").finds(&[]);
+    stored_as("a").finds(&[MissingOutput, RepeatedOutput]);
+}
+
+#[test]
 fn the_per_key_order_check_passes_if_an_application_produces_an_earlier_record_again() {
     let two_keys = || fetched_two("in -> out in order");
     let one_key =

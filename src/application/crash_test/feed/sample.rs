@@ -9,7 +9,6 @@ const RANDOM_TAIL: usize = 12;
 const MIN_RANDOM_ID: usize = 20;
 /// In other nested objects, an event id refers to another event.
 const ENVELOPES: [&str; 5] = ["meta", "metadata", "header", "headers", "envelope"];
-const UUID_LENGTH: usize = 36;
 
 pub struct Sample {
     record: InputRecord,
@@ -171,15 +170,7 @@ fn with_number(id: &str, number: u64) -> String {
         .take_while(u8::is_ascii_alphanumeric)
         .count();
     if id.len() >= MIN_RANDOM_ID && random >= RANDOM_TAIL && !closing.starts_with('}') {
-        let mut start = id[..id.len() - RANDOM_TAIL].to_owned();
-        if id.len() == UUID_LENGTH
-            && id
-                .chars()
-                .all(|letter| letter.is_ascii_hexdigit() || letter == '-')
-        {
-            // Databases print a UUID in their own case, which digits do not have. 8 is also a valid variant.
-            start = start.replace(char::is_alphabetic, "8");
-        }
+        let start = &id[..id.len() - RANDOM_TAIL];
         return format!("{start}{number:0RANDOM_TAIL$}{closing}");
     }
     let is_digit = |letter: char| letter.is_ascii_digit();
@@ -220,7 +211,7 @@ mod tests {
         for (sample, numbered) in [
             (
                 "0b9f6c1e-5d0a-4c57-9a34-2f6f3d1e8a77",
-                "08986818-5808-4857-9834-000000000042",
+                "0b9f6c1e-5d0a-4c57-9a34-000000000042",
             ),
             ("ORD-2026-0001", "ORD-2026-0042"),
             ("123", "42"),

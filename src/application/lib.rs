@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use chronik_model::{ClusterSpec, SyncMode};
 use chronik_scenarios::ScenarioError;
+use chronik_supervisor::ClusterHandle;
 use chronik_supervisor::traffic::{Partition, Traffic};
-use chronik_supervisor::{ClusterHandle, register_profiles};
 use report::ApplicationReport;
 use rule::Rule;
 use serde::{Deserialize, Serialize};
@@ -143,8 +143,7 @@ pub async fn verdict(
     spec: &ClusterSpec,
     options: &VerdictOptions,
 ) -> Result<ApplicationReport, ScenarioError> {
-    register_profiles(spec, Some(handle));
-    let reader = TopicReader::new(spec);
+    let reader = TopicReader::new(spec, handle);
     let deadline = Instant::now() + options.settle;
     let mut waits = !options.rules.is_empty();
     let first_ends = reader.high_watermarks(&options.rules).await?;

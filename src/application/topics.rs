@@ -1,19 +1,18 @@
 //! Reads the topics after a run. It uses the nodes' own ports, so the relays do not record it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_client::admin::{self, Admin, ClusterView, CoordinatorOf, OffsetSpec};
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use chronik_client::{ErrorCode, bootstrap};
+use chronik_client::{BrokerAddress, ErrorCode, bootstrap};
 use chronik_model::ClusterSpec;
 use chronik_protocol::records::{Batches, records};
 use chronik_registry::client::{Decoder, RegistryClient};
 use chronik_scenarios::workload::partition_data;
 use chronik_scenarios::{ScenarioError, Unmet, poll_until, unmet};
-use chronik_supervisor::shell_output;
 use chronik_supervisor::traffic::{Partition, Traffic};
+use chronik_supervisor::{ClusterHandle, shell_output};
 use futures::future::join_all;
 use tokio::time::Instant;
 
@@ -32,7 +31,7 @@ const FETCH: FetchOptions = FetchOptions {
 
 pub struct TopicReader {
     /// Node 1 first.
-    pub brokers: Vec<SocketAddr>,
+    pub brokers: Vec<BrokerAddress>,
     pub limit: Duration,
     pub registry: Option<RegistryClient>,
     pub timeout: Duration,
@@ -60,12 +59,13 @@ fn sides_in(rules: &[Rule], view: &ClusterView, topic: &str) -> impl Iterator<It
 
 impl TopicReader {
     /// Creates a reader for the topics of the cluster that `spec` describes. Does not connect yet.
-    pub fn new(spec: &ClusterSpec) -> Self {
+    pub fn new(spec: &ClusterSpec, handle: &ClusterHandle) -> Self {
+        let profile = handle.broker_profile(spec);
         let brokers = spec
             .ports
             .0
             .iter()
-            .map(|ports| ([127, 0, 0, 1], ports.kafka).into());
+            .map(|ports| profile.on_loopback(ports.kafka));
 
         let servers = ["BOOTSTRAP_SERVERS", "KAFKA_BOOTSTRAP_SERVERS"]
             .map(|name| (name, spec.ports.bootstrap()));
@@ -298,7 +298,7 @@ impl TopicReader {
         let asked = self
             .brokers
             .iter()
-            .map(|broker| admin::metadata(*broker, None, self.timeout));
+            .map(|broker| admin::metadata(broker, None, self.timeout));
         let views = join_all(asked).await.into_iter().flatten();
         views
             .reduce(ClusterView::merge)
@@ -311,13 +311,17 @@ impl TopicReader {
         view: &ClusterView,
         partition: &Partition,
     ) -> Result<Admin, Unmet> {
-        Ok(Admin::connect(self.leader_address(view, partition)?, self.timeout).await?)
+        Ok(Admin::connect(&self.leader_address(view, partition)?, self.timeout).await?)
     }
 
     /// Connects to the coordinator of `key`, which is a group id or a transactional id. Fails if the coordinator is
     /// unknown or does not respond.
     pub async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
-        Ok(Admin::connect(self.coordinator_address(key_type, key).await?, self.timeout).await?)
+        Ok(Admin::connect(
+            &self.coordinator_address(key_type, key).await?,
+            self.timeout,
+        )
+        .await?)
     }
 
     /// Looks up the address of the coordinator for `key`, which is a group id or a transactional id. Fails if no node
@@ -326,7 +330,7 @@ impl TopicReader {
         &self,
         key_type: CoordinatorOf,
         key: &str,
-    ) -> Result<SocketAddr, Unmet> {
+    ) -> Result<BrokerAddress, Unmet> {
         let (broker, _) = bootstrap::connect_any(&self.brokers, self.timeout).await?;
         Ok(broker.find_coordinator(key_type, key).await?.addr)
     }
@@ -335,11 +339,11 @@ impl TopicReader {
         &self,
         view: &ClusterView,
         partition: &Partition,
-    ) -> Result<SocketAddr, Unmet> {
+    ) -> Result<BrokerAddress, Unmet> {
         let leader = view.leader(&partition.topic, partition.index as u32);
         let address = leader.and_then(|node| self.brokers.get(node.position()));
         address
-            .copied()
+            .cloned()
             .ok_or_else(|| unmet!("{partition} has no leader"))
     }
 

@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use super::admin::{Admin, ClusterView, metadata, resolve};
 use super::connection::with_timeout;
 use super::error::{CallError, ClientError};
+use crate::{BrokerAddress, BrokerProfile};
 
 /// If a broker has not answered after this time, the next one is asked too. Most answer earlier.
 const SLOW: Duration = Duration::from_millis(100);
@@ -35,14 +36,17 @@ fn reasons(errors: &[CallError]) -> String {
 
 /// Parses `HOST:PORT,HOST:PORT`. Prefers IPv4 if a host has both address families. Fails if the list is
 /// empty, or if an address is invalid or cannot be resolved.
-pub async fn parse(text: &str) -> Result<Vec<SocketAddr>, BootstrapError> {
+pub async fn parse(
+    text: &str,
+    profile: &BrokerProfile,
+) -> Result<Vec<BrokerAddress>, BootstrapError> {
     let mut addrs = Vec::new();
     for word in text
         .split(',')
         .map(str::trim)
         .filter(|word| !word.is_empty())
     {
-        addrs.push(parse_one(word).await?);
+        addrs.push(profile.at(parse_one(word).await?));
     }
     if addrs.is_empty() {
         return Err(BootstrapError::Empty);
@@ -64,14 +68,14 @@ async fn parse_one(word: &str) -> Result<SocketAddr, BootstrapError> {
 /// that broker's cluster metadata, without topics. `timeout` applies to each broker. Fails if the list is empty or no
 /// broker responds.
 pub async fn connect_any(
-    bootstrap: &[SocketAddr],
+    bootstrap: &[BrokerAddress],
     timeout: Duration,
 ) -> Result<(Admin, ClusterView), BootstrapError> {
     let (mut errors, mut asked) = (Vec::new(), FuturesUnordered::new());
     let (mut left, mut second_best) = (bootstrap.iter(), None);
     loop {
         let next = left.next();
-        asked.extend(next.map(|addr| view_of(*addr, timeout)));
+        asked.extend(next.map(|addr| view_of(addr, timeout)));
         let answer = match tokio::time::timeout(SLOW, asked.next()).await {
             Ok(answer) => answer,
             Err(_slow) if next.is_some() => continue,
@@ -89,25 +93,28 @@ pub async fn connect_any(
     }
 }
 
-async fn view_of(addr: SocketAddr, timeout: Duration) -> Result<(Admin, ClusterView), CallError> {
+async fn view_of(
+    addr: &BrokerAddress,
+    timeout: Duration,
+) -> Result<(Admin, ClusterView), CallError> {
     let asking = async {
         let admin = Admin::connect(addr, timeout).await?;
         let view = admin.metadata(Some(&[])).await?;
         Ok((admin, view))
     };
-    with_timeout(addr, timeout, asking).await
+    with_timeout(addr.socket, timeout, asking).await
 }
 
 /// Waits until every reachable broker lists `topic` in its metadata. Gives up silently after [`LISTING_TIMEOUT`]. The
 /// wait is needed because Apache Kafka confirms a topic's creation before its brokers know the topic.
-pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
+pub async fn wait_for_topic(brokers: &[BrokerAddress], topic: &str) {
     let lacks = |view: ClusterView| {
         view.topic(topic)
             .is_none_or(|listed| listed.error.is_some())
     };
     let listed = brokers.iter().map(async |addr| {
         let mut polls = tokio::time::interval(SLOW);
-        while metadata(*addr, Some(&[topic]), LISTING_TIMEOUT)
+        while metadata(addr, Some(&[topic]), LISTING_TIMEOUT)
             .await
             .is_ok_and(lacks)
         {
@@ -121,14 +128,14 @@ pub async fn wait_for_topic(brokers: &[SocketAddr], topic: &str) {
 /// Connects to the controller, which creates and deletes topics. Uses any broker if no controller is known.
 /// Fails if no broker answers, or if the controller is unreachable.
 pub async fn connect_to_controller(
-    bootstrap: &[SocketAddr],
+    bootstrap: &[BrokerAddress],
     timeout: Duration,
 ) -> Result<Admin, BootstrapError> {
     let (admin, view) = connect_any(bootstrap, timeout).await?;
     let controller = view.controller.and_then(|node| view.addr(node));
     match controller {
-        Some(addr) if addr != admin.addr() => {
-            let connected = Admin::connect(addr, timeout).await;
+        Some(addr) if addr.socket != admin.addr() => {
+            let connected = Admin::connect(&addr, timeout).await;
             connected.map_err(|error: ClientError| {
                 BootstrapError::Unreachable(vec![CallError::Client(error)])
             })
@@ -148,9 +155,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_bootstrap_list_parser_accepts_only_comma_separated_host_and_port_pairs() {
+        let profile = BrokerProfile::anonymous();
+        let parse = |text| parse(text, &profile);
         let addrs = parse("127.0.0.1:9092, localhost:9192").await.unwrap();
-        assert_eq!(addrs[0], "127.0.0.1:9092".parse().unwrap());
-        assert!(addrs[1].ip().is_loopback());
+        assert_eq!(addrs[0].socket, "127.0.0.1:9092".parse().unwrap());
+        assert!(addrs[1].socket.ip().is_loopback());
         let error = parse("127.0.0.1:9092,nowhere").await.unwrap_err();
         assert!(error.to_string().starts_with("\"nowhere\" is not"));
         assert!(matches!(parse(" ,").await, Err(BootstrapError::Empty)));
@@ -162,7 +171,7 @@ mod tests {
         cluster.kill(1).await;
         let addrs = cluster.addrs();
         let (admin, view) = connect_any(&addrs, SOON).await.unwrap();
-        assert_eq!(admin.addr(), addrs[1]);
+        assert_eq!(admin.addr(), addrs[1].socket);
         assert_eq!(view.brokers.len(), 3);
         // The fake cluster's controller is the killed broker.
         let error = connect_to_controller(&addrs, SOON).await.unwrap_err();
@@ -175,10 +184,13 @@ mod tests {
         cut_off.forget_controller();
         let healthy = FakeCluster::start(1).await;
         let addrs = [cut_off.addrs(), healthy.addrs()].concat();
-        assert_eq!(connect_any(&addrs, SOON).await.unwrap().0.addr(), addrs[1]);
+        assert_eq!(
+            connect_any(&addrs, SOON).await.unwrap().0.addr(),
+            addrs[1].socket
+        );
         assert_eq!(
             connect_any(&addrs[..1], SOON).await.unwrap().0.addr(),
-            addrs[0]
+            addrs[0].socket
         );
     }
 
@@ -190,6 +202,6 @@ mod tests {
         // Waiting for the silent broker would exceed the test's timeout.
         let long = Duration::from_hours(1);
         let found = tokio::time::timeout(SOON, connect_any(&addrs, long)).await;
-        assert_eq!(found.unwrap().unwrap().0.addr(), addrs[1]);
+        assert_eq!(found.unwrap().unwrap().0.addr(), addrs[1].socket);
     }
 }

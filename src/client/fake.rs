@@ -33,6 +33,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
+use crate::{BrokerAddress, BrokerProfile};
+
 /// Batches per producer id that a broker remembers, to detect duplicates.
 const REMEMBERED: usize = 5;
 
@@ -101,8 +103,13 @@ impl FakeCluster {
         self.state.lock().unwrap()
     }
 
-    pub fn addrs(&self) -> Vec<SocketAddr> {
-        self.state().addrs.clone()
+    pub fn addrs(&self) -> Vec<BrokerAddress> {
+        let profile = BrokerProfile::anonymous();
+        self.state()
+            .addrs
+            .iter()
+            .map(|addr| profile.at(*addr))
+            .collect()
     }
 
     /// Creates a topic. Brokers 1, 2 and so on lead its partitions in turn.

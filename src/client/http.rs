@@ -5,12 +5,13 @@
 //! client does not follow redirects, reconnect or retry.
 
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use chronik_model::security::OWN_MECHANISM;
+use chronik_model::security::{OWN_MECHANISM, Secret};
+use chronik_model::{ClusterSpec, NodeId};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::Request;
 use hyper::body::Incoming;
@@ -19,8 +20,6 @@ use hyper::http::request::Builder;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-
-use super::profiles::BrokerProfile;
 
 /// Maximum size of a response body, far above any `/metrics` page of a node.
 pub const MAX_BODY: usize = 16 << 20;
@@ -49,31 +48,60 @@ pub enum HttpError {
     TooLarge { addr: SocketAddr },
 }
 
+#[derive(Debug, Clone)]
+pub struct HttpServer {
+    pub addr: SocketAddr,
+    /// Sent with HTTP Basic authentication.
+    token: Option<Secret>,
+}
+
+impl HttpServer {
+    /// The search port of a node, with the cluster's credentials. `None` if search is off.
+    pub fn search(spec: &ClusterSpec, node: NodeId) -> Option<Self> {
+        let security = &spec.security;
+        Some(Self {
+            addr: (Ipv4Addr::LOCALHOST, spec.ports.ports_of(node).search?).into(),
+            token: security
+                .options
+                .has_authentication()
+                .then(|| security.token.clone()),
+        })
+    }
+}
+
+/// For the ports that never ask for credentials: metrics and the Schema Registry.
+impl From<SocketAddr> for HttpServer {
+    fn from(addr: SocketAddr) -> Self {
+        Self { addr, token: None }
+    }
+}
+
 /// Sends a GET request and returns the status code and the body. Fails on an invalid path, a connection
 /// error, a timeout or an oversized body, but not on an error status.
 pub async fn get(
-    addr: SocketAddr,
+    server: impl Into<HttpServer>,
     path: &str,
     timeout: Duration,
 ) -> Result<(u16, Bytes), HttpError> {
-    let request = request((Request::get(path), path), addr, ("close", Bytes::new()))?;
-    within(addr, timeout, exchange(addr, request)).await
+    let server = server.into();
+    let request = request((Request::get(path), path), &server, ("close", Bytes::new()))?;
+    within(server.addr, timeout, exchange(server.addr, request)).await
 }
 
 /// Sends JSON in a POST request and returns the status code and the body. Fails on an invalid path, a
 /// connection error, a timeout or an oversized body, but not on an error status.
 pub async fn post(
-    addr: SocketAddr,
+    server: impl Into<HttpServer>,
     path: &str,
     json: Bytes,
     timeout: Duration,
 ) -> Result<(u16, Bytes), HttpError> {
-    send(addr, ("POST", path), json, timeout).await
+    send(server, ("POST", path), json, timeout).await
 }
 
 /// Like [`post`], with any method.
 pub async fn send(
-    addr: SocketAddr,
+    server: impl Into<HttpServer>,
     (method, path): (&str, &str),
     json: Bytes,
     timeout: Duration,
@@ -82,21 +110,22 @@ pub async fn send(
         .method(method)
         .uri(path)
         .header("content-type", "application/json");
-    let request = request((builder, path), addr, ("close", json))?;
-    within(addr, timeout, exchange(addr, request)).await
+    let server = server.into();
+    let request = request((builder, path), &server, ("close", json))?;
+    within(server.addr, timeout, exchange(server.addr, request)).await
 }
 
 fn request(
     (mut builder, path): (Builder, &str),
-    addr: SocketAddr,
+    server: &HttpServer,
     (connection, body): (&str, Bytes),
 ) -> Result<Request<Full<Bytes>>, HttpError> {
-    if let Some(token) = BrokerProfile::of(addr).token {
+    if let Some(token) = &server.token {
         let credentials = BASE64_STANDARD.encode(format!("{OWN_MECHANISM}:{}", token.0));
         builder = builder.header("authorization", format!("Basic {credentials}"));
     }
     builder
-        .header("host", addr.to_string())
+        .header("host", server.addr.to_string())
         .header("connection", connection)
         .body(Full::new(body))
         .map_err(|source| HttpError::Path {
@@ -164,7 +193,7 @@ impl HttpConnection {
         let addr = self.addr;
         let request = request(
             (Request::get(path), path),
-            addr,
+            &addr.into(),
             ("keep-alive", Bytes::new()),
         )?;
         let exchange = async {

@@ -30,3 +30,4 @@ pub use admin::{LeaderlessPartition, leaderless_partitions};
 pub use api::{Api, InVersion};
 pub use connection::{Connection, PendingResponse};
 pub use error::{CallError, ClientError, ErrorCode};
+pub use profiles::{BrokerAddress, BrokerProfile};

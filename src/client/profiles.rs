@@ -1,12 +1,14 @@
-//! The expected identity, the credentials, the API version limits and the observers of the brokers at some addresses.
+//! What a connection needs besides a socket address: the credentials, the identity and the API versions of its cluster.
 //!
-//! The table is global, because every client connects again by itself, also to addresses that it has
-//! learned from Metadata. Each new connection looks here, so none can skip the check of identity.
+//! A connection opens only to a [`BrokerAddress`], and only a [`BrokerProfile`] makes one. An address that a client
+//! learns from a broker has the profile of that broker.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
+use chronik_model::ClusterSpec;
 use chronik_model::security::{Secret, Security};
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
@@ -14,66 +16,103 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use super::ClientError;
 use super::tls::Transport;
 
-static PROFILES: RwLock<BTreeMap<SocketAddr, BrokerProfile>> = RwLock::new(BTreeMap::new());
-static OBSERVERS: RwLock<BTreeMap<SocketAddr, Arc<dyn ResponseObserver>>> =
-    RwLock::new(BTreeMap::new());
+/// Gets the address of a broker and the cluster id that it reports, and says whether it is the expected broker.
+pub type IdentityCheck =
+    Arc<dyn Fn(SocketAddr, Option<String>) -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// Gets the cluster id that a broker reports, and says whether it is the expected broker.
-pub type IdentityCheck = Arc<dyn Fn(Option<String>) -> BoxFuture<'static, bool> + Send + Sync>;
-
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct BrokerProfile {
     /// By API key: the highest version that works, if the broker offers higher ones.
     pub max_versions: BTreeMap<i16, i16>,
     pub identity: Option<IdentityCheck>,
-    pub transport: Transport,
-    /// Our clients send this token by SASL or HTTP Basic.
-    pub token: Option<Secret>,
+    pub observer: Option<Arc<dyn ResponseObserver>>,
+    pub(crate) transport: Transport,
+    /// Our clients send this token by SASL.
+    pub(crate) token: Option<Secret>,
 }
 
 impl BrokerProfile {
-    /// The profile of a cluster's Kafka ports, without limits and without a check of identity.
+    /// The profile of a cluster's Kafka ports, without a check of identity.
+    pub fn of(spec: &ClusterSpec) -> Self {
+        Self {
+            max_versions: spec.engine.max_versions(),
+            ..Self::secured_by(&spec.security)
+        }
+    }
+
+    /// For a node, which has only this part of the cluster's description.
     pub fn secured_by(security: &Security) -> Self {
         Self {
             transport: Transport::of(security),
             token: security.options.has_sasl().then(|| security.token.clone()),
-            ..Self::default()
+            ..Self::anonymous()
         }
     }
 
-    /// Applies this profile to all new connections from this process to the broker at `addr`. A profile can cap the API
-    /// versions that a connection uses, and verify that it has reached the expected broker.
-    pub fn register(self, addr: SocketAddr) {
-        let mut profiles = PROFILES.write().unwrap_or_else(PoisonError::into_inner);
-        profiles.insert(addr, self);
+    /// Without TLS and SASL, for a cluster of which only addresses are known.
+    pub fn anonymous() -> Self {
+        Self {
+            max_versions: BTreeMap::new(),
+            identity: None,
+            observer: None,
+            transport: Transport::Plain,
+            token: None,
+        }
     }
 
-    /// The profile registered for `addr`, or the default.
-    pub(super) fn of(addr: SocketAddr) -> Self {
-        let profiles = PROFILES.read().unwrap_or_else(PoisonError::into_inner);
-        profiles.get(&addr).cloned().unwrap_or_default()
+    pub fn at(&self, socket: SocketAddr) -> BrokerAddress {
+        BrokerAddress {
+            socket,
+            profile: Arc::new(self.clone()),
+        }
+    }
+
+    pub fn on_loopback(&self, port: u16) -> BrokerAddress {
+        self.at((Ipv4Addr::LOCALHOST, port).into())
+    }
+}
+
+impl fmt::Debug for BrokerProfile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BrokerProfile")
+            .field("transport", &self.transport)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Two addresses are equal if their socket addresses are.
+#[derive(Debug, Clone)]
+pub struct BrokerAddress {
+    pub socket: SocketAddr,
+    profile: Arc<BrokerProfile>,
+}
+
+impl BrokerAddress {
+    pub fn profile(&self) -> &BrokerProfile {
+        &self.profile
+    }
+}
+
+impl PartialEq for BrokerAddress {
+    fn eq(&self, other: &Self) -> bool {
+        self.socket == other.socket
+    }
+}
+
+impl Eq for BrokerAddress {}
+
+impl fmt::Display for BrokerAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.socket.fmt(f)
     }
 }
 
 /// Sees the result of each request before the caller does, except those that open a connection.
-pub trait ResponseObserver: std::fmt::Debug + Send + Sync {
+pub trait ResponseObserver: fmt::Debug + Send + Sync {
     fn observe(
         &self,
         broker: SocketAddr,
         request: &RequestKind,
         result: Result<&ResponseKind, &ClientError>,
     );
-}
-
-/// Registers `observer` to inspect the responses on every connection that this process opens to `addr` from now on.
-/// Replaces any earlier observer for `addr`.
-pub fn set_observer(addr: SocketAddr, observer: Arc<dyn ResponseObserver>) {
-    let mut observers = OBSERVERS.write().unwrap_or_else(PoisonError::into_inner);
-    observers.insert(addr, observer);
-}
-
-/// The observer of responses from `addr`; `None` unless [`set_observer`] was called for this address.
-pub(super) fn observer(addr: SocketAddr) -> Option<Arc<dyn ResponseObserver>> {
-    let observers = OBSERVERS.read().unwrap_or_else(PoisonError::into_inner);
-    observers.get(&addr).cloned()
 }

@@ -9,6 +9,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 
 use super::admin::{Admin, ClusterView, topic_name};
 use super::http::HttpConnection;
+use crate::BrokerProfile;
 
 /// Replica ids in ListOffsets. A consumer gets the high watermark, from the leader only. Kafka's
 /// debugging id gets the log end, from any replica.
@@ -32,16 +33,22 @@ pub enum StatusConnection {
 impl StatusConnection {
     /// Connects to a local node to poll its status. `None` if connecting fails or exceeds `timeout`, which also
     /// applies to each later request.
-    pub async fn open(port: StatusPort, timeout: Duration) -> Option<Self> {
+    pub async fn open(
+        port: StatusPort,
+        profile: &BrokerProfile,
+        timeout: Duration,
+    ) -> Option<Self> {
         let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         Some(match port {
             StatusPort::Http(port) => Self::Http(
                 HttpConnection::open(local(port), timeout).await.ok()?,
                 timeout,
             ),
-            StatusPort::Kafka(port) => {
-                Self::Kafka(Admin::connect(local(port), timeout).await.ok()?)
-            }
+            StatusPort::Kafka(port) => Self::Kafka(
+                Admin::connect(&profile.on_loopback(port), timeout)
+                    .await
+                    .ok()?,
+            ),
         })
     }
 

@@ -44,7 +44,6 @@ pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard};
 pub use handle::launcher::{
     StopOutcome, SupervisorProcess, launch, launcher_gone, read_request, write_events,
 };
-pub use handle::profile::register_profiles;
 pub use handle::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
 pub use handle::stored_cluster::{load_spec, wipe};
 pub use process::init::run_as_init;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronik_client::admin::{self, ClusterView};
 use chronik_client::status::StatusConnection;
-use chronik_client::{CallError, http, leaderless_partitions};
+use chronik_client::{BrokerAddress, BrokerProfile, CallError, http, leaderless_partitions};
 use chronik_model::{NodeId, NodePorts, NodeStatus};
 use futures::future::join_all;
 use tokio::sync::mpsc;
@@ -36,12 +36,12 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
 /// errors to `events`.
 pub async fn wait_for_brokers(
     process_id: NodeProcessId,
-    ports: NodePorts,
+    broker: BrokerAddress,
     min_brokers: usize,
     events: mpsc::Sender<impl From<ProcessEvent>>,
 ) {
-    repeat(process_id, events, || async move {
-        let view = metadata(ports.kafka, &[]).await;
+    repeat(process_id, events, || async {
+        let view = metadata(&broker, &[]).await;
         match view.map(|view| view.brokers.len()) {
             Ok(brokers) => (NodeEvent::Brokers(brokers), brokers >= min_brokers),
             Err(error) => (NodeEvent::ProbeFailed(error.to_string()), false),
@@ -85,26 +85,16 @@ async fn repeat<F: Future<Output = (NodeEvent, bool)>>(
     }
 }
 
-/// The Metadata response of the broker on `port` for these topics. Fails if the broker does not respond in
+/// The Metadata response of the broker for these topics. Fails if the broker does not respond in
 /// time.
-pub async fn metadata(port: u16, topics: &[&str]) -> Result<ClusterView, CallError> {
-    metadata_within(port, topics, ANSWER_TIMEOUT).await
-}
-
-/// The Metadata response of the broker on `port` for these topics. Fails if the broker is unreachable, or a
-/// request takes longer than `timeout`.
-pub async fn metadata_within(
-    port: u16,
-    topics: &[&str],
-    timeout: Duration,
-) -> Result<ClusterView, CallError> {
-    admin::metadata(loopback(port), Some(topics), timeout).await
+pub async fn metadata(broker: &BrokerAddress, topics: &[&str]) -> Result<ClusterView, CallError> {
+    admin::metadata(broker, Some(topics), ANSWER_TIMEOUT).await
 }
 
 /// Queries the running nodes and adds their details to `status`: partition statistics, operations being retried, data
 /// losses and leaderless partitions. Skips nodes that do not respond in time.
-pub async fn add_node_details(status: &mut ClusterStatus) {
-    let answers = node_statuses(status).await;
+pub async fn add_node_details(status: &mut ClusterStatus, profile: &BrokerProfile) {
+    let answers = node_statuses(status, profile).await;
     for answer in &answers {
         let load = load(answer, &answers);
         if let Some(node) = status.nodes.iter_mut().find(|node| node.id == answer.node) {
@@ -115,7 +105,9 @@ pub async fn add_node_details(status: &mut ClusterStatus) {
     status.losses = newest.map(|node| node.losses.clone()).unwrap_or_default();
     status.retries = answers.into_iter().flat_map(|node| node.retries).collect();
     let ready = status.nodes.iter().filter(|node| node.is_ready());
-    let brokers: Vec<SocketAddr> = ready.map(|node| loopback(node.ports.kafka)).collect();
+    let brokers: Vec<_> = ready
+        .map(|node| profile.on_loopback(node.ports.kafka))
+        .collect();
     status.leaderless_partitions = leaderless_partitions(&brokers, None, STATUS_TIMEOUT).await;
 }
 
@@ -127,11 +119,11 @@ pub async fn end_idle_state(status: &ClusterStatus) {
 }
 
 /// Requests the status of all running nodes concurrently. Omits nodes that are paused or do not respond in time.
-pub async fn node_statuses(status: &ClusterStatus) -> Vec<NodeStatus> {
+pub async fn node_statuses(status: &ClusterStatus, profile: &BrokerProfile) -> Vec<NodeStatus> {
     let running = status.nodes.iter();
     let running = running.filter(|node| node.pid.is_some() && node.state != NodeState::Paused);
     let requests = running.map(async |node| {
-        let connection = StatusConnection::open(status.status_port(node), STATUS_TIMEOUT);
+        let connection = StatusConnection::open(status.status_port(node), profile, STATUS_TIMEOUT);
         connection.await?.get(node.id).await
     });
     join_all(requests).await.into_iter().flatten().collect()

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 use super::actor::{Event, Supervisor, SupervisorExit};
 use super::api::{ClusterEvent, LaunchRequest};
 use super::control::server::ControlSocket;
-use super::handle::profile::register_profiles;
 use super::process::spawn::{Spawner, assert_main_thread};
 use super::process::termination_signals::TerminationSignals;
 use super::relay::kafka::ClientRelays;
@@ -96,7 +95,7 @@ pub async fn run(
     };
     let prepared = prepare(user_dirs, claimed, request).await?;
     let removed = prepared.claimed.wait_for_removal();
-    register_profiles(&prepared.spec, None);
+
     announce(&cluster_events, &prepared);
     let relays =
         (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));

@@ -22,7 +22,7 @@ async fn a_restarted_follower_catches_up_to_the_high_watermark_of_idle_partition
     for partition in (0..COUNT).step_by(25) {
         let leader = cluster.leader("idle", partition).await;
         if leader != follower {
-            produce::one(cluster.kafka(leader), ("idle", partition), b"last", SOON)
+            produce::one(&cluster.kafka(leader), ("idle", partition), b"last", SOON)
                 .await
                 .unwrap();
             written.push(partition);

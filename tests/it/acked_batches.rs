@@ -1,16 +1,15 @@
 //! `verdict` finds out what has become of each acked batch.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_client::admin::{Admin, CoordinatorOf, ProducerIdentity};
 use chronik_client::producer::{Acks, produce_request};
 use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
-use chronik_client::{Api, ClientError, Connection};
+use chronik_client::{Api, BrokerAddress, ClientError, Connection};
 use chronik_protocol::records::{BatchBuilder, TransactionResult};
 use kafka_protocol::messages::TransactionalId;
 
-use crate::support::cluster::SOON;
+use crate::support::cluster::{SOON, broker_at};
 use crate::support::user::{User, describe_output};
 use crate::support::wait::until;
 
@@ -83,7 +82,7 @@ fn a_fault_is_injected_although_each_topic_is_deleted_at_once() {
 
 /// Sends a request on a new connection, until its error code is 0.
 async fn succeed<R: Api + Clone>(
-    broker: SocketAddr,
+    broker: &BrokerAddress,
     request: R,
     code: fn(&R::Answer) -> i16,
 ) -> R::Answer {
@@ -96,14 +95,14 @@ async fn succeed<R: Api + Clone>(
     .await
 }
 
-async fn send<R: Api>(broker: SocketAddr, request: R) -> Result<R::Answer, ClientError> {
+async fn send<R: Api>(broker: &BrokerAddress, request: R) -> Result<R::Answer, ClientError> {
     Connection::open(broker, SOON)
         .await?
         .call(request, SOON)
         .await
 }
 
-async fn write(broker: SocketAddr, producer: &TransactionalProducer, sequence: i32) {
+async fn write(broker: &BrokerAddress, producer: &TransactionalProducer, sequence: i32) {
     succeed(broker, producer.add_partitions("ledger", 1), |answer| {
         answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
     })
@@ -126,9 +125,9 @@ async fn write(broker: SocketAddr, producer: &TransactionalProducer, sequence: i
 async fn a_late_commit_tears_the_next_transaction_of_the_older_protocol() {
     let user = User::new();
     let status = user.up(&["--nodes=1", "--client-links"]);
-    let broker = status["bootstrap"].as_str().unwrap().parse().unwrap();
+    let broker = broker_at(status["bootstrap"].as_str().unwrap());
     user.ok(&["topic", "create", "ledger"]);
-    let admin = Admin::connect(broker, SOON).await.unwrap();
+    let admin = Admin::connect(&broker, SOON).await.unwrap();
     until("a coordinator", async || {
         admin
             .find_coordinator(CoordinatorOf::TransactionalId, "bank")
@@ -138,7 +137,7 @@ async fn a_late_commit_tears_the_next_transaction_of_the_older_protocol() {
     .await;
     let id = TransactionalId("bank".into());
     let granted = succeed(
-        broker,
+        &broker,
         init_request(&id, Duration::from_mins(5)),
         |answer| answer.error_code,
     )
@@ -152,17 +151,17 @@ async fn a_late_commit_tears_the_next_transaction_of_the_older_protocol() {
         },
     };
 
-    write(broker, &producer, 0).await;
+    write(&broker, &producer, 0).await;
     user.ok(&["net", "deliver-late", "end-txn"]);
     succeed(
-        broker,
+        &broker,
         producer.end_request(TransactionResult::Commit),
         |answer| answer.error_code,
     )
     .await;
     user.ok(&["verdict"]);
-    write(broker, &producer, 1).await;
-    send(broker, producer.end_request(TransactionResult::Abort))
+    write(&broker, &producer, 1).await;
+    send(&broker, producer.end_request(TransactionResult::Abort))
         .await
         .unwrap();
 

@@ -26,7 +26,7 @@ async fn partitions_added_to_a_topic_accept_records_at_once_and_keep_them_after_
             let leader =
                 leader.unwrap_or_else(|| panic!("{node}: orders/{partition} has no leader"));
             let addr = cluster.kafka(leader);
-            let sent = produce::one(addr, ("orders", partition), b"new", SOON).await;
+            let sent = produce::one(&addr, ("orders", partition), b"new", SOON).await;
             assert!(sent.is_ok(), "{node}: orders/{partition}: {sent:?}");
         }
     }
@@ -42,7 +42,7 @@ async fn an_altered_topic_config_applies_to_the_next_produce_request() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
-    let produce_one = async || produce::one(cluster.kafka(leader), ORDERS, &[7; 2000], SOON).await;
+    let produce_one = async || produce::one(&cluster.kafka(leader), ORDERS, &[7; 2000], SOON).await;
     assert_eq!(produce_one().await, Ok(0));
     let alter = async |change: &str| cluster.run(&format!("topic alter orders {change}")).await;
     alter("--config max.message.bytes=1000").await;
@@ -72,7 +72,7 @@ async fn limit_messages(cluster: &Cluster, bytes: Option<&'static str>) -> i16 {
         .with_resource_type(BROKER)
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let connection = Connection::connect(cluster.kafka(NODES[0]), SOON).await;
+    let connection = Connection::connect(&cluster.kafka(NODES[0]), SOON).await;
     let answer = connection.unwrap().call(request, SOON).await.unwrap();
     answer.responses[0].error_code
 }
@@ -84,7 +84,7 @@ async fn a_cluster_wide_broker_config_applies_to_topics_and_survives_a_restart()
     let produced = async |expected: Result<i64, String>| {
         until("the limit applies", async || {
             let leader = cluster.leader("orders", 0).await;
-            let sent = produce::one(cluster.kafka(leader), ORDERS, &[7; 2000], SOON).await;
+            let sent = produce::one(&cluster.kafka(leader), ORDERS, &[7; 2000], SOON).await;
             (sent == expected)
                 .then_some(())
                 .ok_or_else(|| format!("{sent:?}"))
@@ -113,9 +113,9 @@ async fn concurrent_changes_to_two_configs_of_a_topic_both_take_effect() {
         let change = [(key.to_owned(), Some("7000".to_owned()))];
         admin.alter_configs("orders", change).await.unwrap();
     };
-    tokio::join!(set(first, "retention.ms"), set(second, "segment.ms"));
+    tokio::join!(set(&first, "retention.ms"), set(&second, "segment.ms"));
     for node in NODES {
-        let admin = Admin::connect(cluster.kafka(node), SOON).await.unwrap();
+        let admin = Admin::connect(&cluster.kafka(node), SOON).await.unwrap();
         let mut configs = admin.topic_configs("orders").await.unwrap();
         configs.retain(|config| config.source == ConfigSource::Topic);
         let names: Vec<&str> = configs.iter().map(|config| &*config.name).collect();

@@ -55,7 +55,7 @@ fn redacted(home: &Path, said: &str) -> String {
 }
 
 /// The commands that a long help lists, under "Commands" or under the headings of the top level.
-fn subcommands(help: &str) -> impl Iterator<Item = &str> {
+pub fn subcommands(help: &str) -> impl Iterator<Item = &str> {
     help.lines()
         .skip_while(|line| !["Commands:", "Start here:"].contains(line))
         .take_while(|line| !["Options:", "Which command judges what:"].contains(line))

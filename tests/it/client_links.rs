@@ -1,18 +1,18 @@
 //! The relays between clients and nodes, and their faults. `compat/run applications` tests them with
 //! other clients.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronik_client::admin::{self, Admin, CoordinatorOf};
 use chronik_client::producer::{Acks, now_ms, produce_request};
-use chronik_client::{ClientError, Connection, ErrorCode};
+use chronik_client::{BrokerAddress, ClientError, Connection, ErrorCode};
 use chronik_protocol::records::BatchBuilder;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::support::cluster::broker_at;
 use crate::support::user::User;
 use crate::support::wait::until;
 
@@ -23,12 +23,12 @@ fn data(user: &User, command: &str) -> Value {
 }
 
 /// One node with the topics `a` and `b`, and the address of its relay.
-fn cluster() -> (User, SocketAddr) {
+fn cluster() -> (User, BrokerAddress) {
     let user = User::new();
     let status = user.up(&["--nodes", "1", "--client-links"]);
     data(&user, "topic create a --partitions 1");
     data(&user, "topic create b --partitions 1");
-    (user, status["bootstrap"].as_str().unwrap().parse().unwrap())
+    (user, broker_at(status["bootstrap"].as_str().unwrap()))
 }
 
 fn produce(topic: &str) -> ProduceRequest {
@@ -71,7 +71,7 @@ async fn an_injected_produce_error_affects_only_the_selected_topic() {
         data(&user, "faults")[0]["fault"],
         "fail produce NOT_ENOUGH_REPLICAS --topic a --count 2"
     );
-    let connection = Connection::open(relay, WITHIN).await.unwrap();
+    let connection = Connection::open(&relay, WITHIN).await.unwrap();
     let mut both = produce("a");
     both.topic_data.extend(produce("b").topic_data);
     let pending = [produce("b"), produce("a"), both, produce("a")]
@@ -94,7 +94,7 @@ async fn an_injected_produce_error_affects_only_the_selected_topic() {
 #[tokio::test]
 async fn clients_recover_from_errors_injected_into_metadata_and_coordinator_requests() {
     let (user, relay) = cluster();
-    let admin = Admin::connect(relay, WITHIN).await.unwrap();
+    let admin = Admin::connect(&relay, WITHIN).await.unwrap();
     for api in [
         "metadata",
         "find-coordinator",
@@ -149,7 +149,7 @@ async fn a_non_idempotent_retry_after_a_lost_response_duplicates_the_record() {
     data(&user, "net lose-response produce");
     let request = produce("a");
     let send = async || {
-        Connection::open(relay, WITHIN)
+        Connection::open(&relay, WITHIN)
             .await?
             .call(request.clone(), WITHIN)
             .await
@@ -165,7 +165,7 @@ async fn the_net_command_can_delay_cut_and_reset_the_connections_of_selected_cli
     data(&user, "net cut client:another..1");
     data(&user, "net slow client=leader 100ms");
     let began = Instant::now();
-    let connection = Connection::open(relay, WITHIN).await.unwrap();
+    let connection = Connection::open(&relay, WITHIN).await.unwrap();
     assert!(began.elapsed() >= Duration::from_millis(200));
     data(&user, "net cut client:chronik-dev..1 --for 2s");
     assert!(matches!(
@@ -173,9 +173,9 @@ async fn the_net_command_can_delay_cut_and_reset_the_connections_of_selected_cli
         Err(ClientError::Closed { .. })
     ));
     data(&user, "net reset client=all");
-    assert!(Connection::open(relay, WITHIN).await.is_err());
+    assert!(Connection::open(&relay, WITHIN).await.is_err());
     data(&user, "net heal");
-    let connection = Connection::open(relay, WITHIN).await.unwrap();
+    let connection = Connection::open(&relay, WITHIN).await.unwrap();
     assert_eq!(
         results(&connection.call(produce("a"), WITHIN).await.unwrap()),
         [("a", 0, 0)]
@@ -187,7 +187,7 @@ async fn the_client_relay_refuses_connections_while_the_node_is_down() {
     let (user, relay) = cluster();
     data(&user, "kill 1");
     until("the relay refuses connections", async || {
-        TcpStream::connect(relay)
+        TcpStream::connect(relay.socket)
             .await
             .err()
             .ok_or_else(String::new)
@@ -198,14 +198,14 @@ async fn the_client_relay_refuses_connections_while_the_node_is_down() {
         "127.0.0.1:{}",
         data(&user, "status")["nodes"][0]["ports"]["kafka"]
     );
-    for address in [relay, direct.parse().unwrap()] {
+    for address in [relay.clone(), broker_at(&direct)] {
         assert_eq!(
-            admin::metadata(address, None, WITHIN)
+            admin::metadata(&address, None, WITHIN)
                 .await
                 .unwrap()
                 .brokers[0]
                 .addr,
-            Some(relay)
+            Some(relay.clone())
         );
     }
 }
@@ -218,7 +218,7 @@ async fn the_client_relay_closes_connections_that_send_non_kafka_traffic() {
         b"GET / HTTP/1.1\r\n",
         b"\0\0\0\x01\0",
     ] {
-        let mut stream = TcpStream::connect(relay).await.unwrap();
+        let mut stream = TcpStream::connect(relay.socket).await.unwrap();
         stream.write_all(bytes).await.unwrap();
         drop(
             tokio::time::timeout(WITHIN, stream.read_to_end(&mut Vec::new()))
@@ -238,7 +238,7 @@ async fn metadata_advertises_the_host_of_the_listener_that_the_client_connected_
     let port = &status["nodes"][0]["ports"]["kafka"];
     for host in ["127.0.0.1", "127.0.0.2"] {
         let address = format!("{host}:{port}");
-        let view = admin::metadata(address.parse().unwrap(), None, WITHIN)
+        let view = admin::metadata(&broker_at(&address), None, WITHIN)
             .await
             .unwrap();
         assert_eq!(

@@ -68,7 +68,7 @@ async fn update(cluster: &Cluster, updates: std::ops::Range<u64>) {
 
 /// Reads the partition from one node, as far as that node has committed records.
 async fn read(cluster: &Cluster, node: NodeId) -> Result<Vec<Record>, String> {
-    let connection = Connection::connect(cluster.kafka(node), SOON).await;
+    let connection = Connection::connect(&cluster.kafka(node), SOON).await;
     let connection = connection.map_err(|error| error.to_string())?;
     let (mut offset, mut records) = (0, Vec::new());
     loop {

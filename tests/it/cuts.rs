@@ -55,7 +55,7 @@ async fn takes_a_record(cluster: &Cluster, partition: u32) {
     until("a node takes a record", async || {
         let attempts = NODES.map(|node| async move {
             let of = ("orders", partition);
-            let taken = produce::one(cluster.kafka(node), of, b"here", ATTEMPT).await;
+            let taken = produce::one(&cluster.kafka(node), of, b"here", ATTEMPT).await;
             taken.map_err(|error| format!("{node}: {error}"))
         });
         let mut attempts: FuturesUnordered<_> = attempts.into_iter().collect();
@@ -140,12 +140,12 @@ async fn a_deposed_leader_that_can_receive_but_not_send_reports_not_ready() {
 /// Commits an offset of group `g` and returns its coordinator, which must be one of `asked`.
 async fn commit(cluster: &Cluster, asked: &[NodeId], offset: i64) -> NodeId {
     until("an offset is committed", async || {
-        let found = offsets::coordinator(cluster.kafka(asked[0]), "g").await;
+        let found = offsets::coordinator(&cluster.kafka(asked[0]), "g").await;
         let found = found.map_err(|error| error.to_string())?;
         if !asked.contains(&found.node) {
             return Err(format!("the coordinator is {}", found.node));
         }
-        let done = offsets::commit(found.addr, "g", "orders", offset).await;
+        let done = offsets::commit(&found.addr, "g", "orders", offset).await;
         done.map(|()| found.node).map_err(|error| error.to_string())
     })
     .await
@@ -162,7 +162,7 @@ async fn a_coordinator_without_a_majority_rejects_offset_fetch() {
     commit(&cluster, &majority, 200).await;
     until(
         "the old coordinator refuses",
-        async || match offsets::committed(cluster.kafka(old), "g", "orders", &[0]).await {
+        async || match offsets::committed(&cluster.kafka(old), "g", "orders", &[0]).await {
             Err(error) if error.is_retriable() => Ok(()),
             other => Err(format!("{old} answers {other:?}")),
         },
@@ -283,7 +283,7 @@ async fn an_isolated_node_rejects_produce_requests_even_with_replication_factor_
         .await;
     until(
         "the node returns NOT_LEADER_OR_FOLLOWER",
-        async || match produce::one(cluster.kafka(alone), ("orders", 0), b"here", SOON).await {
+        async || match produce::one(&cluster.kafka(alone), ("orders", 0), b"here", SOON).await {
             Err(error) if error == "error 6" => Ok(()),
             other => Err(format!("{other:?}")),
         },

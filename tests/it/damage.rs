@@ -120,7 +120,7 @@ async fn a_damaged_replica_and_a_lagging_replica_cannot_form_a_write_quorum() {
     cluster.run(&format!("start {damaged},{behind}")).await;
     is_reported(&cluster, damaged, said_before);
     for node in [damaged, behind] {
-        let acked = produce::one(cluster.kafka(node), ("orders", 0), b"early", SOON).await;
+        let acked = produce::one(&cluster.kafka(node), ("orders", 0), b"early", SOON).await;
         assert!(
             acked.is_err(),
             "{node} acked offset {acked:?} without the only whole log"

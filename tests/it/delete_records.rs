@@ -32,7 +32,7 @@ async fn delete(cluster: &Cluster, node: NodeId, offset: i64) -> Result<i64, i16
     let request = DeleteRecordsRequest::default()
         .with_topics(vec![topic])
         .with_timeout_ms(SOON.as_millis() as i32);
-    let connection = Connection::connect(cluster.kafka(node), SOON).await;
+    let connection = Connection::connect(&cluster.kafka(node), SOON).await;
     let answer = connection.unwrap().call(request, SOON * 2).await.unwrap();
     let found = &answer.topics[0].partitions[0];
     match found.error_code {
@@ -52,7 +52,7 @@ async fn fetch(cluster: &Cluster, node: NodeId, offset: i64) -> i16 {
         partition: ORDERS.1,
         offset,
     };
-    let connection = Connection::connect(cluster.kafka(node), SOON).await;
+    let connection = Connection::connect(&cluster.kafka(node), SOON).await;
     let request = fetch_request(ORDERS.0, &[position], options);
     let answer = connection.unwrap().call(request, SOON).await.unwrap();
     answer.responses[0].partitions[0].error_code
@@ -60,7 +60,7 @@ async fn fetch(cluster: &Cluster, node: NodeId, offset: i64) -> i16 {
 
 /// Checks the log start that the leader returns to clients.
 async fn starts_at(cluster: &Cluster, leader: NodeId, log_start: i64) {
-    let admin = Admin::connect(cluster.kafka(leader), SOON).await.unwrap();
+    let admin = Admin::connect(&cluster.kafka(leader), SOON).await.unwrap();
     let earliest = admin.list_offset(ORDERS.0, ORDERS.1, OffsetSpec::Earliest);
     assert_eq!(earliest.await.unwrap(), log_start, "on {leader}");
     let before = fetch(cluster, leader, log_start - 1).await;
@@ -90,7 +90,7 @@ async fn the_log_start_offset_set_by_delete_records_survives_failover_and_restar
     cluster.create_topic(ORDERS.0, 1).await;
     let leader = cluster.leader(ORDERS.0, ORDERS.1).await;
     for offset in 0..RECORDS {
-        let put = produce::one(cluster.kafka(leader), ORDERS, b"value", SOON).await;
+        let put = produce::one(&cluster.kafka(leader), ORDERS, b"value", SOON).await;
         assert_eq!(put, Ok(offset));
     }
     let above = delete(&cluster, leader, RECORDS + 1).await;
@@ -124,7 +124,7 @@ async fn the_log_start_offset_set_by_delete_records_survives_failover_and_restar
     cluster.in_sync(ORDERS.0).await;
     let leader = cluster.leader(ORDERS.0, ORDERS.1).await;
     starts_at(&cluster, leader, RECORDS).await;
-    let put = produce::one(cluster.kafka(leader), ORDERS, b"value", SOON).await;
+    let put = produce::one(&cluster.kafka(leader), ORDERS, b"value", SOON).await;
     assert_eq!(put, Ok(RECORDS));
     cluster.assert_no_panic();
 }
@@ -175,7 +175,7 @@ async fn retention_advances_the_log_start_of_a_compact_delete_topic_under_contin
     cluster.create(topic).await;
     cluster.in_sync("both").await;
     let leader = cluster.leader("both", 0).await;
-    let connection = Connection::connect(cluster.kafka(leader), SOON)
+    let connection = Connection::connect(&cluster.kafka(leader), SOON)
         .await
         .unwrap();
     let mut keys = 0_u32..;

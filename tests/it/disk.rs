@@ -87,7 +87,7 @@ async fn a_cold_read_causes_no_leader_change() {
     // More data than a node keeps in memory.
     for _ in 0..RECORDS {
         let value = vec![7; 60_000];
-        let appended = crate::produce::one(cluster.kafka(leader), ("old", 0), &value, LONG).await;
+        let appended = crate::produce::one(&cluster.kafka(leader), ("old", 0), &value, LONG).await;
         appended.unwrap();
     }
     let before = terms(&cluster).await;
@@ -100,7 +100,7 @@ async fn a_cold_read_causes_no_leader_change() {
         wait: Duration::ZERO,
         most: FETCH_BYTES,
     };
-    let connection = Connection::connect(cluster.kafka(leader), LONG).await;
+    let connection = Connection::connect(&cluster.kafka(leader), LONG).await;
     let connection = connection.unwrap();
     let read = connection.call(fetch_request("old", &[start], options), LONG);
     tokio::pin!(read);

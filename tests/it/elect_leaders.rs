@@ -20,7 +20,7 @@ async fn elect(cluster: &Cluster, node: NodeId) -> i16 {
     let request = ElectLeadersRequest::default()
         .with_topic_partitions(Some(vec![topic]))
         .with_timeout_ms(SOON.as_millis() as i32);
-    let connection = Connection::connect(cluster.kafka(node), SOON).await;
+    let connection = Connection::connect(&cluster.kafka(node), SOON).await;
     let answer = connection.unwrap().call(request, SOON * 2).await.unwrap();
     answer.replica_election_results[0].partition_result[0].error_code
 }

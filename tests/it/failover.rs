@@ -148,7 +148,7 @@ async fn a_new_leader_answers_a_producer_sequence_gap_with_a_retriable_error() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let put = async |node: NodeId, sequence: i32| {
-        produce::numbered(cluster.kafka(node), ORDERS, sequence, SOON).await
+        produce::numbered(&cluster.kafka(node), ORDERS, sequence, SOON).await
     };
     let first = cluster.leader("orders", 0).await;
     assert_eq!(put(first, 0).await, Ok(0));
@@ -169,7 +169,7 @@ async fn a_leader_replaced_while_its_process_was_frozen_rejects_produce_with_not
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let put = async |node: NodeId, sequence: i32| {
-        produce::numbered(cluster.kafka(node), ORDERS, sequence, SOON * 6).await
+        produce::numbered(&cluster.kafka(node), ORDERS, sequence, SOON * 6).await
     };
     let old = cluster.leader("orders", 0).await;
     assert_eq!(put(old, 0).await, Ok(0));
@@ -244,7 +244,7 @@ async fn the_first_metadata_response_after_a_kill_names_the_new_leader() {
     for _ in 0..KILLS {
         let killed = cluster.leader("orders", 0).await;
         let pid = cluster.node(killed).await.pid.unwrap();
-        let admin = Admin::connect(cluster.kafka(others(killed)[0]), SOON)
+        let admin = Admin::connect(&cluster.kafka(others(killed)[0]), SOON)
             .await
             .unwrap();
         kill(Pid::from_raw(pid as i32), Signal::SIGKILL).unwrap();
@@ -279,7 +279,7 @@ async fn an_idle_cluster_replaces_a_leader_that_another_program_freezes() {
     kill(pid, Signal::SIGSTOP).unwrap();
     until("another node accepts a record", async || {
         for node in others(frozen) {
-            if produce::one(cluster.kafka(node), ("orders", 0), b"a", SOON)
+            if produce::one(&cluster.kafka(node), ("orders", 0), b"a", SOON)
                 .await
                 .is_ok()
             {

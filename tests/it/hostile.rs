@@ -108,7 +108,7 @@ async fn invalid_traffic_on_the_kafka_port_causes_no_errors_for_other_clients() 
         .during(async {
             for addr in cluster.bootstrap() {
                 for (what, words) in kafka_words() {
-                    let ended = tokio::time::timeout(SOON * 6, say(addr, &words));
+                    let ended = tokio::time::timeout(SOON * 6, say(addr.socket, &words));
                     let answer = ended
                         .await
                         .unwrap_or_else(|_| panic!("{what}: {addr} does not close"));
@@ -123,7 +123,7 @@ async fn invalid_traffic_on_the_kafka_port_causes_no_errors_for_other_clients() 
                     b"\x00\x00\x00\x20",
                     b"\x00\x00\x00\x20\x00\x12\x00",
                 ] {
-                    break_off(addr, half).await;
+                    break_off(addr.socket, half).await;
                 }
             }
         })
@@ -213,7 +213,7 @@ async fn compressed_and_uncompressed_batches_on_one_connection_are_stored_in_sen
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("mixed", 1).await;
     let leader = cluster.kafka(cluster.leader("mixed", 0).await);
-    let connection = Connection::connect(leader, SOON).await.unwrap();
+    let connection = Connection::connect(&leader, SOON).await.unwrap();
     let mut responses = Vec::new();
     for (codec, size) in [
         (Compression::Zstd, 32 << 20),

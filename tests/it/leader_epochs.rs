@@ -7,7 +7,7 @@ use chronik_model::NodeId;
 use serde_json::Value;
 
 use crate::produce;
-use crate::support::cluster::{SOON, others};
+use crate::support::cluster::{SOON, broker_at, others};
 use crate::support::user::User;
 use crate::support::wait::until;
 
@@ -40,9 +40,9 @@ impl Orders {
             .split(',')
             .cycle();
         until("a leader takes a record", async || {
-            let broker = brokers.next().unwrap().parse().unwrap();
-            produce::one(broker, ("orders", 0), b"value", SOON).await?;
-            let view = admin::metadata(broker, None, SOON).await.unwrap();
+            let broker = broker_at(brokers.next().unwrap());
+            produce::one(&broker, ("orders", 0), b"value", SOON).await?;
+            let view = admin::metadata(&broker, None, SOON).await.unwrap();
             Ok(view.topic("orders").unwrap().partitions[0].clone())
         })
         .await

@@ -1,11 +1,10 @@
 //! Commits and reads a group's offsets, without a member of the group.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chronik_client::admin::{Admin, Coordinator, CoordinatorOf};
 use chronik_client::group::{Membership, offsets};
-use chronik_client::{CallError, Connection, ErrorCode};
+use chronik_client::{BrokerAddress, CallError, Connection, ErrorCode};
 use kafka_protocol::messages::OffsetFetchResponse;
 use kafka_protocol::protocol::StrBytes;
 
@@ -16,14 +15,17 @@ use crate::support::wait::until;
 const METADATA: &str = "noted";
 
 /// Asks a broker for the group's coordinator.
-pub(crate) async fn coordinator(addr: SocketAddr, group: &str) -> Result<Coordinator, CallError> {
+pub(crate) async fn coordinator(
+    addr: &BrokerAddress,
+    group: &str,
+) -> Result<Coordinator, CallError> {
     let admin = Admin::connect(addr, SOON).await?;
     admin.find_coordinator(CoordinatorOf::Group, group).await
 }
 
 /// Commits an offset of partition 0 of a topic. The broker must be the group's coordinator.
 pub(crate) async fn commit(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     group: &str,
     topic: &str,
     offset: i64,
@@ -41,7 +43,7 @@ pub(crate) async fn commit(
 
 /// The response with the committed offsets of a topic. The broker must be the group's coordinator.
 pub(crate) async fn committed(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     group: &str,
     topic: &str,
     partitions: &[u32],
@@ -55,18 +57,18 @@ pub(crate) async fn committed(
     }
 }
 
-fn refused(addr: SocketAddr, code: ErrorCode) -> CallError {
+fn refused(addr: &BrokerAddress, code: ErrorCode) -> CallError {
     let message = None;
     CallError::Broker {
-        addr,
+        addr: addr.socket,
         code,
         message,
     }
 }
 
 /// The offset of the group "g" in partition 0 of "orders"; -1 if it has none.
-async fn offset_of_group(via: SocketAddr) -> Result<i64, String> {
-    let read = async { committed(coordinator(via, "g").await?.addr, "g", "orders", &[0]).await };
+async fn offset_of_group(via: &BrokerAddress) -> Result<i64, String> {
+    let read = async { committed(&coordinator(via, "g").await?.addr, "g", "orders", &[0]).await };
     let response = read.await.map_err(|why| why.to_string())?;
     let offsets = offsets::committed_offsets(&response, "orders").unwrap();
     Ok(offsets[&0].unwrap_or(-1))
@@ -76,8 +78,8 @@ async fn offset_of_group(via: SocketAddr) -> Result<i64, String> {
 async fn commit_for_group(cluster: &Cluster) -> Coordinator {
     cluster.create_topic("orders", 1).await;
     let attempt = async || {
-        let found = coordinator(cluster.kafka(NODES[0]), "g").await?;
-        commit(found.addr, "g", "orders", 5).await.map(|()| found)
+        let found = coordinator(&cluster.kafka(NODES[0]), "g").await?;
+        commit(&found.addr, "g", "orders", 5).await.map(|()| found)
     };
     until("the group commits", async || {
         attempt().await.map_err(|why| why.to_string())
@@ -91,7 +93,7 @@ async fn committed_offsets_survive_a_coordinator_kill_with_default_replication_f
     let killed = commit_for_group(&cluster).await.node;
     cluster.run(&format!("kill {killed}")).await;
     let via = cluster.kafka(others(killed)[0]);
-    let read = async || offset_of_group(via).await;
+    let read = async || offset_of_group(&via).await;
     assert_eq!(until("another coordinator serves", read).await, 5);
 }
 
@@ -105,7 +107,7 @@ async fn a_committed_offset_expires_after_the_configured_retention_time() {
     let before_commit = Instant::now();
     let via = commit_for_group(&cluster).await.addr;
     until("the offset expires", async || {
-        match offset_of_group(via).await? {
+        match offset_of_group(&via).await? {
             -1 => Ok(()),
             offset => Err(format!("the offset is {offset}")),
         }

@@ -114,8 +114,7 @@ async fn an_isolated_leader_acks_no_records_while_the_other_nodes_resume_acking(
             // The first request arrives before the leader can notice that it is isolated.
             for attempt in 0..ATTEMPTS {
                 let value = format!("sent to the minority: {attempt}").into_bytes();
-                let acked = produce::one(cluster.kafka(alone), ORDERS, &value, SOON);
-                let acked = acked.await;
+                let acked = produce::one(&cluster.kafka(alone), ORDERS, &value, SOON).await;
                 assert!(acked.is_err(), "{alone} alone acked offset {acked:?}");
                 cluster
                     .leader_other_than(Some(alone), ORDERS, &majority)

@@ -1,10 +1,9 @@
 //! Produces one record to a given broker, without a leader lookup and without retries.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronik_client::Connection;
 use chronik_client::producer::{Acks, produce_request};
+use chronik_client::{BrokerAddress, Connection};
 use chronik_protocol::records::BatchBuilder;
 
 /// Producer id used by [`numbered`].
@@ -12,7 +11,7 @@ const PRODUCER: i64 = 4_000_000;
 
 /// Produces one record with acks=all and returns its offset.
 pub(crate) async fn one(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     of: (&str, u32),
     value: &[u8],
     timeout: Duration,
@@ -22,7 +21,7 @@ pub(crate) async fn one(
 
 /// Like [`one`], from an idempotent producer with the given sequence number.
 pub(crate) async fn numbered(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     of: (&str, u32),
     sequence: i32,
     timeout: Duration,
@@ -32,7 +31,7 @@ pub(crate) async fn numbered(
 }
 
 async fn put(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     (topic, partition): (&str, u32),
     (mut batch, value): (BatchBuilder, &[u8]),
     timeout: Duration,

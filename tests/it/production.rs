@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use chronik_client::{Connection, http};
+use chronik_client::{BrokerProfile, Connection, http};
 use chronik_model::NodePorts;
 use chronik_registry::client::RegistryClient;
 use chronik_registry::schema::{Format, SchemaSource};
@@ -118,7 +118,10 @@ async fn no_port_serves_records_without_the_right_password() {
         ("CHRONIK-DEV", "", 58),
         ("SCRAM-SHA-256", "garbage", 58),
     ] {
-        let connection = Connection::open(local(ports.kafka), SOON).await.unwrap();
+        let connection =
+            Connection::open(&BrokerProfile::anonymous().on_loopback(ports.kafka), SOON)
+                .await
+                .unwrap();
         connection
             .call(
                 SaslHandshakeRequest::default().with_mechanism(mechanism.into()),
@@ -141,7 +144,9 @@ async fn no_port_serves_records_without_the_right_password() {
             code == 0
         );
     }
-    let anonymous = Connection::open(local(ports.kafka), SOON).await.unwrap();
+    let anonymous = Connection::open(&BrokerProfile::anonymous().on_loopback(ports.kafka), SOON)
+        .await
+        .unwrap();
     anonymous
         .call(MetadataRequest::default(), SOON)
         .await

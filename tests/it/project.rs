@@ -7,7 +7,7 @@ use chronik_client::transactions::init_request;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, ListTransactionsRequest, TransactionalId};
 use nix::sys::signal::Signal;
 
-use crate::support::cluster::SOON;
+use crate::support::cluster::{SOON, broker_at};
 use crate::support::user::{Foreground, User, base};
 use crate::support::wait::until;
 
@@ -211,10 +211,9 @@ async fn the_reset_command_removes_records_topics_groups_and_transactions() {
     user.script("chronik-dev group reset billing --to end --topic orders");
     let address = user.data(&["status"])["bootstrap"]
         .as_str()
-        .unwrap()
-        .parse()
+        .map(broker_at)
         .unwrap();
-    let broker = Admin::connect(address, SOON).await.unwrap();
+    let broker = Admin::connect(&address, SOON).await.unwrap();
     until("a transaction is open", async || {
         begin_transaction(&broker)
             .await

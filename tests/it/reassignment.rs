@@ -18,7 +18,7 @@ async fn reassign(cluster: &Cluster, replicas: &[NodeId]) -> Result<(), String> 
 
 /// `None` cancels the move.
 async fn request(cluster: &Cluster, replicas: Option<&[NodeId]>) -> Result<(), String> {
-    let admin = Admin::connect(cluster.kafka(NODES[0]), SOON).await;
+    let admin = Admin::connect(&cluster.kafka(NODES[0]), SOON).await;
     let admin = admin.map_err(|error| error.to_string())?;
     let answer = admin.reassign(ORDERS.0, ORDERS.1, replicas).await;
     answer.map_err(|error| error.to_string())
@@ -54,7 +54,7 @@ async fn write(cluster: &Cluster, stop: &AtomicBool, count: &AtomicUsize) -> Vec
     while !stop.load(Ordering::Relaxed) {
         let value = format!("{}", acked.len()).into_bytes();
         for node in NODES {
-            let put = produce::one(cluster.kafka(node), ORDERS, &value, SOON).await;
+            let put = produce::one(&cluster.kafka(node), ORDERS, &value, SOON).await;
             if put.is_ok() {
                 acked.push(value);
                 count.fetch_add(1, Ordering::Relaxed);
@@ -187,7 +187,7 @@ async fn a_partition_reassigned_to_one_node_accepts_records_after_that_node_lose
     std::fs::remove_dir_all(data).unwrap();
     cluster.run("start 2").await;
     until("the partition accepts a record", async || {
-        let acked = produce::one(cluster.kafka(two), ORDERS, b"new", SOON).await;
+        let acked = produce::one(&cluster.kafka(two), ORDERS, b"new", SOON).await;
         acked.map_err(|error| format!("{error:?}"))
     })
     .await;
@@ -244,8 +244,8 @@ async fn offset_commits_succeed_after_consumer_offsets_moves_to_another_node_and
     let cluster = Cluster::up_with(Data::Ephemeral, &["offsets.topic.num.partitions=1"]).await;
     cluster.create_topic(ORDERS.0, 1).await;
     let commit = async |offset| {
-        let found = offsets::coordinator(cluster.kafka(NODES[0]), "billing").await?;
-        offsets::commit(found.addr, "billing", ORDERS.0, offset).await
+        let found = offsets::coordinator(&cluster.kafka(NODES[0]), "billing").await?;
+        offsets::commit(&found.addr, "billing", ORDERS.0, offset).await
     };
     let admin = cluster.controller().await;
     for offset in 0..4 {

@@ -43,7 +43,7 @@ async fn an_election_after_a_disk_loss_loses_no_acked_records() {
     cluster.run("start all").await;
     cluster.run(&format!("kill {leader}")).await;
     for node in [wiped, behind] {
-        let acked = produce::one(cluster.kafka(node), ("orders", 0), b"early", SOON).await;
+        let acked = produce::one(&cluster.kafka(node), ("orders", 0), b"early", SOON).await;
         let lost = acked.clone().is_ok_and(|offset| offset < RECORDS);
         assert!(
             !lost,

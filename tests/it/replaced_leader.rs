@@ -26,7 +26,9 @@ async fn an_isolated_partition_leader_rejects_fetch_and_list_offsets_with_not_le
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let old = cluster.leader("orders", 0).await;
-    let connection = Connection::connect(cluster.kafka(old), SOON).await.unwrap();
+    let connection = Connection::connect(&cluster.kafka(old), SOON)
+        .await
+        .unwrap();
     let error = error_of_fetch(&connection, 1).await;
     assert_eq!(error, Some(OFFSET_OUT_OF_RANGE));
 
@@ -34,12 +36,12 @@ async fn an_isolated_partition_leader_rejects_fetch_and_list_offsets_with_not_le
     let cut = format!("net partition {old} {},{}", rest[0], rest[1]);
     cluster.run(&cut).await;
     let new = cluster.leader_other_than(Some(old), ORDERS, &rest).await;
-    let append = async || produce::one(cluster.kafka(new), ORDERS, b"new", SOON).await;
+    let append = async || produce::one(&cluster.kafka(new), ORDERS, b"new", SOON).await;
     until("the new leader takes a record", append).await;
 
     let error = error_of_fetch(&connection, 1).await;
     assert_eq!(error, Some(NOT_LEADER_OR_FOLLOWER));
-    let admin = Admin::connect(cluster.kafka(old), SOON).await.unwrap();
+    let admin = Admin::connect(&cluster.kafka(old), SOON).await.unwrap();
     let end = admin.list_offset("orders", 0, OffsetSpec::Latest).await;
     let error = end.unwrap_err().code().map(|code| code.0);
     assert_eq!(error, Some(NOT_LEADER_OR_FOLLOWER));

@@ -29,7 +29,7 @@ async fn a_topic_with_two_replicas_keeps_all_acked_records_when_each_node_is_kil
             until("a record is acked", async || {
                 let others = others(killed);
                 let leader = cluster.leader_other_than(Some(killed), pairs, &others);
-                produce::one(cluster.kafka(leader.await), pairs, &value, SOON).await
+                produce::one(&cluster.kafka(leader.await), pairs, &value, SOON).await
             })
             .await;
             acked[partition as usize].push(value);
@@ -130,7 +130,7 @@ async fn a_partition_accepts_records_after_its_preferred_leader_restarts_with_an
     cluster.run(&format!("start {preferred}")).await;
     until("a record is acked", async || {
         let leader = cluster.leader_other_than(None, orders, &NODES).await;
-        produce::one(cluster.kafka(leader), orders, b"value", SOON).await
+        produce::one(&cluster.kafka(leader), orders, b"value", SOON).await
     })
     .await;
     cluster.in_sync("orders").await;

@@ -41,10 +41,10 @@ async fn picture(cluster: &Cluster) -> Picture {
 
 async fn picture_of(cluster: &Cluster, node: NodeId) -> Result<Picture, String> {
     let words = |error: CallError| error.to_string();
-    let admin = Admin::connect(cluster.kafka(node), SOON).await;
+    let admin = Admin::connect(&cluster.kafka(node), SOON).await;
     let admin = admin.map_err(|error| error.to_string())?;
     let view = admin.metadata(None).await.map_err(words)?;
-    let coordinator = offsets::coordinator(cluster.kafka(node), GROUP).await;
+    let coordinator = offsets::coordinator(&cluster.kafka(node), GROUP).await;
     let coordinator = coordinator.map_err(words)?.addr;
     let (mut configs, mut committed) = (Vec::new(), Vec::new());
     for topic in view.topics.iter().filter(|topic| !topic.internal) {
@@ -54,7 +54,7 @@ async fn picture_of(cluster: &Cluster, node: NodeId) -> Result<Picture, String> 
             .iter()
             .map(|partition| partition.index)
             .collect();
-        let found = offsets::committed(coordinator, GROUP, &topic.name, &partitions).await;
+        let found = offsets::committed(&coordinator, GROUP, &topic.name, &partitions).await;
         committed.push(found.map_err(words)?);
     }
     let mut topics = view.topics;
@@ -99,8 +99,8 @@ async fn furnish(cluster: &Cluster) {
 }
 
 async fn commit(cluster: &Cluster, topic: &str, offset: i64) -> Result<(), CallError> {
-    let coordinator = offsets::coordinator(cluster.kafka(NODES[0]), GROUP).await?;
-    offsets::commit(coordinator.addr, GROUP, topic, offset).await
+    let coordinator = offsets::coordinator(&cluster.kafka(NODES[0]), GROUP).await?;
+    offsets::commit(&coordinator.addr, GROUP, topic, offset).await
 }
 
 fn is_furnished(before: &Picture, after: &Picture) {
@@ -235,7 +235,7 @@ async fn every_partition_accepts_records_immediately_after_a_restart_of_all_node
                 let leader = partition.leader;
                 let leader = leader.unwrap_or_else(|| panic!("{round}: {node}: {partition:?}"));
                 let orders = ("orders", partition.index);
-                let written = produce::one(cluster.kafka(leader), orders, b"at once", SOON).await;
+                let written = produce::one(&cluster.kafka(leader), orders, b"at once", SOON).await;
                 written.unwrap_or_else(|error| panic!("{round}: {partition:?}: {error}"));
             }
         }

@@ -66,7 +66,7 @@ async fn produced(cluster: &Cluster, partition: u32, value: &str) -> i64 {
     const NOT_LEADER: &str = "error 6";
     let appended = until("a leader takes a record", async || {
         let leader = cluster.kafka(cluster.leader(TOPIC, partition).await);
-        match produce::one(leader, (TOPIC, partition), value.as_bytes(), SOON).await {
+        match produce::one(&leader, (TOPIC, partition), value.as_bytes(), SOON).await {
             Err(error) if error == NOT_LEADER => Err(error),
             appended => Ok(appended),
         }
@@ -442,7 +442,7 @@ async fn aggregations_with_too_many_buckets_are_rejected_without_blocking_produc
     let records = async {
         for n in EACH..EACH + 50 {
             let value = json!({ "amount": n }).to_string();
-            let appended = produce::one(leader, (TOPIC, 0), value.as_bytes(), SOON).await;
+            let appended = produce::one(&leader, (TOPIC, 0), value.as_bytes(), SOON).await;
             assert_eq!(appended, Ok(n));
         }
     };

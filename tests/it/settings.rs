@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::cluster::SOON;
+use crate::support::cluster::{SOON, broker_at};
 use crate::support::user::User;
 use crate::support::wait::until;
 
@@ -22,9 +22,9 @@ async fn one_broker(user: &User, options: &[&str]) -> Admin {
     let status = user.up(&[&["--nodes", "1"], options].concat());
     let address = status["bootstrap"]
         .as_str()
-        .and_then(|text| text.parse().ok())
+        .map(broker_at)
         .expect("one node has one address");
-    Admin::connect(address, SOON)
+    Admin::connect(&address, SOON)
         .await
         .expect("the node is ready")
 }

@@ -48,7 +48,7 @@ impl StaleNode {
         let request = DeleteTopicsRequest::default()
             .with_topic_names(vec![topic_name("orders")])
             .with_timeout_ms(timeout.as_millis() as i32);
-        let connection = Connection::connect(self.cluster.kafka(self.leader), SOON)
+        let connection = Connection::connect(&self.cluster.kafka(self.leader), SOON)
             .await
             .unwrap();
         connection
@@ -61,7 +61,7 @@ impl StaleNode {
 
     async fn is_acked(&self) -> bool {
         let partition = ("orders", self.partition);
-        produce::one(self.cluster.kafka(self.node), partition, b"late", SOON)
+        produce::one(&self.cluster.kafka(self.node), partition, b"late", SOON)
             .await
             .is_ok()
     }
@@ -107,7 +107,9 @@ async fn delete_topics_succeeds_on_a_node_whose_stale_metadata_lacks_the_topic()
         ..
     } = StaleNode::after("cut").await;
     cluster.run("topic create new --partitions 3").await;
-    let stale = Admin::connect(cluster.kafka(node), 2 * SOON).await.unwrap();
+    let stale = Admin::connect(&cluster.kafka(node), 2 * SOON)
+        .await
+        .unwrap();
     stale.delete_topic("new").await.unwrap();
     until("the topic is gone", async || {
         let view = cluster.view(leader).await?;
@@ -121,7 +123,7 @@ async fn delete_topics_succeeds_on_a_node_whose_stale_metadata_lacks_the_topic()
 async fn group_on_other_node(cluster: &Cluster, leader: NodeId) -> (&'static str, Coordinator) {
     for group in ["a", "b", "c"] {
         let find = async || {
-            offsets::coordinator(cluster.kafka(leader), group)
+            offsets::coordinator(&cluster.kafka(leader), group)
                 .await
                 .map_err(|why| why.to_string())
         };
@@ -141,7 +143,7 @@ async fn an_offset_commit_succeeds_while_the_coordinator_is_cut_off_from_the_met
         let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
         let (group, coordinator) = group_on_other_node(&cluster, leader).await;
         let commit = async |offset| {
-            offsets::commit(coordinator.addr, group, "orders", offset)
+            offsets::commit(&coordinator.addr, group, "orders", offset)
                 .await
                 .map_err(|why| why.to_string())
         };
@@ -160,12 +162,12 @@ async fn a_coordinator_with_stale_metadata_returns_no_offset_of_a_deleted_topic(
     let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
     let (group, coordinator) = group_on_other_node(&cluster, leader).await;
     let commit = async |offset| {
-        offsets::commit(coordinator.addr, group, "orders", offset)
+        offsets::commit(&coordinator.addr, group, "orders", offset)
             .await
             .map_err(|why| why.to_string())
     };
     let committed = async || {
-        let answer = offsets::committed(coordinator.addr, group, "orders", &[0]).await;
+        let answer = offsets::committed(&coordinator.addr, group, "orders", &[0]).await;
         Ok(offsets_in(&answer.map_err(|why| why.to_string())?, "orders").unwrap()[&0])
     };
     until("the group commits", async || commit(7).await).await;

@@ -5,12 +5,11 @@
 //! partitions, and no others.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::path::Path;
 
-use chronik_client::Connection;
 use chronik_client::consumer::{FetchOptions, Position, fetch_request};
 use chronik_client::producer::{Acks, produce_request};
+use chronik_client::{BrokerAddress, Connection};
 use chronik_model::NodeId;
 use chronik_protocol::frame::{decode_response, encode_request};
 use chronik_protocol::records::{BatchBuilder, BatchHeader, records, split};
@@ -41,12 +40,12 @@ const TRANSACTION_ABORTABLE: i16 = 120;
 
 /// Sends a request in a version that [`Connection`] does not use.
 async fn call(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     (key, version): (ApiKey, i16),
     request: RequestKind,
 ) -> Result<ResponseKind, String> {
     let exchange = async {
-        let mut stream = TcpStream::connect(addr).await?;
+        let mut stream = TcpStream::connect(addr.socket).await?;
         let frame = encode_request(key, version, 0, "it", &request).unwrap();
         stream.write_all(&frame).await?;
         let mut response = vec![0; stream.read_u32().await? as usize];
@@ -67,7 +66,7 @@ async fn coordinator(cluster: &Cluster) -> NodeId {
         let mut last = String::new();
         for addr in cluster.bootstrap() {
             let asked = async {
-                let connection = Connection::connect(addr, SOON).await?;
+                let connection = Connection::connect(&addr, SOON).await?;
                 connection.call(request.clone(), SOON).await
             };
             match asked.await {
@@ -110,7 +109,7 @@ impl<'a> Producer<'a> {
             .with_producer_epoch(-1);
         until("a producer session", async || {
             let addr = cluster.kafka(coordinator(cluster).await);
-            let connection = Connection::connect(addr, SOON).await;
+            let connection = Connection::connect(&addr, SOON).await;
             let connection = connection.map_err(|error| error.to_string())?;
             let session = connection.call(request.clone(), SOON).await;
             let session = session.map_err(|error| error.to_string())?;
@@ -145,7 +144,7 @@ impl<'a> Producer<'a> {
             let leader = self.cluster.leader(TOPIC, partition).await;
             let addr = self.cluster.kafka(leader);
             let api = (ApiKey::Produce, 12);
-            let ResponseKind::Produce(written) = call(addr, api, request.clone()).await? else {
+            let ResponseKind::Produce(written) = call(&addr, api, request.clone()).await? else {
                 panic!("the response of another API");
             };
             result(written.responses[0].partition_responses[0].error_code)
@@ -163,7 +162,8 @@ impl<'a> Producer<'a> {
         until("a transaction ends", async || {
             let addr = self.cluster.kafka(coordinator(self.cluster).await);
             let api = (ApiKey::EndTxn, 5);
-            let ResponseKind::EndTxn(ended) = call(addr, api, request.clone().into()).await? else {
+            let ResponseKind::EndTxn(ended) = call(&addr, api, request.clone().into()).await?
+            else {
                 panic!("the response of another API");
             };
             let ended_well = result(ended.error_code)?;
@@ -197,7 +197,7 @@ async fn read_from(
         offset: 0,
     };
     let request = fetch_request(TOPIC, &[start], options).with_isolation_level(1);
-    let connection = Connection::connect(cluster.kafka(leader), SOON).await;
+    let connection = Connection::connect(&cluster.kafka(leader), SOON).await;
     let connection = connection.map_err(|error| error.to_string())?;
     let fetched = connection.call(request, SOON).await;
     let mut fetched = fetched.map_err(|error| error.to_string())?;
@@ -265,7 +265,7 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
     assert_eq!(producer.end(true).await, Ok(()));
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![ID]);
     let api = (ApiKey::DescribeTransactions, 0);
-    let described = call(cluster.kafka(killed), api, request.into()).await;
+    let described = call(&cluster.kafka(killed), api, request.into()).await;
     let Ok(ResponseKind::DescribeTransactions(described)) = described else {
         panic!("no description: {described:?}");
     };
@@ -390,7 +390,7 @@ async fn a_producer_can_abort_a_timed_out_transaction_and_commit_the_next_one() 
     let mut producer = Producer::with_timeout(&cluster, 3000).await;
     producer.write("late").await.unwrap();
     let leader = cluster.kafka(cluster.leader(TOPIC, 0).await);
-    produce::one(leader, (TOPIC, 0), b"behind", SOON)
+    produce::one(&leader, (TOPIC, 0), b"behind", SOON)
         .await
         .unwrap();
     until("the coordinator aborts", async || {
@@ -446,7 +446,7 @@ async fn a_transaction_stays_aborted_after_disk_damage_destroys_the_abort_marker
     let mut producer = Producer::start(&cluster).await;
     producer.write_to(0, "aborted").await.unwrap();
     let leader = cluster.kafka(NODES[0]);
-    produce::one(leader, (TOPIC, 0), b"damage here", SOON)
+    produce::one(&leader, (TOPIC, 0), b"damage here", SOON)
         .await
         .unwrap();
     producer.end(false).await.unwrap();
@@ -483,7 +483,7 @@ async fn committing_a_transaction_fails_after_disk_damage_to_one_of_its_partitio
     let mut producer = Producer::start(&cluster).await;
     producer.write("partly lost").await.unwrap();
     let leader = cluster.kafka(NODES[0]);
-    produce::one(leader, (TOPIC, 0), b"damage here", SOON)
+    produce::one(&leader, (TOPIC, 0), b"damage here", SOON)
         .await
         .unwrap();
     restart_with_damage(&cluster, b"damage here").await;

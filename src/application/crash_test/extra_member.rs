@@ -4,12 +4,11 @@
 //! The service stays the leader of the group, so its own assignor runs, whichever that is.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronik_client::ErrorCode;
 use chronik_client::admin::{Admin, group_id};
 use chronik_client::group::{Member, MemberKind, MemberTimeouts, Membership};
+use chronik_client::{BrokerAddress, ErrorCode};
 use chronik_protocol::assign;
 use chronik_scenarios::{Unmet, unmet};
 use kafka_protocol::ResponseError;
@@ -26,7 +25,7 @@ const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub struct ExtraMember {
-    pub coordinator: SocketAddr,
+    pub coordinator: BrokerAddress,
     pub group: String,
     pub topic: String,
     /// The longest wait for a rebalance.
@@ -44,7 +43,7 @@ pub struct ExtraMemberState {
 impl ExtraMember {
     /// Stays in the group until it is dropped; the caller then removes the member. Fails if the group rejects it.
     pub async fn run(self) -> Result<Infallible, Unmet> {
-        let coordinator = Admin::connect(self.coordinator, self.timeout).await?;
+        let coordinator = Admin::connect(&self.coordinator, self.timeout).await?;
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&self.group)]);
         let described = coordinator.call(request).await?.groups.pop();
         match described.and_then(|group| self.join_request(group)) {
@@ -141,7 +140,7 @@ impl ExtraMember {
             answer: self.timeout,
         };
         let mut member =
-            Member::connect(self.coordinator, &self.group, membership, timeouts).await?;
+            Member::connect(&self.coordinator, &self.group, membership, timeouts).await?;
         let mut heartbeats = interval(HEARTBEAT_EVERY);
         loop {
             heartbeats.tick().await;

@@ -1,9 +1,9 @@
 //! The fault of each round. The relay holds a request or a response until the kill, so no round races for a gap.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use chronik_client::BrokerAddress;
 use chronik_client::admin::CoordinatorOf;
 use chronik_supervisor::{
     ClientEffect, ClientFault, Fault, FaultApi, FaultId, GRACE_PERIOD, HealScope, ProcessFault,
@@ -360,7 +360,7 @@ impl CrashTest<'_> {
         Ok(RoundStatus::Passed)
     }
 
-    async fn coordinators(&self) -> Result<Vec<SocketAddr>> {
+    async fn coordinators(&self) -> Result<Vec<BrokerAddress>> {
         let mut found = Vec::new();
         for group in self.topics.committed.keys() {
             found.push(

@@ -25,7 +25,7 @@ use std::time::Duration;
 use chronik_model::ClusterSpec;
 use chronik_scenarios::ScenarioError;
 use chronik_supervisor::traffic::Activity;
-use chronik_supervisor::{ClusterHandle, FaultApi, HealScope, register_profiles};
+use chronik_supervisor::{ClusterHandle, FaultApi, HealScope};
 pub use dependency::{Dependency, DependencyError};
 pub use feed::FeedPlan;
 pub use round_choice::RoundChoice;
@@ -152,8 +152,7 @@ impl<'a> CrashTest<'a> {
         handle: &'a ClusterHandle,
         spec: &'a ClusterSpec,
     ) -> Result<Self> {
-        register_profiles(spec, Some(handle));
-        let reader = TopicReader::new(spec);
+        let reader = TopicReader::new(spec, handle);
         setup::create_topics(&reader, &plan.topics).await?;
         setup::reset_store(plan, &reader).await?;
         let sides = plan.options.rules.iter().flat_map(Rule::sides);

@@ -142,7 +142,8 @@ impl FaultDriver<'_> {
         fault: ApplicationFault,
         leader: Selector,
     ) -> Result<Option<Vec<FaultId>>, ControlError> {
-        let Some(node) = leader_for(&leader, &self.run.handle.status().await?).await else {
+        let Some(node) = leader_for(&leader, &self.run.handle.status().await?, self.run.spec).await
+        else {
             return Ok(None);
         };
         let ids = match fault {
@@ -268,7 +269,7 @@ impl FaultDriver<'_> {
     /// The topic of a rule's output, so that a client that feeds the input absorbs no fault.
     async fn output_topic(&self) -> Option<String> {
         let side = self.run.rules.first()?.outputs.first()?;
-        let view = TopicReader::new(self.run.spec)
+        let view = TopicReader::new(self.run.spec, self.run.handle)
             .fetch_metadata()
             .await
             .ok()?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::http;
 use chronik_model::Capability;
-use chronik_supervisor::{escape, register_profiles};
+use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
@@ -95,7 +95,7 @@ async fn ask(args: &Args, cluster: &Cluster) -> Result<Bytes, Failure> {
 
 /// The search port of the first ready node. If no node is ready, the port of the first node that
 /// answers. Ready nodes are preferred, because the results of an isolated node are incomplete.
-async fn find_node(cluster: &Cluster) -> Result<SocketAddr, Failure> {
+async fn find_node(cluster: &Cluster) -> Result<http::HttpServer, Failure> {
     let (mut reasons, mut unready) = (Vec::new(), None);
     let ports = search_ports(cluster)?;
     if cluster.is_stopped() {
@@ -108,7 +108,7 @@ async fn find_node(cluster: &Cluster) -> Result<SocketAddr, Failure> {
             reasons.push(format!("{} is {}", node.name, node.state));
             continue;
         }
-        match http::get(search, "/", ALIVE).await {
+        match http::get(search.clone(), "/", ALIVE).await {
             Ok(_) if is_ready(metrics).await => return Ok(search),
             Ok(_) => unready = unready.or(Some(search)),
             Err(error) => reasons.push(error.to_string()),
@@ -126,13 +126,19 @@ async fn is_ready(metrics: SocketAddr) -> bool {
 }
 
 /// The search port of each node, with its metrics port, which also serves the health check.
-fn search_ports(cluster: &Cluster) -> Result<Vec<(SocketAddr, SocketAddr)>, Failure> {
+fn search_ports(cluster: &Cluster) -> Result<Vec<(http::HttpServer, SocketAddr)>, Failure> {
     let spec = cluster.load_spec_requiring(Capability::Search, "search")?;
-    register_profiles(&spec, None);
+
     let local = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-    let ports = spec.ports.0.iter();
-    let ports: Vec<(SocketAddr, SocketAddr)> = ports
-        .filter_map(|ports| Some((local(ports.search?), local(ports.metrics?))))
+    let ports: Vec<_> = spec
+        .node_ids()
+        .zip(&spec.ports.0)
+        .filter_map(|(node, ports)| {
+            Some((
+                http::HttpServer::search(&spec, node)?,
+                local(ports.metrics?),
+            ))
+        })
         .collect();
     if ports.is_empty() {
         let message = format!("cluster {:?} runs without search", spec.name);

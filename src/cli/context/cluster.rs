@@ -272,7 +272,7 @@ impl Cluster {
         let mut leader = None;
         if selector.needs_leader() {
             let status = self.connect().await?.status().await?;
-            leader = leader_for(selector, &status).await;
+            leader = leader_for(selector, &status, spec).await;
         }
         Ok(selector.choose(self.name.as_str(), spec.node_count(), leader)?)
     }

@@ -1,17 +1,19 @@
 //! The cluster of a client command: a chronik-dev cluster by name, or any cluster by its addresses.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use chronik_client::admin::{BrokerAddresses, ClusterAdmin};
 use chronik_client::bootstrap::{self, BootstrapError};
-use chronik_client::{CallError, ClientError, LeaderlessPartition, leaderless_partitions};
+use chronik_client::{
+    BrokerAddress, BrokerProfile, CallError, ClientError, LeaderlessPartition,
+    leaderless_partitions,
+};
 use chronik_model::defaults::ADMIN_TIMEOUT;
 use chronik_model::{Capability, ClusterSpec, NodeId, closest_match};
 use chronik_registry::client::{RegistryCallError, RegistryClient};
-use chronik_supervisor::{find, register_profiles};
+use chronik_supervisor::find;
 
 use super::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::output::environment;
@@ -35,7 +37,7 @@ pub struct TargetArgs {
 
 #[derive(Debug)]
 pub struct Target {
-    pub brokers: Vec<SocketAddr>,
+    pub brokers: Vec<BrokerAddress>,
     addresses: BrokerAddresses,
     /// A directory on the disk of the nodes, for measuring how long a sync takes. The temporary
     /// directory if the disk of the nodes is unknown.
@@ -71,9 +73,11 @@ impl TargetArgs {
         let Some(list) = &self.bootstrap else {
             return Target::from_cluster(self.cluster.choose(printer)?).await;
         };
-        let brokers = bootstrap::parse(list).await.map_err(|error| {
-            Failure::usage(format!("--bootstrap: {error}")).hint("such as 127.0.0.1:9092")
-        })?;
+        let brokers = bootstrap::parse(list, &BrokerProfile::anonymous())
+            .await
+            .map_err(|error| {
+                Failure::usage(format!("--bootstrap: {error}")).hint("such as 127.0.0.1:9092")
+            })?;
         Ok(Target {
             addresses: BrokerAddresses::Bootstrap(brokers.clone()),
             brokers,
@@ -99,18 +103,18 @@ impl Target {
         let supervisor = cluster.connect().await?;
         drop(supervisor.quick_status().await);
         let spec = cluster.spec()?;
-        register_profiles(&spec, Some(&supervisor));
+        let profile = supervisor.broker_profile(&spec);
         // Under `crash-test` only the service passes the relays, and not the commands of its feed and rules.
         let port = if environment::is_cluster_of_run(&cluster.name) {
             ClusterSpec::advertised_port
         } else {
             ClusterSpec::port_in_metadata
         };
-        let address = |node| SocketAddr::from(([127, 0, 0, 1], port(&spec, node)));
+        let address = |node| profile.on_loopback(port(&spec, node));
         let data =
             find(&user_dirs(), &cluster.name).map(|directory| directory.node_data(NodeId(1)));
         Ok(Self {
-            addresses: BrokerAddresses::direct(&spec.ports.0),
+            addresses: BrokerAddresses::direct(&spec.ports.0, &profile),
             brokers: spec.node_ids().map(address).collect(),
             disk: data
                 .filter(|data| data.is_dir())

@@ -36,6 +36,7 @@ pub use view::{
 use super::api::Api;
 use super::connection::{Connection, with_timeout};
 use super::error::{CallError, ClientError, ErrorCode};
+use crate::BrokerAddress;
 
 /// Identity of an idempotent producer (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +89,7 @@ pub struct Admin {
 impl Admin {
     /// Connects to `addr`. `timeout` applies to connecting and then to each call. Fails if the connection is
     /// refused or times out.
-    pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
+    pub async fn connect(addr: &BrokerAddress, timeout: Duration) -> Result<Self, ClientError> {
         let connection = Connection::open(addr, timeout).await?;
         Ok(Self {
             connection,
@@ -98,6 +99,10 @@ impl Admin {
 
     pub fn addr(&self) -> SocketAddr {
         self.connection.addr()
+    }
+
+    pub fn broker(&self) -> &BrokerAddress {
+        self.connection.broker()
     }
 
     /// Requests this broker's view of the cluster, without creating any topic. For `topics`, `None` asks for all and
@@ -110,7 +115,7 @@ impl Admin {
             .with_topics(topics)
             .with_allow_auto_topic_creation(false);
         let answer = self.call(request).await?;
-        Ok(ClusterView::from_response(answer).await)
+        Ok(ClusterView::from_response(answer, self.broker().profile()).await)
     }
 
     /// Returns the leader of the KRaft quorum and its epoch, or `None` if the responding controller does not lead.
@@ -217,12 +222,12 @@ impl Admin {
 /// Requests the metadata of `topics` from the broker at `addr`, on a new connection. `None` requests all topics. Fails
 /// if the broker is unreachable or sends no valid response within `timeout`.
 pub async fn metadata(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     topics: Option<&[&str]>,
     timeout: Duration,
 ) -> Result<ClusterView, CallError> {
     let asking = async { Admin::connect(addr, timeout).await?.metadata(topics).await };
-    with_timeout(addr, timeout, asking).await
+    with_timeout(addr.socket, timeout, asking).await
 }
 
 fn named(topic: &str) -> MetadataRequestTopic {

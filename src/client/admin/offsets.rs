@@ -1,13 +1,12 @@
 //! Looks up the offsets of a partition's log, and the coordinator of a group or a transactional id.
 
-use std::net::SocketAddr;
-
 use chronik_model::NodeId;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, ListOffsetsRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Admin, topic_name, view};
+use crate::BrokerAddress;
 use crate::error::{CallError, ClientError};
 
 /// Which offset of a partition to look up.
@@ -31,10 +30,10 @@ impl OffsetSpec {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Coordinator {
     pub node: NodeId,
-    pub addr: SocketAddr,
+    pub addr: BrokerAddress,
 }
 
 /// What a coordinator is responsible for. The numbers are the key types of FindCoordinator.
@@ -66,7 +65,10 @@ impl Admin {
             let why = "the coordinator has no address";
             return Err(ClientError::malformed(self.addr(), why).into());
         };
-        Ok(Coordinator { node, addr })
+        Ok(Coordinator {
+            node,
+            addr: self.broker().profile().at(addr),
+        })
     }
 
     /// Looks up the offset of a partition that `spec` selects. Fails if no valid response arrives or the broker

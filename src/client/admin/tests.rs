@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::{BrokerAddress, BrokerProfile};
 
 const SOON: Duration = Duration::from_secs(5);
 
@@ -36,10 +37,10 @@ async fn answer(stream: &mut TcpStream, reply: impl FnOnce(RequestKind) -> Respo
     stream.write_all(&answer).await.unwrap();
 }
 
-async fn listen() -> (TcpListener, SocketAddr) {
+async fn listen() -> (TcpListener, BrokerAddress) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
-    (listener, addr)
+    (listener, BrokerProfile::anonymous().at(addr))
 }
 
 fn described() -> MetadataResponse {
@@ -77,12 +78,12 @@ async fn the_admin_client_reads_controller_brokers_and_partitions_from_a_metadat
         assert_eq!(asked.topics.unwrap().len(), 1);
         ResponseKind::Metadata(described())
     });
-    let (view, ()) = tokio::join!(metadata(addr, Some(&["orders"]), SOON), serving);
+    let (view, ()) = tokio::join!(metadata(&addr, Some(&["orders"]), SOON), serving);
     let view = view.unwrap();
     assert_eq!(view.controller, Some(NodeId(2)));
     assert_eq!(
         view.addr(NodeId(1)),
-        Some("127.0.0.1:9092".parse().unwrap())
+        Some(BrokerProfile::anonymous().on_loopback(9092))
     );
     assert_eq!(view.leader("orders", 0), None);
     let partition = view.topic("orders").unwrap().partition(0).unwrap();
@@ -110,7 +111,7 @@ async fn a_rejected_topic_creation_returns_the_brokers_error_code_and_message() 
         replication_factor: Some(3),
         ..NewTopic::default()
     };
-    let creating = async { Admin::connect(addr, SOON).await?.create_topic(topic).await };
+    let creating = async { Admin::connect(&addr, SOON).await?.create_topic(topic).await };
     let (created, ()) = tokio::join!(creating, serving);
     let error: CallError = created.unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::TOPIC_EXISTS));
@@ -124,7 +125,7 @@ async fn the_admin_client_rejects_a_create_topics_response_that_omits_the_reques
         ResponseKind::CreateTopics(CreateTopicsResponse::default())
     });
     let creating = async {
-        let admin = Admin::connect(addr, SOON).await?;
+        let admin = Admin::connect(&addr, SOON).await?;
         admin.create_topic(NewTopic::default()).await
     };
     let (created, ()) = tokio::join!(creating, serving);

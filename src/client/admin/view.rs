@@ -14,6 +14,7 @@ use kafka_protocol::messages::{BrokerId, MetadataResponse};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ErrorCode;
+use crate::{BrokerAddress, BrokerProfile};
 
 /// A decoded Metadata response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub struct BrokerEndpoint {
     pub host: String,
     pub port: u16,
     /// The resolved address; `None` if the host cannot be resolved.
-    pub addr: Option<SocketAddr>,
+    pub addr: Option<BrokerAddress>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,9 +78,9 @@ impl ClusterView {
     }
 
     /// The broker's socket address. `None` if it is not in this view, or its host could not be resolved.
-    pub fn addr(&self, broker: NodeId) -> Option<SocketAddr> {
+    pub fn addr(&self, broker: NodeId) -> Option<BrokerAddress> {
         let known = self.brokers.iter().find(|known| known.id == broker)?;
-        known.addr
+        known.addr.clone()
     }
 
     /// Merges two Metadata responses. For each partition, the higher leader epoch wins.
@@ -109,10 +110,10 @@ impl ClusterView {
 
     /// Builds a view of the cluster from a Metadata response, and resolves the brokers' host names. If a lookup fails,
     /// that broker is listed without a socket address.
-    pub async fn from_response(response: MetadataResponse) -> Self {
+    pub async fn from_response(response: MetadataResponse, profile: &BrokerProfile) -> Self {
         let mut brokers = Vec::with_capacity(response.brokers.len());
         for broker in response.brokers {
-            brokers.extend(broker_endpoint(broker).await);
+            brokers.extend(broker_endpoint(broker, profile).await);
         }
         brokers.sort_by_key(|broker: &BrokerEndpoint| broker.id);
         let mut topics: Vec<TopicView> = response.topics.into_iter().map(topic_view).collect();
@@ -140,11 +141,14 @@ fn node(id: BrokerId) -> Option<NodeId> {
     u64::try_from(id.0).ok().map(NodeId)
 }
 
-async fn broker_endpoint(broker: MetadataResponseBroker) -> Option<BrokerEndpoint> {
+async fn broker_endpoint(
+    broker: MetadataResponseBroker,
+    profile: &BrokerProfile,
+) -> Option<BrokerEndpoint> {
     let id = node(broker.node_id)?;
     let port = u16::try_from(broker.port).ok()?;
     let host = broker.host.to_string();
-    let addr = resolve(&host, port).await;
+    let addr = resolve(&host, port).await.map(|socket| profile.at(socket));
     Some(BrokerEndpoint {
         id,
         host,
@@ -212,14 +216,14 @@ impl fmt::Display for LeaderlessPartition {
 ///
 /// Brokers that do not answer are ignored. If none answers, the result is empty.
 pub async fn leaderless_partitions(
-    brokers: &[SocketAddr],
+    brokers: &[BrokerAddress],
     topic: Option<&str>,
     timeout: Duration,
 ) -> Vec<LeaderlessPartition> {
     let topics = topic.as_ref().map(std::slice::from_ref);
     let asked = brokers
         .iter()
-        .map(|broker| super::metadata(*broker, topics, timeout));
+        .map(|broker| super::metadata(broker, topics, timeout));
     let views: Vec<ClusterView> = join_all(asked).await.into_iter().flatten().collect();
     views
         .first()

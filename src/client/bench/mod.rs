@@ -5,7 +5,6 @@
 //! are queued for the same partition are sent as one batch. The benchmark creates its own topic.
 //! The first record for each partition is not measured, because it includes the time to connect.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -15,13 +14,13 @@ use hdrhistogram::Histogram;
 use rand::RngCore;
 use tokio::task::JoinSet;
 
-use crate::CallError;
 use crate::admin::NewTopic;
 use crate::bootstrap::{self, BootstrapError};
 use crate::producer::{
     Acked, Acks, BatchingMode, Idempotence, NewRecord, OpenError, Producer, ProducerEvent,
     ProducerSettings, PushError, RecordRange,
 };
+use crate::{BrokerAddress, CallError};
 
 /// Timeout for creating and deleting the topic.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,7 +31,7 @@ const LATENCY_DIGITS: u8 = 3;
 
 #[derive(Debug, Clone)]
 pub struct BenchPlan {
-    pub bootstrap: Vec<SocketAddr>,
+    pub bootstrap: Vec<BrokerAddress>,
     pub messages: u64,
     /// Bytes of each value.
     pub size: usize,
@@ -229,7 +228,7 @@ async fn create(plan: &BenchPlan, topic: &str) -> Result<(), BenchError> {
 }
 
 async fn delete(
-    addrs: &[SocketAddr],
+    addrs: &[BrokerAddress],
     topic: &str,
 ) -> Result<Result<(), CallError>, BootstrapError> {
     let admin = bootstrap::connect_to_controller(addrs, ADMIN_TIMEOUT).await?;

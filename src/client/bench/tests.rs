@@ -3,13 +3,14 @@ use std::path::Path;
 use chronik_model::NodeId;
 
 use super::*;
+use crate::BrokerAddress;
 use crate::fake::FakeCluster;
 use crate::producer::ScheduledRecords;
 
 fn plan(
     in_flight: u32,
     batching: BatchingMode,
-    bootstrap: &[SocketAddr],
+    bootstrap: &[BrokerAddress],
     disk: &Path,
 ) -> BenchPlan {
     BenchPlan {

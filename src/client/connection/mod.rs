@@ -34,7 +34,7 @@ use tokio::task::JoinSet;
 
 use super::api::{Api, InVersion};
 use super::error::ClientError;
-use super::profiles::{self, BrokerProfile, ResponseObserver};
+use super::profiles::{BrokerAddress, ResponseObserver};
 use super::tls::Stream;
 
 const CLIENT_ID: &str = "chronik-dev";
@@ -65,7 +65,7 @@ type CloseReason = Arc<OnceLock<ClientError>>;
 #[derive(Debug)]
 pub struct Connection {
     pub client_id: &'static str,
-    addr: SocketAddr,
+    broker: BrokerAddress,
     queue: mpsc::Sender<Outgoing>,
     correlation: AtomicI32,
     /// By API key: the highest version that the broker supports. Without an entry, any may be tried.
@@ -82,16 +82,17 @@ pub struct Connection {
 impl Connection {
     /// Connects without negotiating API versions: requests use the highest version that this client supports. Fails
     /// if the connection is refused or times out.
-    pub async fn connect(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
-        let profile = BrokerProfile::of(addr);
+    pub async fn connect(broker: &BrokerAddress, timeout: Duration) -> Result<Self, ClientError> {
+        let addr = broker.socket;
+        let profile = broker.profile();
         let connecting = async {
             let stream = TcpStream::connect(addr).await?;
             stream.set_nodelay(true)?;
             profile.transport.connect(stream).await
         };
         let connecting = connecting.map_err(|source| ClientError::connect_failed(addr, source));
-        let connection = Self::over(addr, with_timeout(addr, timeout, connecting).await?);
-        if let Some(token) = profile.token {
+        let connection = Self::over(broker, with_timeout(addr, timeout, connecting).await?);
+        if let Some(token) = profile.token.clone() {
             Box::pin(connection.authenticate(token, timeout)).await?;
         }
         Ok(connection)
@@ -105,16 +106,16 @@ impl Connection {
         {
             return Ok(());
         }
-        Err(other_cluster(self.addr))
+        Err(other_cluster(self.addr()))
     }
 
     /// Connects to a broker and negotiates the API versions (KIP-35). Fails if the broker is unreachable, or if
     /// connecting or a request takes longer than `timeout`. Also fails if the broker belongs to another cluster than
-    /// the one registered for `addr` (see [`BrokerProfile`]).
-    pub async fn open(addr: SocketAddr, timeout: Duration) -> Result<Self, ClientError> {
-        let (mut connection, profile) =
-            (Self::connect(addr, timeout).await?, BrokerProfile::of(addr));
-        connection.highest = profile.max_versions;
+    /// the one that its profile expects.
+    pub async fn open(broker: &BrokerAddress, timeout: Duration) -> Result<Self, ClientError> {
+        let mut connection = Self::connect(broker, timeout).await?;
+        let profile = broker.profile();
+        connection.highest.clone_from(&profile.max_versions);
         let versions = connection.offered_versions(timeout).await?;
         let mut features = versions.finalized_features.iter();
         let transactions = features.find(|feature| &*feature.name == "transaction.version");
@@ -128,14 +129,14 @@ impl Connection {
             *highest = offered.max_version.min(*highest);
             connection.offered.insert(offered.api_key);
         }
-        if let Some(is_expected) = profile.identity {
+        if let Some(is_expected) = &profile.identity {
             let request = MetadataRequest::default().with_topics(Some(Vec::new()));
             let id = connection.call(request, timeout).await?.cluster_id;
-            if !is_expected(id.map(|id| id.to_string())).await {
-                return Err(other_cluster(addr));
+            if !is_expected(broker.socket, id.map(|id| id.to_string())).await {
+                return Err(other_cluster(broker.socket));
             }
         }
-        connection.observer = profiles::observer(addr);
+        connection.observer.clone_from(&profile.observer);
         Ok(connection)
     }
 
@@ -154,14 +155,14 @@ impl Connection {
         }
     }
 
-    fn over(addr: SocketAddr, stream: Stream<'static>) -> Self {
+    fn over(broker: &BrokerAddress, stream: Stream<'static>) -> Self {
         let (queue, outgoing) = mpsc::channel(QUEUE);
         let end = CloseReason::default();
         let mut task = JoinSet::new();
-        task.spawn(carry(addr, stream, outgoing, Arc::clone(&end)));
+        task.spawn(carry(broker.socket, stream, outgoing, Arc::clone(&end)));
         Self {
             client_id: CLIENT_ID,
-            addr,
+            broker: broker.clone(),
             queue,
             correlation: AtomicI32::new(0),
             highest: BTreeMap::new(),
@@ -174,7 +175,11 @@ impl Connection {
     }
 
     pub fn addr(&self) -> SocketAddr {
-        self.addr
+        self.broker.socket
+    }
+
+    pub fn broker(&self) -> &BrokerAddress {
+        &self.broker
     }
 
     /// Whether the broker's ApiVersions response lists the API of `R`.
@@ -197,7 +202,7 @@ impl Connection {
         timeout: Duration,
     ) -> Result<R::Answer, ClientError> {
         let exchange = async { self.send(request).await?.await };
-        with_timeout(self.addr, timeout, exchange).await
+        with_timeout(self.addr(), timeout, exchange).await
     }
 
     /// Queues a request for sending. Waits only while the queue is full. Fails if the request cannot be
@@ -216,7 +221,7 @@ impl Connection {
         let (outgoing, response) = self.prepare(request)?;
         match self.queue.try_send(outgoing) {
             Ok(()) => Ok(response),
-            Err(Full(_)) => Err(ClientError::Busy { addr: self.addr }),
+            Err(Full(_)) => Err(ClientError::Busy { addr: self.addr() }),
             Err(Closed(_)) => Err(self.end_or_closed()),
         }
     }
@@ -230,7 +235,7 @@ impl Connection {
         // Commands try such a request anyway. A scenario must not, because real clients do not send it.
         if self.observer.is_some() && !self.offers::<R>() {
             let why = format!("ApiVersions does not list {:?}", R::KEY);
-            return Err(ClientError::malformed(self.addr, why));
+            return Err(ClientError::malformed(self.addr(), why));
         }
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
         let highest = self.highest.get(&(R::KEY as i16)).copied();
@@ -253,7 +258,7 @@ impl Connection {
             answer,
         };
         let response = PendingResponse {
-            addr: self.addr,
+            addr: self.addr(),
             version,
             answered,
             observed: self
@@ -267,7 +272,7 @@ impl Connection {
     }
 
     fn end_or_closed(&self) -> ClientError {
-        end_or_closed(&self.end, self.addr)
+        end_or_closed(&self.end, self.addr())
     }
 }
 

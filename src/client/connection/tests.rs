@@ -1,15 +1,15 @@
 //! Tests the connection against a peer whose bytes the test writes.
 
 use bytes::BufMut;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, DeleteTopicsRequest,
 };
 use kafka_protocol::protocol::Encodable;
 use tokio::net::TcpListener;
 
-use kafka_protocol::messages::api_versions_response::ApiVersion;
-
 use super::*;
+use crate::BrokerProfile;
 
 const SOON: Duration = Duration::from_secs(5);
 
@@ -17,7 +17,8 @@ const SOON: Duration = Duration::from_secs(5);
 async fn pair() -> (Connection, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
-    let (client, accepted) = tokio::join!(Connection::connect(addr, SOON), listener.accept());
+    let addr = BrokerProfile::anonymous().at(addr);
+    let (client, accepted) = tokio::join!(Connection::connect(&addr, SOON), listener.accept());
     (client.unwrap(), accepted.unwrap().0)
 }
 
@@ -171,7 +172,9 @@ async fn connecting_to_a_port_without_a_listener_fails_with_connection_refused()
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     drop(listener);
-    let refused = Connection::connect(addr, SOON).await.unwrap_err();
+    let refused = Connection::connect(&BrokerProfile::anonymous().at(addr), SOON)
+        .await
+        .unwrap_err();
     assert!(matches!(refused, ClientError::Refused { .. }));
 }
 
@@ -179,8 +182,7 @@ async fn connecting_to_a_port_without_a_listener_fails_with_connection_refused()
 /// version 3. Returns the version in which the client then sends DeleteTopics.
 async fn negotiated(profile: BrokerProfile) -> i16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addr = listener.local_addr().unwrap();
-    profile.register(addr);
+    let addr = profile.at(listener.local_addr().unwrap());
     let broker = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         let offered = ApiVersion::default()
@@ -198,8 +200,7 @@ async fn negotiated(profile: BrokerProfile) -> i16 {
         }
         stream
     };
-    let (connection, mut stream) = tokio::join!(Connection::open(addr, SOON), broker);
-    BrokerProfile::default().register(addr);
+    let (connection, mut stream) = tokio::join!(Connection::open(&addr, SOON), broker);
     let connection = connection.unwrap();
     let _pending = connection
         .send(DeleteTopicsRequest::default())
@@ -210,10 +211,10 @@ async fn negotiated(profile: BrokerProfile) -> i16 {
 
 #[tokio::test]
 async fn the_client_uses_the_brokers_highest_api_version_up_to_a_configured_cap() {
-    assert_eq!(negotiated(BrokerProfile::default()).await, 3);
+    assert_eq!(negotiated(BrokerProfile::anonymous()).await, 3);
     let capped = BrokerProfile {
         max_versions: [(ApiKey::DeleteTopics as i16, 2)].into(),
-        ..BrokerProfile::default()
+        ..BrokerProfile::anonymous()
     };
     assert_eq!(negotiated(capped).await, 2);
 }

@@ -79,7 +79,7 @@ pub(super) async fn with_log_starts(
     let mut fetched = fetch_isolated(connection, topic, positions, isolation).await?;
     for part in &mut fetched {
         if part.error == Some(ErrorCode::OFFSET_OUT_OF_RANGE) && part.log_start < 0 {
-            let leader = Admin::connect(connection.addr(), TIMEOUT).await?;
+            let leader = Admin::connect(connection.broker(), TIMEOUT).await?;
             part.log_start = leader
                 .list_offset(topic, part.partition, OffsetSpec::Earliest)
                 .await?;

@@ -10,7 +10,6 @@ mod isolation;
 mod resolve_offsets;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
@@ -25,6 +24,7 @@ use super::admin::{self, ClusterView};
 use super::bootstrap::{self, BootstrapError};
 use super::connection::Connection;
 use super::error::{CallError, ErrorCode};
+use crate::BrokerAddress;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
@@ -75,7 +75,7 @@ impl Partitions {
 
 #[derive(Debug, Clone)]
 pub struct ConsumerSettings {
-    pub bootstrap: Vec<SocketAddr>,
+    pub bootstrap: Vec<BrokerAddress>,
     pub topic: String,
     pub partitions: Partitions,
     pub start: Start,
@@ -190,7 +190,7 @@ type PendingRead = Pin<Box<dyn Future<Output = ReadOutcome> + Send>>;
 pub struct Consumer {
     settings: ConsumerSettings,
     readers: Vec<Reader>,
-    addrs: BTreeMap<NodeId, SocketAddr>,
+    addrs: BTreeMap<NodeId, BrokerAddress>,
     idle: BTreeMap<NodeId, Connection>,
     turn: usize,
     refreshing: bool,
@@ -256,15 +256,15 @@ impl Consumer {
         readers.map(move |reader| (reader.partition, position(reader)))
     }
 
-    fn next_to_ask(&mut self) -> SocketAddr {
-        let addrs: Vec<SocketAddr> = self.addrs.values().copied().collect();
+    fn next_to_ask(&mut self) -> BrokerAddress {
+        let addrs: Vec<BrokerAddress> = self.addrs.values().cloned().collect();
         let asked = if addrs.is_empty() {
             &self.settings.bootstrap
         } else {
             &addrs
         };
         self.turn = (self.turn + 1) % asked.len();
-        asked[self.turn]
+        asked[self.turn].clone()
     }
 
     fn check_progress(&self) -> Result<(), ConsumeError> {
@@ -317,14 +317,14 @@ impl Consumer {
         for reader in &mut self.readers {
             reader.busy |= partitions.contains(&reader.partition);
         }
-        let (addr, idle) = (self.addrs[&node], self.idle.remove(&node));
+        let (addr, idle) = (self.addrs[&node].clone(), self.idle.remove(&node));
         let topic = self.settings.topic.clone();
         let isolation = self.settings.isolation;
         self.work.push(Box::pin(async move {
             let fetched = async {
                 let connection = match idle {
                     Some(connection) => connection,
-                    None => Connection::open(addr, TIMEOUT).await?,
+                    None => Connection::open(&addr, TIMEOUT).await?,
                 };
                 let fetched =
                     fetch::with_log_starts(&connection, &topic, &positions, isolation).await?;
@@ -343,7 +343,7 @@ impl Consumer {
         let (addr, topic) = (self.next_to_ask(), self.settings.topic.clone());
         self.work.push(Box::pin(async move {
             tokio::time::sleep(RETRY_PAUSE).await;
-            ReadOutcome::Refreshed(admin::metadata(addr, Some(&[&topic]), TIMEOUT).await)
+            ReadOutcome::Refreshed(admin::metadata(&addr, Some(&[&topic]), TIMEOUT).await)
         }));
     }
 
@@ -443,8 +443,8 @@ impl Consumer {
 
     fn learn(&mut self, view: &ClusterView) {
         for broker in &view.brokers {
-            if let Some(addr) = broker.addr
-                && self.addrs.insert(broker.id, addr) != Some(addr)
+            if let Some(addr) = broker.addr.clone()
+                && self.addrs.insert(broker.id, addr.clone()) != Some(addr)
             {
                 self.idle.remove(&broker.id);
             }

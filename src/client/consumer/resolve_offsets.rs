@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::net::SocketAddr;
 use std::time::Instant;
 
 use chronik_model::NodeId;
 
 use super::{ConsumeError, Consumer, End, RETRY_PAUSE, Reader, Start, TIMEOUT};
+use crate::BrokerAddress;
 use crate::admin::{self, Admin, OffsetSpec};
 use crate::error::CallError;
 
@@ -44,7 +44,7 @@ impl Consumer {
         let addr = self.next_to_ask();
         tokio::time::sleep(RETRY_PAUSE).await;
         let topic = self.settings.topic.as_str();
-        if let Ok(view) = admin::metadata(addr, Some(&[topic]), TIMEOUT).await {
+        if let Ok(view) = admin::metadata(&addr, Some(&[topic]), TIMEOUT).await {
             self.learn(&view);
         }
     }
@@ -88,16 +88,16 @@ impl Consumer {
 /// which returns an error if it is not the leader.
 async fn leader_of<'a>(
     reader: &Reader,
-    addrs: &BTreeMap<NodeId, SocketAddr>,
-    bootstrap: &[SocketAddr],
+    addrs: &BTreeMap<NodeId, BrokerAddress>,
+    bootstrap: &[BrokerAddress],
     admins: &'a mut BTreeMap<NodeId, Admin>,
 ) -> Result<&'a Admin, CallError> {
     let node = reader.leader.unwrap_or_default();
     match admins.entry(node) {
         Entry::Occupied(known) => Ok(known.into_mut()),
         Entry::Vacant(unknown) => {
-            let addr = addrs.get(&node).copied().unwrap_or(bootstrap[0]);
-            Ok(unknown.insert(Admin::connect(addr, TIMEOUT).await?))
+            let addr = addrs.get(&node).cloned().unwrap_or(bootstrap[0].clone());
+            Ok(unknown.insert(Admin::connect(&addr, TIMEOUT).await?))
         }
     }
 }

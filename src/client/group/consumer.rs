@@ -10,12 +10,12 @@
 //! as processed with [`GroupConsumer::mark_processed`]. It reports each membership error before it recovers.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep};
 
 use super::member::{Member, MemberTimeouts, Membership, MembershipError};
+use crate::BrokerAddress;
 use crate::consumer::{
     ConsumeError, Consumer, ConsumerEvent, ConsumerSettings, End, Isolation, Partitions, Start,
 };
@@ -38,7 +38,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone)]
 pub struct GroupSettings {
-    pub bootstrap: Vec<SocketAddr>,
+    pub bootstrap: Vec<BrokerAddress>,
     pub group: String,
     pub topic: String,
     /// Where to begin in partitions without a committed offset.
@@ -176,12 +176,12 @@ impl GroupConsumer {
             return Ok(None);
         };
         let who = who.clone();
-        let asked = self.settings.bootstrap[self.turn % self.settings.bootstrap.len()];
+        let asked = self.settings.bootstrap[self.turn % self.settings.bootstrap.len()].clone();
         if self.turn > 0 {
             sleep(RETRY_PAUSE).await;
         }
         self.turn += 1;
-        match Member::connect(asked, &self.settings.group, who, TIMEOUTS).await {
+        match Member::connect(&asked, &self.settings.group, who, TIMEOUTS).await {
             Ok(member) => {
                 self.state = MembershipState::Joining(Box::new(member));
                 Ok(None)

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use chronik_model::NodeId;
 
+use crate::BrokerAddress;
 use crate::admin::ClusterView;
 use crate::connection::Connection;
 
@@ -22,7 +23,7 @@ pub enum BrokerLink {
 
 #[derive(Debug)]
 struct Broker {
-    addr: SocketAddr,
+    addr: BrokerAddress,
     wire: BrokerLink,
     /// The number of the current connection. A late error of an earlier connection has another
     /// number, so it does not close the current one.
@@ -33,26 +34,28 @@ struct Broker {
 pub struct Brokers {
     known: BTreeMap<NodeId, Broker>,
     /// All addresses with the time of their last failure. The first one is asked next.
-    turn: Vec<(SocketAddr, Option<Instant>)>,
+    turn: Vec<(BrokerAddress, Option<Instant>)>,
 }
 
 impl Brokers {
-    pub fn new(bootstrap: &[SocketAddr]) -> Self {
+    pub fn new(bootstrap: &[BrokerAddress]) -> Self {
         Self {
             known: BTreeMap::new(),
-            turn: bootstrap.iter().map(|addr| (*addr, None)).collect(),
+            turn: bootstrap.iter().map(|addr| (addr.clone(), None)).collect(),
         }
     }
 
     /// Updates the brokers' addresses from metadata. Drops the connection to a broker whose address has changed.
     pub fn update_addresses(&mut self, view: &ClusterView) {
         for broker in &view.brokers {
-            let Some(addr) = broker.addr else { continue };
+            let Some(addr) = broker.addr.clone() else {
+                continue;
+            };
             if !self.turn.iter().any(|(other, _)| *other == addr) {
-                self.turn.push((addr, None));
+                self.turn.push((addr.clone(), None));
             }
             let known = self.known.entry(broker.id).or_insert(Broker {
-                addr,
+                addr: addr.clone(),
                 wire: BrokerLink::Down,
                 generation: 0,
             });
@@ -65,34 +68,38 @@ impl Brokers {
 
     /// Picks the broker to ask for metadata or a producer id. Rotates through the brokers, preferring those that have
     /// not failed in the last second.
-    pub fn next_to_ask(&mut self, now: Instant) -> SocketAddr {
-        let trusted = |(_, failed): &(SocketAddr, Option<Instant>)| {
+    pub fn next_to_ask(&mut self, now: Instant) -> BrokerAddress {
+        let trusted = |(_, failed): &(BrokerAddress, Option<Instant>)| {
             failed.is_none_or(|at| now.duration_since(at) > SUSPICION)
         };
         let next = self.turn.iter().position(trusted).unwrap_or(0);
         let asked = self.turn.remove(next);
-        self.turn.push(asked);
+        self.turn.push(asked.clone());
         asked.0
     }
 
     /// Returns all broker addresses in the order in which to try them. The order rotates between calls, so that the
     /// same broker is not always first.
-    pub fn rotated_addresses(&mut self) -> Vec<SocketAddr> {
-        let all = self.turn.iter().map(|(addr, _)| *addr).collect();
+    pub fn rotated_addresses(&mut self) -> Vec<BrokerAddress> {
+        let all = self.turn.iter().map(|(addr, _)| addr.clone()).collect();
         self.next_to_ask(Instant::now());
         all
     }
 
     /// Records a failure of the broker, so that [`Self::next_to_ask`] prefers other brokers for one second.
     pub fn record_failure(&mut self, broker: NodeId, now: Instant) {
-        if let Some(addr) = self.known.get(&broker).map(|known| known.addr) {
-            self.record_connect_failure(addr, now);
+        if let Some(addr) = self.known.get(&broker).map(|known| known.addr.clone()) {
+            self.record_connect_failure(addr.socket, now);
         }
     }
 
     /// Records a failure of the broker at `addr`, so that [`Self::next_to_ask`] prefers other brokers for one second.
     pub fn record_connect_failure(&mut self, addr: SocketAddr, now: Instant) {
-        for (_, failed) in self.turn.iter_mut().filter(|(other, _)| *other == addr) {
+        for (_, failed) in self
+            .turn
+            .iter_mut()
+            .filter(|(other, _)| other.socket == addr)
+        {
             *failed = Some(now);
         }
     }
@@ -112,14 +119,14 @@ impl Brokers {
 
     /// Marks `broker` as connecting. Returns its address and a generation number that distinguishes the new connection
     /// from earlier ones. Returns `None` if the broker is unknown, connected or already connecting.
-    pub fn mark_connecting(&mut self, broker: NodeId) -> Option<(SocketAddr, u64)> {
+    pub fn mark_connecting(&mut self, broker: NodeId) -> Option<(BrokerAddress, u64)> {
         let known = self.known.get_mut(&broker)?;
         if !matches!(known.wire, BrokerLink::Down) {
             return None;
         }
         known.wire = BrokerLink::Dialing;
         known.generation += 1;
-        Some((known.addr, known.generation))
+        Some((known.addr.clone(), known.generation))
     }
 
     /// Records the result of connecting to `broker`; `connection` is `None` if that failed. Ignored unless `attempt` is

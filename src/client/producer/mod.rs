@@ -429,7 +429,7 @@ async fn ask(
     whole(&view, settings)?;
     let identity = match settings.idempotence {
         Idempotence::On => {
-            let identity = work::init_producer_id(addr, timeout).await;
+            let identity = work::init_producer_id(admin.broker(), timeout).await;
             Some(identity.map_err(OpenError::NoIdentity)?)
         }
         Idempotence::Off => None,

@@ -1,7 +1,8 @@
 //! Settings of a producer.
 
-use std::net::SocketAddr;
 use std::time::Duration;
+
+use crate::BrokerAddress;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acks {
@@ -32,7 +33,7 @@ pub enum BatchingMode {
 #[derive(Debug, Clone)]
 pub struct ProducerSettings {
     /// At least one address.
-    pub bootstrap: Vec<SocketAddr>,
+    pub bootstrap: Vec<BrokerAddress>,
     /// The topic must exist.
     pub topic: String,
     pub acks: Acks,
@@ -53,7 +54,7 @@ pub struct ProducerSettings {
 impl ProducerSettings {
     /// Returns the default settings for producing to `topic`: an idempotent producer with `acks=all` that retries for
     /// up to one minute.
-    pub fn new(bootstrap: Vec<SocketAddr>, topic: impl Into<String>) -> Self {
+    pub fn new(bootstrap: Vec<BrokerAddress>, topic: impl Into<String>) -> Self {
         Self {
             bootstrap,
             topic: topic.into(),

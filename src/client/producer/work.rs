@@ -13,6 +13,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use super::settings::Acks;
+use crate::BrokerAddress;
 use crate::admin::{self, Admin, ClusterView, ProducerIdentity, topic_name};
 use crate::connection::{Connection, PendingResponse};
 use crate::error::{CallError, ClientError};
@@ -106,42 +107,48 @@ pub fn await_response(
 /// carries `broker` and `generation`, which identify this connection attempt.
 pub fn connect(
     (broker, generation): (NodeId, u64),
-    addr: SocketAddr,
+    addr: BrokerAddress,
     timeout: Duration,
 ) -> PendingWork {
     Box::pin(async move {
         WorkOutcome::Dialed {
             broker,
             generation,
-            addr,
-            dialed: Connection::open(addr, timeout).await,
+            addr: addr.socket,
+            dialed: Connection::open(&addr, timeout).await,
         }
     })
 }
 
 /// Returns a future that waits until `send_at`, then requests the metadata of `topic` from the broker at `addr`. It
 /// yields the metadata or the error.
-pub fn refresh_metadata(addr: SocketAddr, topic: String, send_at: Instant) -> PendingWork {
+pub fn refresh_metadata(addr: BrokerAddress, topic: String, send_at: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(send_at.into()).await;
-        let view = admin::metadata(addr, Some(&[&topic]), ASK_TIMEOUT).await;
-        WorkOutcome::Refreshed { addr, view }
+        let view = admin::metadata(&addr, Some(&[&topic]), ASK_TIMEOUT).await;
+        WorkOutcome::Refreshed {
+            addr: addr.socket,
+            view,
+        }
     })
 }
 
 /// Returns a future that waits until `start_at`, then requests a new producer id from the broker at `addr`. The future
 /// yields the id or the request's error.
-pub fn request_producer_id(addr: SocketAddr, start_at: Instant) -> PendingWork {
+pub fn request_producer_id(addr: BrokerAddress, start_at: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(start_at.into()).await;
-        let identity = init_producer_id(addr, ASK_TIMEOUT).await;
-        WorkOutcome::Identified { addr, identity }
+        let identity = init_producer_id(&addr, ASK_TIMEOUT).await;
+        WorkOutcome::Identified {
+            addr: addr.socket,
+            identity,
+        }
     })
 }
 
 /// Gets a new producer id on a new connection. Fails if the broker is unreachable or returns an error code.
 pub async fn init_producer_id(
-    addr: SocketAddr,
+    addr: &BrokerAddress,
     timeout: Duration,
 ) -> Result<ProducerIdentity, CallError> {
     Admin::connect(addr, timeout)

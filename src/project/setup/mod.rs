@@ -10,7 +10,7 @@ use std::time::Duration;
 use chronik_client::admin::{
     BrokerAddresses, ClusterAdmin, ClusterView, ConfigSource, NewTopic, ProducerIdentity, TopicView,
 };
-use chronik_client::{CallError, bootstrap};
+use chronik_client::{BrokerProfile, CallError, bootstrap};
 use chronik_model::configs::check_topic_config;
 use chronik_model::{Capability, Engine, defaults};
 use chronik_protocol::topic::SCHEMAS_TOPIC;
@@ -70,7 +70,7 @@ impl<'a> ProjectSetup<'a> {
                 seeds: BTreeMap::new(),
             },
             project,
-            brokers: BrokerAddresses::direct(&spec.ports.0),
+            brokers: BrokerAddresses::direct(&spec.ports.0, &BrokerProfile::of(&spec)),
             registry: RegistryClient::of(&spec.ports.0),
             engine: spec.engine,
             dir,

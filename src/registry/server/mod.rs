@@ -24,6 +24,7 @@ use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use chronik_client::BrokerProfile;
 use chronik_client::admin::BrokerAddresses;
 use chronik_model::{ClientListener, ClusterSpec};
 use chronik_ports::{BindError, bind_address, bind_loopback, http_guard};
@@ -63,7 +64,10 @@ pub fn start(
     };
     let listeners = listen(spec, port).map_err(io::Error::other)?;
     let (queue, requests) = mpsc::channel(MAX_QUEUED);
-    let store = Store::new(BrokerAddresses::direct(&spec.ports.0), trial);
+    let store = Store::new(
+        BrokerAddresses::direct(&spec.ports.0, &BrokerProfile::of(spec)),
+        trial,
+    );
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

@@ -125,19 +125,20 @@ async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, Un
         let partitions = partitions.map(|partition| replicas(&partition.replicas));
         (topic.name.clone(), partitions.collect())
     });
-    let addr = *run
+    let addr = run
         .context
         .brokers
         .values()
         .next()
-        .ok_or("there are no nodes")?;
-    let admin = Admin::connect(addr, run.timeout()).await?;
+        .ok_or("there are no nodes")?
+        .clone();
+    let admin = Admin::connect(&addr, run.timeout()).await?;
     let mut configs = BTreeMap::new();
     for topic in &run.topics {
         let own = admin.topic_configs(&topic.name).await;
         configs.insert(topic.name.to_string(), own?);
     }
-    let offsets = committed_offsets(&run.context.recorder, addr, orders).await?;
+    let offsets = committed_offsets(&run.context.recorder, &addr, orders).await?;
     let committed = offsets
         .iter()
         .map(|committed| (committed.partition.1, committed.offset));

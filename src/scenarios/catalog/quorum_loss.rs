@@ -69,9 +69,13 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     )
     .await;
     for node in &majority {
-        if admin::metadata(run.context.brokers[node], Some(&[]), Duration::from_secs(1))
-            .await
-            .is_ok()
+        if admin::metadata(
+            &run.context.brokers[node],
+            Some(&[]),
+            Duration::from_secs(1),
+        )
+        .await
+        .is_ok()
         {
             let why =
                 format!("quorum-loss needs nodes that stay down, but {node} was started again");

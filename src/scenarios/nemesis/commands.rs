@@ -178,7 +178,7 @@ impl RemoteNodes {
     pub async fn connect(&self, nodes: &[NodeId]) -> Result<Vec<(NodeId, Admin)>, CallError> {
         let mut connections = Vec::new();
         for node in nodes {
-            let admin = Admin::connect(self.brokers[node], self.timeout).await?;
+            let admin = Admin::connect(&self.brokers[node], self.timeout).await?;
             admin.metadata(Some(&[])).await?;
             connections.push((*node, admin));
         }
@@ -243,7 +243,7 @@ impl RemoteNodes {
             "the broker answers again",
             self.commands.file.timeout,
             async || {
-                let view = admin::metadata(self.brokers[&node], Some(&[]), self.timeout).await;
+                let view = admin::metadata(&self.brokers[&node], Some(&[]), self.timeout).await;
                 view.map(drop).map_err(|error| unmet!("{node}: {error}"))
             },
         )
@@ -255,8 +255,8 @@ impl RemoteNodes {
         let pair = self.commands.pair(kind);
         let (fault, undo) = pair.map_err(|why| ScenarioError::Unsupported(why.to_owned()))?;
         let value = |name: &str| match name {
-            "host" => self.brokers[&node].ip().to_string(),
-            "port" => self.brokers[&node].port().to_string(),
+            "host" => self.brokers[&node].socket.ip().to_string(),
+            "port" => self.brokers[&node].socket.port().to_string(),
             _ => node.0.to_string(),
         };
         Ok([fault.fill(value), undo.fill(value)])

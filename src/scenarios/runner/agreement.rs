@@ -1,8 +1,8 @@
 //! Compares the Metadata of all nodes of a healthy cluster. An error says what differs.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
+use chronik_client::BrokerAddress;
 use chronik_client::admin::{ClusterView, PartitionView, TopicView};
 use chronik_model::NodeId;
 
@@ -89,8 +89,8 @@ fn described(partition: &PartitionView) -> String {
 /// as the controller.
 pub fn addresses_to_probe(
     views: &[(NodeId, ClusterView)],
-    expected_addresses: &BTreeMap<NodeId, SocketAddr>,
-) -> Result<Vec<(NodeId, SocketAddr)>, Unmet> {
+    expected_addresses: &BTreeMap<NodeId, BrokerAddress>,
+) -> Result<Vec<(NodeId, BrokerAddress)>, Unmet> {
     let mut others = Vec::new();
     for (node, view) in views {
         let (first, expected) = &views[0];
@@ -105,10 +105,10 @@ pub fn addresses_to_probe(
             let Some(expected_addresses) = expected_addresses.get(&broker.id) else {
                 continue;
             };
-            match broker.addr {
-                Some(addr) if addr == *expected_addresses => {}
-                Some(addr) if addr.port() == expected_addresses.port() => {
-                    others.push((*node, addr));
+            match &broker.addr {
+                Some(addr) if addr == expected_addresses => {}
+                Some(addr) if addr.socket.port() == expected_addresses.socket.port() => {
+                    others.push((*node, addr.clone()));
                 }
                 _ => {
                     let (id, host, port) = (broker.id, &broker.host, broker.port);
@@ -131,8 +131,8 @@ mod tests {
 
     const ONE: NodeId = NodeId(1);
 
-    fn address(text: &str) -> SocketAddr {
-        text.parse().unwrap()
+    fn address(text: &str) -> BrokerAddress {
+        chronik_client::BrokerProfile::anonymous().at(text.parse().unwrap())
     }
 
     /// The views of two nodes, the second one changed.

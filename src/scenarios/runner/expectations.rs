@@ -102,13 +102,13 @@ impl ScenarioRun {
         let note = |why: &Unmet| *last.borrow_mut() = why.to_string();
         let start = brokers.values().map(async |addr| {
             let producer = poll_until(what, self.progress_timeout(), async || {
-                let identity = request_producer_id(&self.context, *addr).await;
+                let identity = request_producer_id(&self.context, addr).await;
                 let started = identity.map(|_identity| self.now());
                 started.map_err(Unmet::from).inspect_err(note)
             });
             let mut group = NewGroup::new(recorder, &topics[0]);
             let group = poll_until(what, self.progress_timeout(), async || {
-                group.run_once(*addr).await.inspect_err(note)
+                group.run_once(addr).await.inspect_err(note)
             });
             try_join(producer, group)
                 .await

@@ -289,7 +289,7 @@ impl ScenarioRun {
                 let offsets = poll_until(
                     "a group's offsets are read",
                     self.progress_timeout(),
-                    async || committed_offsets(&self.context.recorder, *addr, &topic).await,
+                    async || committed_offsets(&self.context.recorder, addr, &topic).await,
                 );
                 for committed in offsets.await? {
                     self.record(Event::Committed(committed));
@@ -438,7 +438,7 @@ impl ScenarioRun {
             .map(|(node, addr)| Searcher {
                 recorder: self.context.recorder.clone(),
                 node: *node,
-                addr: *addr,
+                server: addr.clone(),
                 topic: topic.clone(),
             })
             .collect();

@@ -175,7 +175,7 @@ impl ScenarioRun {
                 .context
                 .brokers
                 .values()
-                .map(|addr| Connection::open(*addr, self.timeout()));
+                .map(|addr| Connection::open(addr, self.timeout()));
             Ok(futures::future::try_join_all(all).await?)
         };
         let brokers = poll_until(

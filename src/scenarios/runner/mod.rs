@@ -56,9 +56,7 @@ use super::history::{
 };
 use super::metrics::measure;
 use super::report::{self, NodeFiles, RunReport};
-use super::workload::{
-    ATTEMPT_TIMEOUT, GroupKind, Leaders, Recorder, RunContext, SilentBrokers, check_responses,
-};
+use super::workload::{ATTEMPT_TIMEOUT, GroupKind, Leaders, Recorder, RunContext, SilentBrokers};
 
 /// After Ctrl-C, our own cluster may take this long to complete its start. The run can then remove it before it ends.
 const INTERRUPTED_START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -396,7 +394,7 @@ fn context(
             plan.target
         )));
     }
-    check_responses(recorder, &cluster.brokers);
+
     Ok(RunContext {
         recorder: recorder.clone(),
         brokers: cluster.brokers.clone(),

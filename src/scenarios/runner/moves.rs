@@ -113,7 +113,7 @@ impl Mover {
     }
 
     async fn connect(&self, broker: NodeId) -> Result<Admin, CallError> {
-        Ok(Admin::connect(self.brokers[&broker], self.timeout).await?)
+        Ok(Admin::connect(&self.brokers[&broker], self.timeout).await?)
     }
 }
 

@@ -150,7 +150,7 @@ impl ScenarioRun {
             async || {
                 let views = self.fetch_metadata().await?;
                 for (node, addr) in agreement::addresses_to_probe(&views, &self.context.brokers)? {
-                    let connected = Connection::open(addr, self.timeout()).await;
+                    let connected = Connection::open(&addr, self.timeout()).await;
                     connected.map_err(|error| {
                         unmet!("{node} lists an address that does not work: {error}")
                     })?;

@@ -189,7 +189,7 @@ impl ScenarioRun {
         topics: Option<&[&str]>,
     ) -> Result<Vec<(NodeId, ClusterView)>, Unmet> {
         let views = self.context.brokers.iter().map(async |(node, addr)| {
-            let view = admin::metadata(*addr, topics, self.timeout()).await;
+            let view = admin::metadata(addr, topics, self.timeout()).await;
             let mut view = view.map_err(|error| unmet!("{node}: {error}"))?;
             // The ISR is a set, so nodes may list it in any order.
             for partition in view
@@ -395,8 +395,8 @@ impl ScenarioRun {
     ) -> Result<[LogEnd; 2], Unmet> {
         let leader = self.context.leaders.leader_of(partition);
         let leader = leader.ok_or("no leader is known")?;
-        let addr = self.context.brokers[&leader];
-        let view = admin::metadata(addr, Some(&[topic]), self.timeout()).await?;
+        let addr = self.context.brokers[&leader].clone();
+        let view = admin::metadata(&addr, Some(&[topic]), self.timeout()).await?;
         let found = view.topic(topic);
         let found = found.and_then(|topic| topic.partition(partition.1));
         let isr = found.map_or(&[][..], |partition| &partition.isr);

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_client::admin::Admin;
-use chronik_client::bootstrap;
+use chronik_client::http::HttpServer;
 use chronik_client::profiles::BrokerProfile;
+use chronik_client::{BrokerAddress, bootstrap};
 use chronik_model::defaults::ADAPTED_ROUND_TRIPS;
 use chronik_model::{Capability, ClusterSpec, NodeId, SyncMode};
 use chronik_supervisor::{
     ClusterEvent, ClusterEvents, ClusterHandle, ClusterName, ControlError, ControlErrorCode,
     FaultGuard, LaunchRequest, Spawner, SupervisorProcess, find, launch, load_spec,
-    register_profiles,
 };
 use tokio::task::JoinSet;
 
@@ -24,7 +24,7 @@ use crate::FaultCommands;
 use crate::error::ScenarioError;
 use crate::history::{Event, Milestone, NodeChange, NodeEvent};
 use crate::metrics::FORMED;
-use crate::workload::{Brokers, ProcessRole, Recorder, brokers};
+use crate::workload::{Brokers, ProcessRole, Recorder, brokers, protocol_check};
 
 /// Time limit for a running cluster to respond when the scenario connects to it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ pub enum Target {
     /// A running chronik-dev cluster; all faults are healed at the end.
     Named(ClusterName),
     /// Any Kafka-compatible cluster, and the commands that inject faults into it.
-    Foreign(Vec<SocketAddr>, Option<Arc<FaultCommands>>),
+    Foreign(Vec<BrokerAddress>, Option<Arc<FaultCommands>>),
 }
 
 impl Target {
@@ -66,7 +66,7 @@ pub struct TargetCluster {
     /// HTTP addresses of the nodes. Empty for [`Target::Foreign`] and for other engines.
     pub metrics: BTreeMap<NodeId, SocketAddr>,
     /// Search addresses of the nodes; empty if search is off.
-    pub search: BTreeMap<NodeId, SocketAddr>,
+    pub search: BTreeMap<NodeId, HttpServer>,
     pub handle: Option<ClusterHandle>,
     launched: Option<SupervisorProcess>,
     /// Only for [`Target::Named`]: if this process is killed, the supervisor reverts all faults.
@@ -113,7 +113,7 @@ impl RunPlan {
     /// round trip time to its brokers. Does nothing if the scenario starts its own cluster. Fails if the cluster is
     /// unreachable, a node is not running, or a network link is cut.
     pub async fn measure_target(&mut self) -> Result<(), ScenarioError> {
-        let brokers: Vec<SocketAddr> = match &self.target {
+        let brokers: Vec<BrokerAddress> = match &self.target {
             Target::Fresh(_) => return Ok(()),
             Target::Named(name) => {
                 let handle = ClusterHandle::connect(&self.user_dirs, name).await?;
@@ -121,25 +121,21 @@ impl RunPlan {
                 status.require_all_running()?;
                 handle.require_links(&status).await?;
                 let spec = load_spec(&self.user_dirs, name)?;
-                register_profiles(&spec, None);
+                let profile = BrokerProfile::of(&spec);
                 spec.node_ids()
-                    .map(|node| local(spec.advertised_port(node)))
+                    .map(|node| profile.on_loopback(spec.advertised_port(node)))
                     .collect()
             }
             Target::Foreign(addrs, _) => {
-                let profile = BrokerProfile {
-                    max_versions: self.engine.max_versions(),
-                    ..BrokerProfile::default()
-                };
-                let register = |addr: &SocketAddr| profile.clone().register(*addr);
-                addrs.iter().for_each(register);
                 let (_, view) = bootstrap::connect_any(addrs, ANSWER_TIMEOUT).await?;
-                let listed = view.brokers.iter().filter_map(|broker| broker.addr);
-                listed.inspect(register).collect()
+                view.brokers
+                    .into_iter()
+                    .filter_map(|broker| broker.addr)
+                    .collect()
             }
         };
         self.nodes = Some(brokers.len());
-        let times = futures::future::join_all(brokers.into_iter().map(round_trip)).await;
+        let times = futures::future::join_all(brokers.iter().map(round_trip)).await;
         let slowest = times.into_iter().flatten().max();
         let slowest = slowest.filter(|time| time >= ADAPTED_ROUND_TRIPS.start());
         self.round_trip = slowest.unwrap_or_default().min(*ADAPTED_ROUND_TRIPS.end());
@@ -148,7 +144,7 @@ impl RunPlan {
 }
 
 /// The shortest of three round trips. `None` if the broker does not answer.
-async fn round_trip(addr: SocketAddr) -> Option<Duration> {
+async fn round_trip(addr: &BrokerAddress) -> Option<Duration> {
     let admin = Admin::connect(addr, ANSWER_TIMEOUT).await.ok()?;
     let mut shortest = Duration::MAX;
     for _ in 0..3 {
@@ -180,7 +176,7 @@ impl TargetCluster {
                     ..cluster
                 })
             }
-            Target::Foreign(addrs, _) => Self::foreign(addrs).await,
+            Target::Foreign(addrs, _) => Self::foreign(addrs, recorder).await,
         }
     }
 
@@ -221,7 +217,11 @@ impl TargetCluster {
         recorder: &Recorder,
     ) -> Result<Self, ScenarioError> {
         // A cluster that this process has started cannot lose its ports to another one.
-        register_profiles(spec, launched.is_none().then_some(&handle));
+        let mut profile = match launched {
+            Some(_) => BrokerProfile::of(spec),
+            None => handle.broker_profile(spec),
+        };
+        profile.observer = Some(protocol_check(recorder));
         let status = handle.quick_status().await?;
         recorder.add_process(status.supervisor_pid, ProcessRole::Harness);
         for pid in status.nodes.iter().filter_map(|node| node.pid) {
@@ -233,12 +233,12 @@ impl TargetCluster {
         // Like other clients, those of a scenario use the client links, and get their faults.
         let kafka = spec
             .node_ids()
-            .map(|node| (node, local(spec.advertised_port(node))));
+            .map(|node| (node, profile.on_loopback(spec.advertised_port(node))));
         let with = |capability| plans().filter(move |_| spec.engine.has(capability));
         let metrics = with(Capability::Metrics)
             .filter_map(|(node, ports)| Some((node, local(ports.metrics?))));
-        let search =
-            with(Capability::Search).filter_map(|(node, ports)| Some((node, local(ports.search?))));
+        let search = with(Capability::Search)
+            .filter_map(|(node, _)| Some((node, HttpServer::search(spec, node)?)));
         Ok(Self {
             brokers: brokers(kafka),
             metrics: metrics.collect(),
@@ -250,10 +250,12 @@ impl TargetCluster {
         })
     }
 
-    async fn foreign(addrs: &[SocketAddr]) -> Result<Self, ScenarioError> {
-        let (_, view) = bootstrap::connect_any(addrs, ANSWER_TIMEOUT).await?;
-        let known = view.brokers.iter();
-        let known = known.filter_map(|broker| Some((broker.id, broker.addr?)));
+    async fn foreign(addrs: &[BrokerAddress], recorder: &Recorder) -> Result<Self, ScenarioError> {
+        let (admin, view) = bootstrap::connect_any(addrs, ANSWER_TIMEOUT).await?;
+        let mut profile = admin.broker().profile().clone();
+        profile.observer = Some(protocol_check(recorder));
+        let known = view.brokers.into_iter();
+        let known = known.filter_map(|broker| Some((broker.id, profile.at(broker.addr?.socket))));
         Ok(Self {
             brokers: brokers(known),
             metrics: BTreeMap::new(),

@@ -119,7 +119,7 @@ impl ScenarioRun {
     }
 
     async fn request_topic(&self, topic: NewTopic) -> Result<(), ScenarioError> {
-        let addrs: Vec<_> = self.context.brokers.values().copied().collect();
+        let addrs: Vec<_> = self.context.brokers.values().cloned().collect();
         let controller = bootstrap::connect_to_controller(&addrs, self.progress_timeout()).await?;
         controller.create_topic(topic).await?;
         Ok(())
@@ -181,7 +181,7 @@ impl ScenarioRun {
     /// Requests a topic's deletion until it succeeds. An unknown topic counts as deleted, because
     /// an earlier request may have deleted it.
     async fn ask_to_delete(&self, name: &str) -> Result<(), ScenarioError> {
-        let addrs: Vec<_> = self.context.brokers.values().copied().collect();
+        let addrs: Vec<_> = self.context.brokers.values().cloned().collect();
         poll_until("a topic is deleted", self.progress_timeout(), async || {
             let controller =
                 bootstrap::connect_to_controller(&addrs, self.progress_timeout()).await?;
@@ -211,7 +211,7 @@ impl ScenarioRun {
     /// Deletes the scenario's topics, and returns a message for each one that could not be deleted.
     pub async fn delete_all_topics(&self) -> Vec<String> {
         let mut failures = Vec::new();
-        let addrs: Vec<_> = self.context.brokers.values().copied().collect();
+        let addrs: Vec<_> = self.context.brokers.values().cloned().collect();
         for topic in self.remaining_topics() {
             let deleted = async {
                 let controller =

@@ -104,9 +104,9 @@ impl CoordinatorClient {
             let timeout = self.context.recorder.extend_timeout(ANSWER_TIMEOUT);
             let brokers = &self.context.brokers;
             let next = brokers.values().nth(self.attempts % brokers.len());
-            let admin = Admin::connect(*next.expect("a cluster has a broker"), timeout).await?;
+            let admin = Admin::connect(next.expect("a cluster has a broker"), timeout).await?;
             let found = admin.find_coordinator(self.of, &self.key).await?;
-            let connection = Connection::open(found.addr, timeout).await?;
+            let connection = Connection::open(&found.addr, timeout).await?;
             self.connected = Some((found.node, connection));
         }
         let (node, connection) = self.connected.as_ref().expect("it is connected now");

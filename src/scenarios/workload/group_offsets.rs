@@ -1,13 +1,11 @@
 //! The consumer group of a topic, and its committed offsets.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client::Connection;
-use chronik_client::ErrorCode;
 use chronik_client::admin::{Admin, CoordinatorOf};
 use chronik_client::group::offsets;
+use chronik_client::{BrokerAddress, Connection, ErrorCode};
 
 use super::{LoadTopic, Recorder};
 use crate::Unmet;
@@ -24,14 +22,14 @@ pub fn group_of(topic: &LoadTopic) -> String {
 /// coordinator, and `recorder` timestamps the result. Fails if FindCoordinator or OffsetFetch fails.
 pub async fn committed_offsets(
     recorder: &Recorder,
-    broker: SocketAddr,
+    broker: &BrokerAddress,
     topic: &LoadTopic,
 ) -> Result<Vec<CommittedOffset>, Unmet> {
     let group = group_of(topic);
     let timeout = recorder.extend_timeout(ANSWER_TIMEOUT);
     let admin = Admin::connect(broker, timeout).await?;
     let found = admin.find_coordinator(CoordinatorOf::Group, &group).await?;
-    let coordinator = Connection::open(found.addr, timeout).await?;
+    let coordinator = Connection::open(&found.addr, timeout).await?;
     let partitions: Vec<u32> = (0..topic.partitions).collect();
     // The markers of a committed transaction follow later. Until then, its offsets are not returned.
     let request =

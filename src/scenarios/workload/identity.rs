@@ -1,10 +1,8 @@
 //! Gets the ids of idempotent producers.
 
-use std::net::SocketAddr;
-
 use chronik_client::admin::{Admin, ProducerIdentity};
 use chronik_client::producer::Acks;
-use chronik_client::{CallError, ClientError};
+use chronik_client::{BrokerAddress, CallError, ClientError};
 use chronik_model::defaults::PROGRESS_TIMEOUT;
 
 use super::{ANSWER_TIMEOUT, RunContext};
@@ -17,19 +15,19 @@ use crate::error::{ScenarioError, Unmet, poll_until};
 /// broker rejects its first request while it fetches a block of ids.
 pub async fn new_producer_id(
     context: &RunContext,
-    brokers: impl IntoIterator<Item = &SocketAddr>,
+    brokers: impl IntoIterator<Item = &BrokerAddress>,
 ) -> Result<Option<ProducerIdentity>, ScenarioError> {
     if context.acks == Acks::One {
         return Ok(None);
     }
-    let brokers: Vec<SocketAddr> = brokers.into_iter().copied().collect();
+    let brokers: Vec<BrokerAddress> = brokers.into_iter().cloned().collect();
     let mut brokers = brokers.into_iter().cycle();
     poll_until(
         "a broker returns a producer id",
         context.recorder.extend_timeout(PROGRESS_TIMEOUT),
         async move || {
             let addr = brokers.next().ok_or("there are no brokers")?;
-            request_producer_id(context, addr)
+            request_producer_id(context, &addr)
                 .await
                 .map_err(Unmet::from)
         },
@@ -41,12 +39,12 @@ pub async fn new_producer_id(
 /// Sends InitProducerId to one broker. Fails if the request fails, or returns a negative id or epoch.
 pub async fn request_producer_id(
     context: &RunContext,
-    addr: SocketAddr,
+    addr: &BrokerAddress,
 ) -> Result<ProducerIdentity, CallError> {
     let admin = Admin::connect(addr, context.recorder.extend_timeout(ANSWER_TIMEOUT)).await?;
     let identity = admin.init_producer_id().await?;
     if identity.id < 0 || identity.epoch < 0 {
-        return Err(ClientError::malformed(addr, "a negative producer id or epoch").into());
+        return Err(ClientError::malformed(addr.socket, "a negative producer id or epoch").into());
     }
     if !context.recorder.record_producer_id(identity.id) {
         let why = format!("{addr} returned the id {} of another producer", identity.id);

@@ -1,10 +1,9 @@
 //! Consumers that wait on every node for a record of an empty topic. They must cost the other clients nothing.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
-use chronik_client::{ClientError, Connection};
+use chronik_client::{BrokerAddress, ClientError, Connection};
 use tokio::task::JoinSet;
 
 use super::tasks::resume_panic;
@@ -34,7 +33,10 @@ impl IdleConsumers {
     /// Starts consumers on every broker that stay idle until [`Self::wake`] writes a record to `topic`. The topic must
     /// be used for nothing else, and must have one empty partition with a replica on every node.
     pub fn start(context: &RunContext, topic: String) -> Self {
-        let brokers = context.brokers.values().flat_map(|addr| [*addr; PER_NODE]);
+        let brokers = context
+            .brokers
+            .values()
+            .flat_map(|addr| vec![addr.clone(); PER_NODE]);
         Self {
             context: context.clone(),
             waiting: brokers
@@ -74,13 +76,13 @@ impl IdleConsumers {
     }
 }
 
-async fn wait_for_record(broker: SocketAddr, topic: String) {
-    while fetch_first_record(broker, &topic).await.is_err() {
+async fn wait_for_record(broker: BrokerAddress, topic: String) {
+    while fetch_first_record(&broker, &topic).await.is_err() {
         tokio::time::sleep(BACKOFF).await;
     }
 }
 
-async fn fetch_first_record(broker: SocketAddr, topic: &str) -> Result<(), ClientError> {
+async fn fetch_first_record(broker: &BrokerAddress, topic: &str) -> Result<(), ClientError> {
     let connection = Connection::open(broker, ANSWER_TIMEOUT).await?;
     let start = Position {
         partition: 0,

@@ -30,7 +30,7 @@ pub async fn poll(context: RunContext, node: NodeId, topic: Arc<str>, partition:
         recorder.pause_for_load().await;
         let Some(broker) = &connected else {
             connected = Admin::connect(
-                context.brokers[&node],
+                &context.brokers[&node],
                 recorder.extend_timeout(ANSWER_TIMEOUT),
             )
             .await

@@ -193,7 +193,7 @@ impl Member {
             return None;
         }
         let membership = self.membership.clone();
-        let found = group::Member::connect(*addr, &self.group, membership, self.timeouts()).await;
+        let found = group::Member::connect(addr, &self.group, membership, self.timeouts()).await;
         found.ok()
     }
 

@@ -2,12 +2,11 @@
 //! of silent brokers.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronik_client::admin::{Admin, ClusterView, PartitionView, TopicView};
-use chronik_client::{CallError, ErrorCode};
+use chronik_client::{BrokerAddress, CallError, ErrorCode};
 use chronik_model::NodeId;
 use chronik_platform::IS_DEV_BUILD;
 
@@ -25,7 +24,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 pub struct MetadataObserver {
     pub context: RunContext,
     pub node: NodeId,
-    pub addr: SocketAddr,
+    pub addr: BrokerAddress,
 }
 
 impl MetadataObserver {
@@ -77,7 +76,7 @@ impl MetadataObserver {
             Some(admin) => admin,
             None => {
                 Admin::connect(
-                    self.addr,
+                    &self.addr,
                     self.context.recorder.extend_timeout(ANSWER_TIMEOUT),
                 )
                 .await?
@@ -116,7 +115,7 @@ impl MetadataObserver {
     /// reach the node otherwise, so the clients of a scenario must not learn from that response that it leads.
     fn has_address(&self, view: &ClusterView, node: NodeId) -> bool {
         let addresses = view.addr(node).zip(self.context.brokers.get(&node));
-        addresses.is_some_and(|(listed, known)| listed.port() == known.port())
+        addresses.is_some_and(|(listed, known)| listed.socket.port() == known.socket.port())
     }
 }
 

@@ -63,7 +63,7 @@ use pace::{LoadRate, LoadState};
 pub use partition_producer::MAX_BATCH_BYTES;
 use partition_producer::{BrokerChoice, LoadConfig, PartitionProducer, Producer, ProducerOptions};
 use processor::{KeepOpen, Processor};
-pub use protocol_check::check_responses;
+pub use protocol_check::protocol_check;
 pub use recorder::{HistorySink, ProcessRole, ProgressSnapshot, Recorder};
 pub use replica::{Replica, write_probe};
 pub use route::{ATTEMPT_TIMEOUT, Brokers, SilentBrokers, brokers};
@@ -444,7 +444,7 @@ pub fn start_metadata_observers(context: &RunContext) -> JoinSet<()> {
     let observers = context.brokers.iter().map(|(node, addr)| MetadataObserver {
         context: context.clone(),
         node: *node,
-        addr: *addr,
+        addr: addr.clone(),
     });
     observers.map(MetadataObserver::run).collect()
 }

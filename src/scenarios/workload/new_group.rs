@@ -1,8 +1,8 @@
 //! A consumer group that is new after a fault. Its only member makes each request of a consumer once.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
+use chronik_client::BrokerAddress;
 use chronik_client::group::{Member, MemberTimeouts, Membership, MembershipError};
 
 use super::member::TIMEOUTS;
@@ -43,7 +43,7 @@ impl NewGroup {
     ///
     /// Returns an error if the member cannot join or commit; the caller may then retry. An incorrect response from the
     /// coordinator is recorded as a scenario failure.
-    pub async fn run_once(&mut self, broker: SocketAddr) -> Result<Micros, Unmet> {
+    pub async fn run_once(&mut self, broker: &BrokerAddress) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.
             answer: self.recorder.extend_timeout(ANSWER_TIMEOUT),

@@ -413,9 +413,9 @@ impl PartitionProducer {
         let Ok(line) = self.route.get_or_connect().await else {
             return;
         };
-        let addr = line.connection.addr();
+        let addr = line.connection.broker().clone();
         let asked = async {
-            Admin::connect(addr, self.config.recorder.extend_timeout(ATTEMPT_TIMEOUT))
+            Admin::connect(&addr, self.config.recorder.extend_timeout(ATTEMPT_TIMEOUT))
                 .await?
                 .init_producer_id()
                 .await

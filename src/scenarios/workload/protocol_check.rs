@@ -8,14 +8,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Once, OnceLock};
 
 use chronik_client::ClientError;
-use chronik_client::profiles::{ResponseObserver, set_observer};
+use chronik_client::profiles::ResponseObserver;
 use chronik_protocol::assign;
 use kafka_protocol::messages::{
     JoinGroupRequest, JoinGroupResponse, MetadataRequest, MetadataResponse, OffsetFetchRequest,
     OffsetFetchResponse, RequestKind, ResponseKind, TopicName,
 };
 
-use super::{Brokers, Recorder};
+use super::Recorder;
 
 /// The topic and index of each partition of a message, sorted. The generated types of the protocol have
 /// no common trait, so the arguments name the fields.
@@ -33,17 +33,14 @@ macro_rules! partitions {
 
 type Partition<'a> = (&'a str, i32);
 
-/// Checks all later responses from these brokers against the Kafka protocol. The first invalid response is recorded as
+/// Checks each response against the Kafka protocol. The first invalid response is recorded as
 /// a failure of the scenario.
-pub fn check_responses(recorder: &Recorder, brokers: &Brokers) {
-    let check = Arc::new(ProtocolCheck {
+pub fn protocol_check(recorder: &Recorder) -> Arc<dyn ResponseObserver> {
+    Arc::new(ProtocolCheck {
         recorder: recorder.clone(),
         first: Once::new(),
         cluster_id: OnceLock::new(),
-    });
-    for addr in brokers.values() {
-        set_observer(*addr, check.clone());
-    }
+    })
 }
 
 #[derive(Debug)]

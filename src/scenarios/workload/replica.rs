@@ -273,9 +273,9 @@ fn append(all: &mut Records, more: &Records) {
 }
 
 async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
-    let addr = context.brokers.get(&node).copied();
+    let addr = context.brokers.get(&node).cloned();
     let addr = addr.ok_or_else(|| unmet!("{node} is not a known broker"))?;
-    let dialed = Connection::open(addr, context.recorder.extend_timeout(ANSWER_TIMEOUT)).await;
+    let dialed = Connection::open(&addr, context.recorder.extend_timeout(ANSWER_TIMEOUT)).await;
     dialed.map_err(Unmet::from)
 }
 

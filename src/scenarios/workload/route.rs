@@ -1,11 +1,10 @@
 //! Chooses the broker that a client sends to: one broker until it fails, then the others in turn.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use chronik_client::{ClientError, Connection};
+use chronik_client::{BrokerAddress, ClientError, Connection};
 use chronik_model::NodeId;
 
 /// Pause between a failure and the next attempt.
@@ -16,7 +15,7 @@ pub const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 /// A broker that did not respond is skipped for this long, unless it responds to its observer.
 const SKIPPED_FOR: Duration = Duration::from_secs(1);
 
-pub type Brokers = Arc<BTreeMap<NodeId, SocketAddr>>;
+pub type Brokers = Arc<BTreeMap<NodeId, BrokerAddress>>;
 
 /// The brokers that did not respond in time. All clients share the table, so that they skip a paused
 /// broker at once, and return at once to one that was only slow.
@@ -112,7 +111,7 @@ impl BrokerRotation {
             self.lines.remove(&at);
         }
         if !self.lines.contains_key(&at) {
-            let connection = Connection::open(self.brokers[&at], self.connect_within).await;
+            let connection = Connection::open(&self.brokers[&at], self.connect_within).await;
             let connection = connection.inspect_err(|error| self.record_failure(error))?;
             self.dialed += 1;
             let number = self.base + self.dialed;
@@ -174,16 +173,18 @@ impl NumberedConnection {
 }
 
 /// Collects the nodes' Kafka addresses into a shared map.
-pub fn brokers(nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>) -> Brokers {
+pub fn brokers(nodes: impl IntoIterator<Item = (NodeId, BrokerAddress)>) -> Brokers {
     Arc::new(nodes.into_iter().collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use chronik_client::BrokerProfile;
+
     use super::*;
 
     fn route() -> BrokerRotation {
-        let addr = |port| SocketAddr::from(([127, 0, 0, 1], port));
+        let addr = |port| BrokerProfile::anonymous().on_loopback(port);
         let brokers = [1, 2, 3].map(|id| (NodeId(id), addr(id as u16)));
         BrokerRotation::new(
             Arc::new(BTreeMap::from(brokers)),
@@ -208,9 +209,12 @@ mod tests {
     fn the_workload_skips_an_unresponsive_broker_when_choosing_the_next_broker() {
         let mut route = route();
         let silence = |route: &mut BrokerRotation| {
-            let addr = SocketAddr::from(([127, 0, 0, 1], 1));
+            let addr = BrokerProfile::anonymous().on_loopback(1);
             let after = ATTEMPT_TIMEOUT;
-            route.record_failure(&ClientError::Timeout { addr, after });
+            route.record_failure(&ClientError::Timeout {
+                addr: addr.socket,
+                after,
+            });
             route.advance();
         };
         silence(&mut route);

@@ -3,7 +3,6 @@
 //! Any node searches the whole cluster. The key of each record is its [`ValueId`], so a hit
 //! identifies the record without its value.
 
-use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -47,7 +46,7 @@ pub struct Searcher {
     pub recorder: Recorder,
     pub node: NodeId,
     /// The node's search address.
-    pub addr: SocketAddr,
+    pub server: http::HttpServer,
     pub topic: LoadTopic,
 }
 
@@ -223,7 +222,7 @@ impl Searcher {
     ) -> Result<SearchResponse, SearchError> {
         let topic = &self.topic.name;
         let path = format!("/{topic}/_search?q={query}&{page}&_source=false");
-        let (code, body) = http::get(self.addr, &path, within).await?;
+        let (code, body) = http::get(self.server.clone(), &path, within).await?;
         if code != 200 {
             let body = String::from_utf8_lossy(&body).into_owned();
             return Err(SearchError::Rejected { code, body });

@@ -56,6 +56,7 @@ const ELASTICSEARCH_VERSION: &str = "8.15.0";
 #[derive(Clone)]
 pub struct SearchApi {
     search: Search,
+    brokers: BrokerAddresses,
     node: StatusSources,
     page_threads: Arc<Semaphore>,
 }
@@ -66,10 +67,8 @@ impl SearchApi {
     pub fn new(search: Search, status_sources: StatusSources) -> Self {
         let spec = search.cluster.spec();
         let profile = BrokerProfile::secured_by(&spec.security);
-        for address in BrokerAddresses::direct(&spec.all_ports).all() {
-            profile.clone().register(*address);
-        }
         Self {
+            brokers: BrokerAddresses::direct(&spec.all_ports, &profile),
             search,
             node: status_sources,
             page_threads: Arc::new(Semaphore::new(MAX_PAGE_THREADS)),

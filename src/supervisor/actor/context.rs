@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::BrokerProfile;
 use chronik_model::Engine;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use crate::state_dir::ClusterDir;
 #[derive(Debug, Clone)]
 pub struct ControlContext {
     pub engine: Engine,
+    pub profile: BrokerProfile,
     /// The program that a node starts with.
     pub program: PathBuf,
     pub election_delay: Duration,

@@ -17,6 +17,7 @@ mod stopping;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::BrokerProfile;
 use chronik_model::{ClientListener, ClusterSpec, NodeId};
 use chronik_ports::PortLease;
 use node_entry::NodeEntry;
@@ -165,6 +166,7 @@ impl Supervisor {
     /// Returns the channels and settings that the control socket needs to serve requests for this supervisor.
     pub fn context(&self) -> ControlContext {
         ControlContext {
+            profile: BrokerProfile::of(&self.spec),
             engine: self.spec.engine.clone(),
             program: self.spawner.program().to_owned(),
             election_delay: self.spec.settings.election_delay(),

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use chronik_client::BrokerProfile;
 use chronik_model::{Capability, ClusterSpec, Engine, NodeId, NodeReport, NodeSpec, Peer};
 use chronik_ports::BindError;
 use tokio::sync::mpsc;
@@ -136,6 +137,7 @@ impl Supervisor {
         self.tasks.spawn(task);
         if let Engine::External(engine) = &self.spec.engine {
             let poller = NodePoller {
+                profile: BrokerProfile::of(&self.spec),
                 engine: engine.clone(),
                 process: entry.process_id(),
                 ports: entry.ports,
@@ -240,7 +242,8 @@ impl Supervisor {
         let becomes_ready = node.observed.ready && !was_ready;
         let (process, ports, events) = (node.process_id(), node.ports, self.events.clone());
         if serves {
-            node.spawn_probe(probe::wait_for_brokers(process, ports, brokers, events));
+            let broker = BrokerProfile::of(&self.spec).on_loopback(ports.kafka);
+            node.spawn_probe(probe::wait_for_brokers(process, broker, brokers, events));
         } else if becomes_ready && !node.observed.healthy {
             node.spawn_probe(probe::poll_until_ready(process, ports, events));
         }

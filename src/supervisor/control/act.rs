@@ -23,7 +23,7 @@ pub async fn act(
     context: &mut ControlContext,
     request: &ActionRequest,
 ) -> Result<ActionResult, ControlError> {
-    let group = ElectionGroup::from_selector(&request.select);
+    let group = ElectionGroup::from_selector(&request.select, &context.profile);
     let old_leader = group.leader(&context.current_status()).await;
     let before = context.current_status();
     let nodes = resolve(request, &before, old_leader)?;

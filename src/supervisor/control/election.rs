@@ -7,8 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::BrokerProfile;
 use chronik_client::admin::PartitionView;
-use chronik_model::{NodeId, NodePorts};
+use chronik_model::{ClusterSpec, NodeId, NodePorts};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -26,25 +27,39 @@ const ASK_AGAIN: Duration = Duration::from_millis(5);
 
 /// The leader of the partition that `selector` names, or the metadata leader if it names none. `None` if no node
 /// reports a leader.
-pub async fn leader_for(selector: &Selector, status: &ClusterStatus) -> Option<NodeId> {
-    ElectionGroup::from_selector(selector).leader(status).await
+pub async fn leader_for(
+    selector: &Selector,
+    status: &ClusterStatus,
+    spec: &ClusterSpec,
+) -> Option<NodeId> {
+    ElectionGroup::from_selector(selector, &BrokerProfile::of(spec))
+        .leader(status)
+        .await
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum ElectionGroup {
     Metadata,
-    Partition { topic: String, partition: u32 },
+    Partition(PartitionQuery),
+}
+
+#[derive(Debug, Clone)]
+pub struct PartitionQuery {
+    topic: String,
+    partition: u32,
+    profile: BrokerProfile,
 }
 
 impl ElectionGroup {
     /// Returns the Raft group that a node selector refers to. That is the partition's group if it selects a partition
     /// leader, and the metadata group otherwise.
-    pub fn from_selector(selector: &Selector) -> Self {
+    pub fn from_selector(selector: &Selector, profile: &BrokerProfile) -> Self {
         match selector {
-            Selector::PartitionLeader { topic, partition } => Self::Partition {
+            Selector::PartitionLeader { topic, partition } => Self::Partition(PartitionQuery {
                 topic: topic.clone(),
                 partition: *partition,
-            },
+                profile: profile.clone(),
+            }),
             _ => Self::Metadata,
         }
     }
@@ -53,19 +68,17 @@ impl ElectionGroup {
     pub async fn leader(&self, status: &ClusterStatus) -> Option<NodeId> {
         match self {
             Self::Metadata => metadata_leader(status),
-            Self::Partition { topic, partition } => {
-                partition_leader(status, topic, *partition).await
-            }
+            Self::Partition(query) => partition_leader(status, query).await,
         }
     }
 }
 
-async fn partition_leader(status: &ClusterStatus, topic: &str, partition: u32) -> Option<NodeId> {
+async fn partition_leader(status: &ClusterStatus, query: &PartitionQuery) -> Option<NodeId> {
     let deadline = Instant::now() + LEADERLESS_TIMEOUT;
     let mut exists = false;
     loop {
         for ports in answering(status, &[]) {
-            match ask(ports, topic, partition).await {
+            match ask(ports, query).await {
                 Some(found) if found.leader.is_some() => return found.leader,
                 found => exists |= found.is_some(),
             }
@@ -90,13 +103,12 @@ fn answering<'a>(
     status.nodes.iter().filter(answers).map(|node| node.ports)
 }
 
-async fn ask(ports: NodePorts, topic: &str, partition: u32) -> Option<PartitionView> {
-    let view = probe::metadata(ports.kafka, &[topic]).await.ok()?;
-    let found = view.topics.into_iter().find(|found| found.name == topic)?;
-    found
-        .partitions
-        .into_iter()
-        .find(|found| found.index == partition)
+async fn ask(ports: NodePorts, query: &PartitionQuery) -> Option<PartitionView> {
+    let broker = query.profile.on_loopback(ports.kafka);
+    let view = probe::metadata(&broker, &[&query.topic]).await.ok()?;
+    view.topic(&query.topic)?
+        .partition(query.partition)
+        .cloned()
 }
 
 /// Measures the election that an action may cause.
@@ -197,7 +209,7 @@ impl ElectionMeasurement {
     ) -> Option<NodeId> {
         let other =
             |leader: Option<NodeId>| leader.filter(|leader| Some(*leader) != self.old_leader);
-        let ElectionGroup::Partition { topic, partition } = &self.group else {
+        let ElectionGroup::Partition(query) = &self.group else {
             let elected = |status: &Arc<_>| other(metadata_leader(status)).is_some();
             let status = status.wait_for(elected).await;
             return status.ok().and_then(|status| metadata_leader(&status));
@@ -205,7 +217,7 @@ impl ElectionMeasurement {
         loop {
             let status = Arc::clone(&status.borrow());
             for ports in answering(&status, &self.affected) {
-                let found = ask(ports, topic, *partition).await;
+                let found = ask(ports, query).await;
                 if let Some(leader) = other(found.and_then(|found| found.leader)) {
                     return Some(leader);
                 }

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::admin::metadata;
 use chronik_model::{Capability, NodeId, NodeStatus};
 use futures::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep, timeout};
@@ -24,9 +25,7 @@ use crate::api::{
     HealScope, InjectedFault, LinkEffect, LinkFault, NodeAction, NodeState, NodeView, Problem,
     ProcessFault,
 };
-use crate::probe::{
-    detached_broker_error, end_idle_state, metadata_within, node_statuses, wait_until_ports_close,
-};
+use crate::probe::{detached_broker_error, end_idle_state, node_statuses, wait_until_ports_close};
 
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -153,7 +152,7 @@ async fn wait_for_report(
         loop {
             let mut status = context.current_status();
             status.nodes.retain(|view| view.id == node);
-            if holds(node_statuses(&status).await.first()) {
+            if holds(node_statuses(&status, &context.profile).await.first()) {
                 return;
             }
             sleep(CHECK_EVERY).await;
@@ -263,7 +262,11 @@ impl Injection<'_> {
 
     /// Resumes the node's command if its broker was not paused with it.
     async fn require_silent_broker(&self, node: NodeId) -> Result<(), ControlError> {
-        let answer = metadata_within(self.view(node).ports.kafka, &[], SILENT_FOR).await;
+        let broker = self
+            .context
+            .profile
+            .on_loopback(self.view(node).ports.kafka);
+        let answer = metadata(&broker, Some(&[]), SILENT_FOR).await;
         // A short pause may have ended meanwhile.
         if answer.is_err() || self.view(node).state != NodeState::Paused {
             return Ok(());

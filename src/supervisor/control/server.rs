@@ -195,7 +195,7 @@ impl Client {
         match request {
             Request::Status => {
                 let mut status = context.current_status();
-                probe::add_node_details(&mut status).await;
+                probe::add_node_details(&mut status, &context.profile).await;
                 Ok(json!(status))
             }
             Request::Nodes => Ok(json!(context.current_status())),
@@ -351,6 +351,7 @@ mod tests {
         let path = claimed.dir().socket_path().unwrap();
         let (view, seen) = watch::channel(picture(&[]));
         let context = ControlContext {
+            profile: chronik_client::BrokerProfile::anonymous(),
             engine: Engine::Own,
             program: PathBuf::new(),
             election_delay: Duration::ZERO,

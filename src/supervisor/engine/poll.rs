@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::admin::{Admin, ClusterView};
-use chronik_client::{CallError, http};
+use chronik_client::{BrokerProfile, CallError, http};
 use chronik_model::engine::{ExternalEngine, LeaderSource};
 use chronik_model::{NodeId, NodePorts, Service};
 use tokio::sync::mpsc;
@@ -20,6 +20,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct NodePoller {
     pub engine: Arc<ExternalEngine>,
     pub process: NodeProcessId,
+    pub profile: BrokerProfile,
     pub ports: NodePorts,
     pub nodes: usize,
 }
@@ -109,7 +110,7 @@ impl NodePoller {
     async fn reuse(&self, open: Option<Admin>, port: u16) -> Result<Admin, CallError> {
         match open {
             Some(admin) => Ok(admin),
-            None => Ok(Admin::connect(loopback(port), self.timeout()).await?),
+            None => Ok(Admin::connect(&self.profile.on_loopback(port), self.timeout()).await?),
         }
     }
 }

@@ -7,8 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use chronik_client::BrokerProfile;
+use chronik_client::admin::metadata;
 use chronik_model::defaults::{READY_TIMEOUT, STOP_GRACE};
-use chronik_model::{Capability, Engine, NodeId};
+use chronik_model::{Capability, ClusterSpec, NodeId};
 use futures::future::{join_all, try_join_all};
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
@@ -23,7 +25,7 @@ use crate::api::{
     ControlError, ControlErrorCode, Fault, HealScope, InjectedFault, NodeAction, NodeView, Problem,
     Request, Response, Selector,
 };
-use crate::probe::{metadata_within, wait_until_ports_close};
+use crate::probe::wait_until_ports_close;
 use crate::process::lines::Lines;
 use crate::relay::peers::link_probe::{self, LinkProbeError};
 use crate::state_dir::ClusterDir;
@@ -189,17 +191,18 @@ impl ClusterHandle {
     }
 
     /// Probes the nodes that `status` lists as ready, and marks them as not ready if they do not respond or cannot
-    /// reach a majority. If the metadata leader is not ready, marks all other nodes as not ready too. `engine`
-    /// determines the probe timeout.
+    /// reach a majority. If the metadata leader is not ready, marks all other nodes as not ready too. `spec`
+    /// has the credentials, and determines the probe timeout.
     ///
     /// This catches recent failures that the supervisor has not noticed yet.
-    pub async fn confirm_ready(&self, status: &mut ClusterStatus, engine: &Engine) {
-        let within = engine.request_timeout(PROBE_TIMEOUT);
+    pub async fn confirm_ready(&self, status: &mut ClusterStatus, spec: &ClusterSpec) {
+        let profile = BrokerProfile::of(spec);
+        let within = spec.engine.request_timeout(PROBE_TIMEOUT);
         let probes = status.nodes.iter().map(async |node| {
             if !node.is_ready() {
                 return node.waiting_for.clone();
             }
-            if metadata_within(node.ports.kafka, &[], within)
+            if metadata(&profile.on_loopback(node.ports.kafka), Some(&[]), within)
                 .await
                 .is_err()
             {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use chronik_client::BrokerProfile;
 use chronik_model::{NodeId, NodeStatus};
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +32,8 @@ pub struct StuckGroup {
 /// Returns the Raft groups that cannot elect a leader, as reported by the running nodes. Skips nodes that are paused or
 /// do not respond.
 pub async fn stuck_groups(status: &ClusterStatus) -> Vec<StuckGroup> {
-    let answers = node_statuses(status).await;
+    // Only our own nodes report stuck groups, and they do so on the metrics port.
+    let answers = node_statuses(status, &BrokerProfile::anonymous()).await;
     let mut groups: BTreeMap<&str, StuckGroup> = BTreeMap::new();
     for node in &answers {
         for replica in &node.stuck {

@@ -56,8 +56,8 @@ async fn the_planted_bug_that_acks_without_a_majority_loses_acked_records() {
     let acked = until("the survivor acks alone", async || {
         attempt += 1;
         let value = format!("alone {attempt}").into_bytes();
-        let answer = produce::one(cluster.kafka(alone), ORDERS, &value, SOON / 10);
-        answer.await.map(|_| value)
+        let answer = produce::one(&cluster.kafka(alone), ORDERS, &value, SOON / 10).await;
+        answer.map(|_| value)
     })
     .await;
     cluster.run(&format!("start {majority}")).await;
@@ -78,7 +78,7 @@ async fn a_planted_bug_makes_a_follower_ack_produce_requests_and_drop_their_reco
     let follower = cluster.kafka(others(leader)[0]);
     let mut acked = 0;
     for _ in 0..8 {
-        let answer = produce::one(follower, ORDERS, b"astray", SOON).await;
+        let answer = produce::one(&follower, ORDERS, b"astray", SOON).await;
         acked += usize::from(answer.is_ok());
     }
     assert_eq!(acked, 8, "each is acked");
@@ -93,13 +93,13 @@ async fn a_planted_bug_makes_acked_offsets_off_by_one_after_a_restart() {
     let cluster = infested("offset-off-by-one-after-restart").await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
-    let first = produce::one(cluster.kafka(leader), ORDERS, b"first", SOON).await;
+    let first = produce::one(&cluster.kafka(leader), ORDERS, b"first", SOON).await;
     assert_eq!(first, Ok(0), "no restart, no error");
     cluster.run("kill all").await;
     cluster.run("start all").await;
     cluster.in_sync("orders").await;
     let leader = cluster.leader("orders", 0).await;
-    let second = produce::one(cluster.kafka(leader), ORDERS, b"second", SOON).await;
+    let second = produce::one(&cluster.kafka(leader), ORDERS, b"second", SOON).await;
     assert_eq!(second, Ok(2), "the returned offset");
     let log = consume::all(&cluster, "orders", 0).await;
     assert_eq!(log[1].value.as_deref(), Some(&b"second"[..]));

@@ -105,13 +105,13 @@ async fn read_committed(cluster: &Cluster) -> i64 {
 }
 
 async fn commit(cluster: &Cluster, offset: i64) -> Result<(), CallError> {
-    let coordinator = offsets::coordinator(cluster.kafka(NODES[0]), GROUP).await?;
-    offsets::commit(coordinator.addr, GROUP, "orders", offset).await
+    let coordinator = offsets::coordinator(&cluster.kafka(NODES[0]), GROUP).await?;
+    offsets::commit(&coordinator.addr, GROUP, "orders", offset).await
 }
 
 async fn committed(cluster: &Cluster) -> Result<i64, CallError> {
-    let coordinator = offsets::coordinator(cluster.kafka(NODES[0]), GROUP).await?;
-    let answer = offsets::committed(coordinator.addr, GROUP, "orders", &[0]).await?;
+    let coordinator = offsets::coordinator(&cluster.kafka(NODES[0]), GROUP).await?;
+    let answer = offsets::committed(&coordinator.addr, GROUP, "orders", &[0]).await?;
     Ok(answer.topics[0].partitions[0].committed_offset)
 }
 
@@ -134,13 +134,13 @@ async fn the_planted_leader_epoch_bug_keeps_the_epoch_at_1_after_a_failover() {
     let cluster = infested("epoch-stays").await;
     cluster.create_topic("orders", 1).await;
     let first = cluster.leader("orders", 0).await;
-    let acked = produce::one(cluster.kafka(first), ORDERS, b"first", SOON).await;
+    let acked = produce::one(&cluster.kafka(first), ORDERS, b"first", SOON).await;
     assert_eq!(acked, Ok(0));
     replace_leader(&cluster, "kill").await;
     let second = cluster.leader("orders", 0).await;
     assert_ne!(first, second);
     until("the new leader acks", async || {
-        produce::one(cluster.kafka(second), ORDERS, b"second", SOON / 10).await
+        produce::one(&cluster.kafka(second), ORDERS, b"second", SOON / 10).await
     })
     .await;
     let epochs = epochs(&cluster, second).await;
@@ -151,7 +151,7 @@ async fn the_planted_leader_epoch_bug_keeps_the_epoch_at_1_after_a_failover() {
 
 /// The leader epochs of the batches of `orders/0`, as one node returns them.
 async fn epochs(cluster: &Cluster, node: NodeId) -> Vec<i32> {
-    let connection = Connection::connect(cluster.kafka(node), SOON).await;
+    let connection = Connection::connect(&cluster.kafka(node), SOON).await;
     let start = Position {
         partition: 0,
         offset: 0,

@@ -59,7 +59,7 @@ async fn replace_leader(cluster: &Cluster, verb: &str) {
 }
 
 async fn ask(cluster: &Cluster, node: NodeId) -> Result<Admin, String> {
-    let admin = Admin::connect(cluster.kafka(node), SOON).await;
+    let admin = Admin::connect(&cluster.kafka(node), SOON).await;
     admin.map_err(|error| error.to_string())
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// Longer than any condition takes, even on a loaded machine.
-const DEADLINE: Duration = Duration::from_mins(1);
+pub(crate) const DEADLINE: Duration = Duration::from_mins(1);
 /// Interval between two checks.
 const PAUSE: Duration = Duration::from_millis(10);
 

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use arguments::Args;
-use chronik_client::bootstrap;
+use chronik_client::{BrokerProfile, bootstrap};
 use chronik_model::{Capability, Engine, Settings};
 use chronik_platform::sync_time;
 use chronik_scenarios::runner::{RunPlan, Target};
@@ -127,7 +127,9 @@ async fn target(printer: &Printer, args: &Args, engine: &Engine) -> Result<Targe
             args.options.nodes.unwrap_or_else(|| engine.default_nodes()),
         ));
     };
-    let addrs = bootstrap::parse(list).await;
+    let mut profile = BrokerProfile::anonymous();
+    profile.max_versions = engine.max_versions();
+    let addrs = bootstrap::parse(list, &profile).await;
     let addrs = addrs.map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
     let commands = args
         .fault_commands

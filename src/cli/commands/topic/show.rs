@@ -94,7 +94,7 @@ async fn extents(view: &ClusterView, topic: &TopicView) -> OffsetRanges {
             continue;
         };
         // If the leader does not answer, the offsets of its partitions are shown as unknown.
-        let Ok(admin) = Admin::connect(addr, TIMEOUT).await else {
+        let Ok(admin) = Admin::connect(&addr, TIMEOUT).await else {
             continue;
         };
         for partition in partitions {

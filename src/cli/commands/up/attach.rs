@@ -85,10 +85,8 @@ async fn until_ready(
     args: &Args,
     deadline: Instant,
 ) -> Result<ClusterStatus, Failure> {
-    let (began, engine) = (
-        Instant::now(),
-        load_spec(&user_dirs(), &args.cluster.named_cluster()?.name)?.engine,
-    );
+    let began = Instant::now();
+    let name = args.cluster.named_cluster()?.name;
     // The dashboard shows what is not ready.
     let wait = if args.ui {
         AwaitedNodes::None
@@ -100,7 +98,9 @@ async fn until_ready(
         let required = wait.required_count(status.nodes.len());
         let seems_ready = status.ready_nodes() >= required;
         if seems_ready && required > 0 {
-            handle.confirm_ready(&mut status, &engine).await;
+            // A supervisor that is starting may still change the credentials.
+            let spec = load_spec(&user_dirs(), &name)?;
+            handle.confirm_ready(&mut status, &spec).await;
         }
         if required == 0 || status.took_ms.is_some() && status.ready_nodes() >= required {
             return Ok(status);

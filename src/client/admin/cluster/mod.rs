@@ -4,7 +4,6 @@ mod groups;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use chronik_model::{NodeId, NodePorts};
@@ -21,7 +20,7 @@ use super::configs::BROKER;
 use super::{Admin, ClusterView, CoordinatorOf, NewTopic, TopicView, topic_name};
 use crate::bootstrap::{self, BootstrapError};
 use crate::transactions::init_request;
-use crate::{CallError, ClientError, ErrorCode};
+use crate::{BrokerAddress, BrokerProfile, CallError, ClientError, ErrorCode};
 
 /// Long enough to create a thousand partitions.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,23 +31,23 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug, Clone)]
 pub enum BrokerAddresses {
     /// Some brokers. Their metadata has the addresses of the others.
-    Bootstrap(Vec<SocketAddr>),
+    Bootstrap(Vec<BrokerAddress>),
     /// All brokers, node 1 first. Requests pass no relay, so a verdict does not take them for the application's.
-    Direct(Vec<SocketAddr>),
+    Direct(Vec<BrokerAddress>),
 }
 
 impl BrokerAddresses {
     /// The Kafka ports of these nodes, on loopback.
-    pub fn direct(nodes: &[NodePorts]) -> Self {
+    pub fn direct(nodes: &[NodePorts], profile: &BrokerProfile) -> Self {
         Self::Direct(
             nodes
                 .iter()
-                .map(|ports| (Ipv4Addr::LOCALHOST, ports.kafka).into())
+                .map(|ports| profile.on_loopback(ports.kafka))
                 .collect(),
         )
     }
 
-    pub fn all(&self) -> &[SocketAddr] {
+    pub fn all(&self) -> &[BrokerAddress] {
         let (Self::Bootstrap(all) | Self::Direct(all)) = self;
         all
     }
@@ -64,7 +63,7 @@ impl BrokerAddresses {
         let mut view = any.metadata(None).await?;
         if let Self::Direct(all) = self {
             for broker in &mut view.brokers {
-                broker.addr = all.get(broker.id.position()).copied();
+                broker.addr = all.get(broker.id.position()).cloned();
             }
         }
         let connections = view
@@ -240,7 +239,7 @@ impl ClusterAdmin {
         let (addr, connection) =
             known.ok_or_else(|| self.error(ErrorCode::LEADER_NOT_AVAILABLE))?;
         let connect = async || {
-            let mut admin = Admin::connect(addr, CALL_TIMEOUT).await?;
+            let mut admin = Admin::connect(&addr, CALL_TIMEOUT).await?;
             admin.connection.client_id = self.client_id;
             Ok(admin)
         };

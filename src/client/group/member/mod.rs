@@ -7,7 +7,6 @@
 mod server_assigned;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_model::NodeId;
@@ -22,6 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::offsets;
+use crate::BrokerAddress;
 use crate::admin::{Admin, ClusterView, CoordinatorOf, group_id};
 use crate::api::Api;
 use crate::connection::Connection;
@@ -132,14 +132,14 @@ impl Member {
     /// coordinator. Returns a member with the identity `membership`, without joining the group. Fails if either broker
     /// is unreachable, or if FindCoordinator returns an error code.
     pub async fn connect(
-        bootstrap_addr: SocketAddr,
+        bootstrap_addr: &BrokerAddress,
         group: &str,
         membership: Membership,
         timeouts: MemberTimeouts,
     ) -> Result<Self, CallError> {
         let admin = Admin::connect(bootstrap_addr, timeouts.answer).await?;
         let found = admin.find_coordinator(CoordinatorOf::Group, group).await?;
-        let connection = Connection::open(found.addr, timeouts.answer).await?;
+        let connection = Connection::open(&found.addr, timeouts.answer).await?;
         Ok(Self {
             group: group.to_owned(),
             who: membership,
@@ -242,7 +242,7 @@ impl Member {
         let mut topics: Vec<&str> = members.values().flatten().map(String::as_str).collect();
         topics.sort_unstable();
         topics.dedup();
-        let asked = Admin::connect(self.connection.addr(), self.timeouts.answer).await;
+        let asked = Admin::connect(self.connection.broker(), self.timeouts.answer).await;
         let asked = asked.map_err(|error| MembershipError::Seek(error.into()))?;
         let view = asked
             .metadata(Some(&topics))

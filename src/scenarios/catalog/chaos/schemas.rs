@@ -28,7 +28,10 @@ impl SchemaWriter {
         let ports: Vec<_> = status.nodes.iter().map(|node| node.ports).collect();
         let mut writer = Self {
             registry: RegistryClient::of(&ports).expect("the scenario needs a registry"),
-            brokers: BrokerAddresses::direct(&ports),
+            brokers: BrokerAddresses::direct(
+                &ports,
+                run.cluster.brokers[&status.nodes[0].id].profile(),
+            ),
             sent: 0,
             acked: Vec::new(),
         };

@@ -48,7 +48,7 @@ impl Operator {
             &format!("{} is created again", self.topic),
             timeout,
             async || {
-                let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await;
+                let broker = Admin::connect(&self.context.brokers[&node], self.timeout()).await;
                 let broker = broker.map_err(Unmet::observed)?;
                 self.replace_topic(&broker).await.map_err(Unmet::observed)
             },
@@ -60,7 +60,7 @@ impl Operator {
     /// Returns the coordinator of each consumer group that this test client uses. Sends the FindCoordinator requests to
     /// `node`, and fails if one of them fails.
     pub async fn coordinators(&self, node: NodeId) -> Result<Vec<NodeId>, CallError> {
-        let broker = Admin::connect(self.context.brokers[&node], self.timeout()).await?;
+        let broker = Admin::connect(&self.context.brokers[&node], self.timeout()).await?;
         let mut nodes = Vec::new();
         for group in 0..GROUPS {
             nodes.push(
@@ -95,7 +95,7 @@ impl Operator {
             .await?
             .find_coordinator(CoordinatorOf::Group, &id)
             .await?;
-        let coordinator = Connection::open(found.addr, timeout).await?;
+        let coordinator = Connection::open(&found.addr, timeout).await?;
         let response = coordinator
             .call(offsets::fetch_request(&id, &self.topic, &[0]), timeout)
             .await?;

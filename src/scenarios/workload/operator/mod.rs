@@ -8,7 +8,6 @@ mod commits;
 mod verify;
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use acked::AckedRecords;
@@ -16,7 +15,7 @@ use bytes::Bytes;
 use chronik_client::admin::{Admin, CoordinatorOf, NewTopic, ProducerIdentity};
 use chronik_client::producer::{Acks, now_ms, produce_request};
 use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
-use chronik_client::{Connection, ErrorCode};
+use chronik_client::{BrokerAddress, Connection, ErrorCode};
 use chronik_model::TopicId;
 use chronik_protocol::records::{BatchBuilder, Record};
 use commits::{GROUPS, GroupCommits};
@@ -163,7 +162,8 @@ impl Operator {
     }
 
     async fn write(&mut self, partition: u32) -> RequestResult {
-        let leader = Connection::open(self.leader(partition).await?.addr(), self.timeout()).await?;
+        let leader =
+            Connection::open(self.leader(partition).await?.broker(), self.timeout()).await?;
         let (mut record, mut batch) = (self.next_record(), BatchBuilder::new());
         batch.push(
             record.timestamp,
@@ -286,7 +286,7 @@ impl Operator {
                 .collect(),
         };
         let mut replicas: Vec<_> = self.context.brokers.keys().copied().collect();
-        replicas.sort_by_key(|node| self.context.brokers[node] != broker.addr());
+        replicas.sort_by_key(|node| self.context.brokers[node].socket != broker.addr());
         self.id = broker.create_topic_on(topic, &replicas).await?;
         self.partitions = vec![AckedRecords::default()];
         for commits in &mut self.commits {
@@ -301,7 +301,7 @@ impl Operator {
         let found = broker
             .find_coordinator(CoordinatorOf::TransactionalId, &self.topic)
             .await?;
-        let coordinator = Connection::open(found.addr, timeout).await?;
+        let coordinator = Connection::open(&found.addr, timeout).await?;
         let id = TransactionalId(StrBytes::from_string(self.topic.clone()));
         let InitProducerIdResponse {
             error_code,
@@ -335,7 +335,7 @@ impl Operator {
     async fn leader(&mut self, partition: u32) -> RequestResult<Admin> {
         let broker = self.any_broker().await?;
         let addr = self.leader_according_to(&broker, partition).await?;
-        let leader = Admin::connect(addr, self.timeout()).await?;
+        let leader = Admin::connect(&addr, self.timeout()).await?;
         if self.leader_according_to(&leader, partition).await? != addr {
             return Err("the leader has changed".into());
         }
@@ -346,20 +346,20 @@ impl Operator {
         &self,
         broker: &Admin,
         partition: u32,
-    ) -> RequestResult<SocketAddr> {
+    ) -> RequestResult<BrokerAddress> {
         let view = broker.metadata(Some(&[&self.topic])).await?;
         let is_current = view
             .topic(&self.topic)
             .is_some_and(|topic| topic.id == self.id);
         let leader = view.leader(&self.topic, partition).filter(|_| is_current);
-        let addr = leader.and_then(|leader| self.context.brokers.get(&leader).copied());
+        let addr = leader.and_then(|leader| self.context.brokers.get(&leader).cloned());
         Ok(addr
             .ok_or_else(|| format!("{} lists no leader of partition {partition}", broker.addr()))?)
     }
 
     async fn any_broker(&mut self) -> RequestResult<Admin> {
         let addr = self.context.brokers.values().choose(&mut self.rng);
-        Ok(Admin::connect(*addr.expect("a cluster has a broker"), self.timeout()).await?)
+        Ok(Admin::connect(addr.expect("a cluster has a broker"), self.timeout()).await?)
     }
 
     fn timeout(&self) -> Duration {

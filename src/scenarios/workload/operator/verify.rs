@@ -127,15 +127,15 @@ impl Operator {
     /// applied all acked changes yet.
     async fn read(&self, node: NodeId, partition: u32) -> RequestResult<ReplicaLog> {
         let acked = &self.partitions[partition as usize];
-        let (addr, timeout) = (self.context.brokers[&node], self.timeout());
+        let (addr, timeout) = (self.context.brokers[&node].clone(), self.timeout());
         let leader = self
-            .leader_according_to(&Admin::connect(addr, timeout).await?, partition)
+            .leader_according_to(&Admin::connect(&addr, timeout).await?, partition)
             .await?;
-        let leader = Admin::connect(leader, timeout).await?;
+        let leader = Admin::connect(&leader, timeout).await?;
         let start = leader
             .list_offset(&self.topic, partition, OffsetSpec::Earliest)
             .await?;
-        let connection = Connection::open(addr, timeout).await?;
+        let connection = Connection::open(&addr, timeout).await?;
         let (mut log, mut offset) = (
             ReplicaLog {
                 start,

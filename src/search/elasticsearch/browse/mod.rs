@@ -17,7 +17,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use chronik_client::CallError;
 use chronik_client::admin::{
-    BrokerAddresses, ClusterAdmin, ConfigEntry, ConfigSource, GroupDescription, OffsetRanges,
+    ClusterAdmin, ConfigEntry, ConfigSource, GroupDescription, OffsetRanges,
 };
 use chronik_registry::client::{EncodeError, RegistryCallError, RegistryClient};
 use chronik_registry::schema::STACK_BYTES;
@@ -170,7 +170,7 @@ async fn on_own_thread<T: Send + 'static>(
 }
 
 async fn connect(api: &SearchApi) -> Result<ClusterAdmin> {
-    let brokers = BrokerAddresses::direct(&api.search.cluster.spec().all_ports);
+    let brokers = &api.brokers;
     Ok(timeout(READ_TIMEOUT, brokers.connect()).await??)
 }
 

@@ -2,10 +2,10 @@
 //! often create them again.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::BrokerAddress;
 use chronik_client::admin::{self, Admin, ClusterView, OffsetSpec};
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use chronik_protocol::records::{BatchHeader, Batches};
@@ -92,7 +92,7 @@ impl TopicCopy {
 /// addresses, node 1 first.
 pub async fn copy(
     request: &DeleteTopicsRequest,
-    brokers: &[SocketAddr],
+    brokers: &[BrokerAddress],
     recorder: &SharedRecorder,
 ) {
     let named = request.topics.iter().flat_map(|topic| &topic.name);
@@ -120,7 +120,7 @@ fn expected_ends(traffic: &Traffic, topic: &str) -> BTreeMap<i32, i64> {
 }
 
 struct LogReader<'a> {
-    brokers: &'a [SocketAddr],
+    brokers: &'a [BrokerAddress],
     recorder: &'a SharedRecorder,
 }
 
@@ -176,7 +176,7 @@ impl LogReader<'_> {
         let topic = &*partition.topic;
         let index = partition.index as u32;
         let address = self.brokers.get(view.leader(topic, index)?.position())?;
-        let leader = Admin::connect(*address, REQUEST_TIMEOUT).await.ok()?;
+        let leader = Admin::connect(address, REQUEST_TIMEOUT).await.ok()?;
         let start = leader
             .list_offset(topic, index, OffsetSpec::Earliest)
             .await
@@ -214,11 +214,11 @@ impl LogReader<'_> {
 }
 
 /// `None` unless a majority responds: an isolated leader may still name itself, and lack the newest records.
-async fn newest_metadata(topic: &str, brokers: &[SocketAddr]) -> Option<ClusterView> {
+async fn newest_metadata(topic: &str, brokers: &[BrokerAddress]) -> Option<ClusterView> {
     let topics = [topic];
     let asked = brokers
         .iter()
-        .map(|broker| admin::metadata(*broker, Some(&topics), REQUEST_TIMEOUT));
+        .map(|broker| admin::metadata(broker, Some(&topics), REQUEST_TIMEOUT));
     let views: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     let is_majority = 2 * views.len() > brokers.len();
     views

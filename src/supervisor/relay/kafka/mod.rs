@@ -17,10 +17,11 @@ mod rewrite;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use chronik_client::tls::Transport;
+use chronik_client::{BrokerAddress, BrokerProfile};
 use chronik_model::{ClientListener, ClusterSpec, NodeId};
 use chronik_ports::{BindError, accept, bind_address};
 use connection::{ClientRoute, LateRequests};
@@ -41,7 +42,7 @@ const PROBE_TIMEOUTS: [Duration; 2] = [Duration::from_millis(200), Duration::fro
 #[derive(Debug)]
 pub struct ClientRelays {
     listeners: Vec<ClientListener>,
-    brokers: Vec<SocketAddr>,
+    brokers: Vec<BrokerAddress>,
     transport: Transport,
     max_connections: usize,
     faults: watch::Sender<Vec<ActiveClientFault>>,
@@ -74,13 +75,14 @@ impl ClientRelays {
         if listeners.is_empty() {
             return Ok(None);
         }
+        let profile = BrokerProfile::of(spec);
         let mut relays = Self {
             listeners,
             brokers: spec
                 .ports
                 .0
                 .iter()
-                .map(|ports| (Ipv4Addr::LOCALHOST, ports.kafka).into())
+                .map(|ports| profile.on_loopback(ports.kafka))
                 .collect(),
             transport: Transport::of(&spec.security),
             max_connections: spec.settings.max_connections(),

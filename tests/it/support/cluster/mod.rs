@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_client::admin::{self, Admin, ClusterView, NewTopic};
-use chronik_client::{bootstrap, http};
+use chronik_client::{BrokerAddress, BrokerProfile, bootstrap, http};
 use chronik_model::{NodeId, NodeStatus};
 use chronik_supervisor::{ClusterStatus, NodeView};
 use launched::LaunchedCluster;
@@ -96,12 +96,12 @@ impl Cluster {
         Ok(serde_json::from_slice(&body).expect("/status has the documented format"))
     }
 
-    pub(crate) fn bootstrap(&self) -> Vec<SocketAddr> {
+    pub(crate) fn bootstrap(&self) -> Vec<BrokerAddress> {
         NODES.map(|node| self.kafka(node)).to_vec()
     }
 
-    pub(crate) fn kafka(&self, node: NodeId) -> SocketAddr {
-        local(self.launched.ports(node).kafka)
+    pub(crate) fn kafka(&self, node: NodeId) -> BrokerAddress {
+        BrokerProfile::anonymous().on_loopback(self.launched.ports(node).kafka)
     }
 
     pub(crate) fn raft(&self, node: NodeId) -> SocketAddr {
@@ -141,7 +141,7 @@ impl Cluster {
 
     /// The metadata of all topics, as one broker returns it.
     pub(crate) async fn view(&self, node: NodeId) -> Result<ClusterView, String> {
-        let view = admin::metadata(self.kafka(node), None, SOON).await;
+        let view = admin::metadata(&self.kafka(node), None, SOON).await;
         view.map_err(|error| error.to_string())
     }
 
@@ -235,4 +235,9 @@ pub(crate) fn others(node: NodeId) -> Vec<NodeId> {
 
 fn local(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
+}
+
+/// Parses the IP:PORT of a broker without SASL and TLS.
+pub(crate) fn broker_at(address: &str) -> BrokerAddress {
+    BrokerProfile::anonymous().at(address.parse().expect("an address"))
 }

@@ -2,43 +2,32 @@
 
 use std::time::Duration;
 
-use chronik_client::admin::BrokerAddresses;
-use chronik_supervisor::ClusterStatus;
-use tokio::sync::{mpsc, watch};
+use chronik_client::admin::{BrokerAddresses, GroupDescription};
+use chronik_supervisor::ClusterName;
+use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::load::brokers;
 use crate::cli::commands::ui::model::Message;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// Polls the cluster's consumer groups once a second, and sends them to the dashboard through `outbox` until that
-/// channel closes. `status` provides the brokers' ports. If a poll fails, sends the previous groups with their lag
+/// channel closes. If a poll fails, sends the previous groups with their lag
 /// marked as unknown.
-pub async fn run(
-    status: watch::Receiver<Option<Box<ClusterStatus>>>,
-    outbox: mpsc::Sender<Message>,
-) {
+pub async fn run(cluster: ClusterName, outbox: mpsc::Sender<Message>) {
     let (mut polls, mut groups) = (interval(POLL_EVERY), Vec::new());
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while outbox.send(Message::Groups(groups.clone())).await.is_ok() {
         polls.tick().await;
-        let ports: Vec<_> = status
-            .borrow()
-            .iter()
-            .flat_map(|status| &status.nodes)
-            .map(|node| node.ports)
-            .collect();
-        match async {
-            BrokerAddresses::direct(&ports)
-                .connect()
-                .await?
-                .groups()
-                .await
-        }
-        .await
-        {
-            Ok(current) => groups = current,
-            Err(_) => groups.iter_mut().for_each(|group| group.lag = None),
+        match poll(&cluster).await {
+            Some(current) => groups = current,
+            None => groups.iter_mut().for_each(|group| group.lag = None),
         }
     }
+}
+
+async fn poll(cluster: &ClusterName) -> Option<Vec<GroupDescription>> {
+    let brokers = BrokerAddresses::Direct(brokers(cluster).await.ok()?);
+    brokers.connect().await.ok()?.groups().await.ok()
 }

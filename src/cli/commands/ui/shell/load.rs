@@ -2,13 +2,12 @@
 //! partition, so the chart shows an outage as soon as this partition has no leader. The topic is
 //! not deleted at the end.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use chronik_client::ErrorCode;
 use chronik_client::admin::{Admin, NewTopic};
 use chronik_client::producer::{NewRecord, Producer, ProducerSettings};
-use chronik_supervisor::{ClusterHandle, ClusterName, ControlError, load_spec, register_profiles};
+use chronik_client::{BrokerAddress, ErrorCode};
+use chronik_supervisor::{ClusterHandle, ClusterName, ControlError, load_spec};
 use tokio::sync::mpsc::Sender;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -40,13 +39,13 @@ pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
 }
 
 /// The nodes' own addresses, so that the verdict about an application does not see this load.
-async fn brokers(cluster: &ClusterName) -> Result<Vec<SocketAddr>, ControlError> {
+pub async fn brokers(cluster: &ClusterName) -> Result<Vec<BrokerAddress>, ControlError> {
     let supervisor = ClusterHandle::connect(&user_dirs(), cluster).await?;
     let spec = load_spec(&user_dirs(), cluster)?;
-    register_profiles(&spec, Some(&supervisor));
+    let profile = supervisor.broker_profile(&spec);
     let ports = spec.ports.0.iter();
     Ok(ports
-        .map(|ports| (Ipv4Addr::LOCALHOST, ports.kafka).into())
+        .map(|ports| profile.on_loopback(ports.kafka))
         .collect())
 }
 
@@ -54,7 +53,7 @@ async fn open(cluster: &ClusterName) -> Result<Producer, String> {
     let brokers = brokers(cluster).await.map_err(|error| error.to_string())?;
     let mut last = String::from("there is no broker");
     for broker in &brokers {
-        match create(*broker).await {
+        match create(broker).await {
             Ok(()) => {
                 let settings = ProducerSettings::new(brokers.clone(), TOPIC);
                 let opened = Producer::open(settings, ANSWER_TIMEOUT).await;
@@ -66,7 +65,7 @@ async fn open(cluster: &ClusterName) -> Result<Producer, String> {
     Err(last)
 }
 
-async fn create(broker: SocketAddr) -> Result<(), String> {
+async fn create(broker: &BrokerAddress) -> Result<(), String> {
     let admin = Admin::connect(broker, ANSWER_TIMEOUT).await;
     let admin = admin.map_err(|error| error.to_string())?;
     let topic = NewTopic {

@@ -110,7 +110,7 @@ impl Shell {
         let mut tasks = JoinSet::new();
         tasks.spawn(status_feed::run(name.clone(), ownership, outbox.clone()));
         tasks.spawn(sampler::run(seen.clone(), outbox.clone()));
-        tasks.spawn(groups::run(seen.clone(), outbox.clone()));
+        tasks.spawn(groups::run(name.clone(), outbox.clone()));
         tasks.spawn(tail::run(seen, outbox.clone()));
         Self {
             model: Model::new(name.to_string(), ownership),

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::BrokerProfile;
 use chronik_client::status::{StatusConnection, StatusPort};
 use chronik_model::{NodeId, NodeStatus};
 use chronik_supervisor::ClusterStatus;
@@ -142,7 +143,10 @@ async fn request_status(
 ) -> Option<(StatusConnection, NodeStatus)> {
     let mut open = match open {
         Some(open) => open,
-        None => StatusConnection::open(node.port, ANSWER_TIMEOUT).await?,
+        // Only another engine is polled on its Kafka port, and it has neither SASL nor TLS.
+        None => {
+            StatusConnection::open(node.port, &BrokerProfile::anonymous(), ANSWER_TIMEOUT).await?
+        }
     };
     let status = open.get(node.node).await?;
     Some((open, status))

@@ -8,10 +8,11 @@ mod frame_reader;
 mod late_request;
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use chronik_client::BrokerAddress;
 use chronik_client::tls::{Stream, Transport};
 use chronik_model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
 use chronik_model::{ClientListener, NodeId};
@@ -45,7 +46,7 @@ pub struct ClientRoute {
     pub node: NodeId,
     pub kafka_port: u16,
     /// The nodes' own addresses, node 1 first.
-    pub brokers: Vec<SocketAddr>,
+    pub brokers: Vec<BrokerAddress>,
     pub transport: Transport,
     pub listener: ClientListener,
     pub faults: watch::Sender<Vec<ActiveClientFault>>,

@@ -58,6 +58,8 @@ pub trait StateMachine: Send + 'static {
     /// The response to a request that waits for a write or for other requests.
     type Response: Send + 'static;
     type Write: LogWrite;
+    /// State that is not in the log, and that a coordinator keeps when it loads the log again in the same leader epoch.
+    type Retained: Default + Send;
     /// What the partition stores, for log messages.
     const CONTENT: &'static str;
 
@@ -77,6 +79,14 @@ pub trait StateMachine: Send + 'static {
 
     /// Ends loading. This node coordinates in the leader epoch `epoch`.
     fn loaded(&mut self, epoch: i32, now: EventTime);
+
+    /// Called when this node stops serving. Timers may be due, but nothing can be written any more.
+    fn suspend(&mut self, _now: EventTime) -> Self::Retained {
+        Self::Retained::default()
+    }
+
+    /// Called after [`StateMachine::loaded`] if no other node can have coordinated since [`StateMachine::suspend`].
+    fn resume(&mut self, _retained: Self::Retained, _now: EventTime) {}
 
     /// When [`StateMachine::expire`] has to be called next.
     fn deadline(&self) -> Option<Instant>;

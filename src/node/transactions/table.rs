@@ -271,6 +271,7 @@ impl TransactionTable {
 impl StateMachine for TransactionTable {
     type Response = TransactionResponse;
     type Write = TransactionWrite;
+    type Retained = ();
     const CONTENT: &'static str = "transactions";
 
     fn replay(

@@ -20,7 +20,8 @@ pub use offset_cleanup::DeleteResults;
 pub use requests::OffsetCommit;
 
 use super::group::{
-    ConsumerGroup, Effects, EventTime, GroupResponse, GroupWrite, OffsetChange, WriteCompletion,
+    ConsumerGroup, Effects, EventTime, GroupResponse, GroupWrite, LiveMembers, OffsetChange,
+    WriteCompletion,
 };
 use super::records::{GroupValue, Key, OffsetValue};
 use crate::coordinator::records::RecordError;
@@ -40,6 +41,7 @@ pub struct Coordinator {
 impl StateMachine for Coordinator {
     type Response = GroupResponse;
     type Write = GroupWrite;
+    type Retained = HashMap<String, LiveMembers>;
     const CONTENT: &'static str = "consumer groups";
 
     fn replay(
@@ -104,6 +106,20 @@ impl StateMachine for Coordinator {
         let ids: Vec<String> = self.groups.keys().cloned().collect();
         for id in ids {
             self.with(&id, |group| group.restart_sessions(now.at));
+        }
+    }
+
+    fn suspend(&mut self, now: EventTime) -> Self::Retained {
+        self.expire(&mut Effects::new(now));
+        self.groups()
+            .map(|(id, group)| (id.to_owned(), group.live_members()))
+            .collect()
+    }
+
+    /// The log may still have members that had expired or left. They get no new session.
+    fn resume(&mut self, retained: Self::Retained, now: EventTime) {
+        for (id, live) in retained {
+            self.with(&id, |group| group.end_sessions_except(&live, now.at));
         }
     }
 

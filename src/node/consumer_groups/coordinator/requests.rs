@@ -170,8 +170,8 @@ impl Coordinator {
         }
         let begin = |group: &mut ConsumerGroup| {
             match commit.transaction {
-                Some(_) => group.check_transactional_commit(committer)?,
-                None => group.check_commit(committer, effects.now)?,
+                Some(_) => group.check_transactional_commit(committer, &commit.changes)?,
+                None => group.check_commit(committer, &commit.changes, effects.now)?,
             }
             group.offsets_mut().begin(&commit.changes);
             Ok(())

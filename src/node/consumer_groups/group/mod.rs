@@ -18,6 +18,7 @@
 mod effects;
 mod join;
 mod leave;
+mod live_members;
 mod member;
 mod migration;
 mod offsets;
@@ -39,6 +40,7 @@ pub use effects::{
 pub use join::JoinRequest;
 use kafka_protocol::ResponseError;
 pub use leave::LeavingMember;
+pub use live_members::LiveMembers;
 pub use member::{AssignmentProtocol, Member, PendingRequest};
 use migration::LastWrite;
 pub use offsets::{CommitIdentity, GroupOffsets};

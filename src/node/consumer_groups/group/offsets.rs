@@ -222,6 +222,7 @@ impl ConsumerGroup {
     pub fn check_commit(
         &mut self,
         committer: CommitIdentity<'_>,
+        changes: &[OffsetChange],
         now: EventTime,
     ) -> Result<(), ResponseError> {
         if self.is_dead() {
@@ -231,7 +232,7 @@ impl ConsumerGroup {
             return Ok(());
         }
         if let Some(group) = self.server_assigned() {
-            return group.check_epoch(committer);
+            return group.check_commit(committer, changes);
         }
         let is_anonymous = committer.generation < 0
             && committer.member_id.is_empty()
@@ -259,6 +260,7 @@ impl ConsumerGroup {
     pub fn check_transactional_commit(
         &self,
         committer: CommitIdentity<'_>,
+        changes: &[OffsetChange],
     ) -> Result<(), ResponseError> {
         if self.is_dead() {
             return Err(ResponseError::CoordinatorNotAvailable);
@@ -269,10 +271,12 @@ impl ConsumerGroup {
         }
         if let Some(group) = self.server_assigned() {
             // Producers do not know STALE_MEMBER_EPOCH.
-            return group.check_epoch(committer).map_err(|code| match code {
-                ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
-                other => other,
-            });
+            return group
+                .check_commit(committer, changes)
+                .map_err(|code| match code {
+                    ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
+                    other => other,
+                });
         }
         self.validate(committer.member_id, committer.instance)?;
         if committer.generation != self.generation {

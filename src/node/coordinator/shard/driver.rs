@@ -27,6 +27,12 @@ struct InFlightAppend<W> {
     appending: PendingAppend,
 }
 
+/// What remains of a coordinator that has stopped serving.
+struct SuspendedCoordinator<M: StateMachine> {
+    epoch: i32,
+    retained: M::Retained,
+}
+
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// Runs the coordinator for one partition of `__consumer_offsets` or `__transaction_state`. Whenever this node
     /// becomes the partition's leader, it loads the state from the log and serves requests.
@@ -40,10 +46,17 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     async fn follow(&self, mut appending: watch::Receiver<Option<i32>>) {
         let mut standby = self.new_standby();
+        let mut suspended = None;
         loop {
             let seen = *appending.borrow_and_update();
             if let Some(epoch) = seen {
-                self.lead(epoch, standby, &mut appending).await;
+                tokio::select! {
+                    () = self.lead(epoch, standby, &mut suspended) => {}
+                    // Any change ends this coordinator, even if the epoch is the same again by now: requests
+                    // and marker tasks have ended meanwhile. An error means that the replica was closed.
+                    _ = appending.changed() => {}
+                }
+                suspended = self.unload(CoordinatorState::Inactive).or(suspended);
                 standby = self.new_standby();
             } else {
                 tokio::select! {
@@ -70,28 +83,24 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         }
     }
 
-    /// Serves requests as long as this replica takes appends in the term `epoch`.
+    /// Loads the log, and serves requests in the term `epoch` until the future is dropped.
     async fn lead(
         &self,
         epoch: i32,
         standby: StandbyCoordinator<M>,
-        appending: &mut watch::Receiver<Option<i32>>,
+        suspended: &mut Option<SuspendedCoordinator<M>>,
     ) {
-        let served = async {
-            let next = self.load_with_retry(epoch, standby).await;
-            self.serve(next).await;
-        };
-        tokio::select! {
-            () = served => {}
-            // Any change ends this coordinator, even if the epoch is the same again by now: requests
-            // and marker tasks have ended meanwhile. An error means that the replica was closed.
-            _ = appending.changed() => {}
-        }
-        self.unload(CoordinatorState::Inactive);
+        let next = self.load_with_retry(epoch, standby, suspended).await;
+        self.serve(next).await;
     }
 
     /// Loads the log. Retries until it succeeds. Returns the offset after the last applied record.
-    async fn load_with_retry(&self, epoch: i32, mut standby: StandbyCoordinator<M>) -> i64 {
+    async fn load_with_retry(
+        &self,
+        epoch: i32,
+        mut standby: StandbyCoordinator<M>,
+        suspended: &mut Option<SuspendedCoordinator<M>>,
+    ) -> i64 {
         self.state.send_replace(CoordinatorState::Loading);
         let partition = self.log.group().partition;
         let began = Instant::now();
@@ -108,6 +117,9 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         } = standby;
         coordinator.forget_before(self.log.loss().offset);
         coordinator.loaded(epoch, now());
+        if let Some(before) = suspended.take().filter(|before| before.epoch == epoch) {
+            coordinator.resume(before.retained, now());
+        }
         let took = began.elapsed();
         tracing::info!(partition, epoch, ?took, "loaded {}", M::CONTENT);
         *self.lock() = Some(ActiveCoordinator {
@@ -122,10 +134,14 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         next
     }
 
-    /// Drops all state. Waiting requests get NOT_COORDINATOR.
-    fn unload(&self, state: CoordinatorState) {
+    /// Stops serving; `None` if the log was not loaded yet. Waiting requests get NOT_COORDINATOR.
+    fn unload(&self, state: CoordinatorState) -> Option<SuspendedCoordinator<M>> {
         self.state.send_replace(state);
-        *self.lock() = None;
+        let mut active = self.lock().take()?;
+        Some(SuspendedCoordinator {
+            epoch: active.epoch,
+            retained: active.coordinator.suspend(now()),
+        })
     }
 
     /// `next` is the offset after the last applied record.

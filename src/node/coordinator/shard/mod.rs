@@ -180,6 +180,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             return Err(ResponseError::NotCoordinator);
         }
         let (deadline, queued) = (active.coordinator.deadline(), active.queue.len());
+        // After a pause of the process, an old heartbeat could otherwise renew a session that has expired.
+        active.fire_due_timers();
         let result = work(active);
         let sooner = is_sooner(active.coordinator.deadline(), deadline);
         if sooner || active.queue.len() > queued {
@@ -210,6 +212,16 @@ impl<M: StateMachine> ActiveCoordinator<M> {
         }
         self.queue.extend(effects.writes);
         result
+    }
+
+    fn fire_due_timers(&mut self) {
+        if self
+            .coordinator
+            .deadline()
+            .is_some_and(|at| at <= Instant::now())
+        {
+            self.apply(M::expire);
+        }
     }
 
     fn submit(

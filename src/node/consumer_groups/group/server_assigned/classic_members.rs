@@ -51,7 +51,7 @@ impl AssignedMember {
             &assign::decode_plain_assignment(member.assignment.clone())?,
             image,
         );
-        Some(Self {
+        let mut converted = Self {
             epoch: generation,
             instance: member.instance.clone(),
             client_id: member.client_id.clone(),
@@ -65,7 +65,9 @@ impl AssignedMember {
             session_timeout: member.session_timeout,
             rebalance_timeout: member.rebalance_timeout,
             ..Self::default()
-        })
+        };
+        converted.update_assignment_epochs();
+        Some(converted)
     }
 
     fn classic_protocol(&self) -> Option<String> {

@@ -93,11 +93,7 @@ impl ServerAssignedGroup {
         let member = self.known_member(id, instance)?;
         match request.epoch {
             LEAVE_EPOCH => self.remove(id),
-            STATIC_LEAVE_EPOCH => {
-                member.epoch = STATIC_LEAVE_EPOCH;
-                member.revoking.clear();
-                member.rebalance_ends = None;
-            }
+            STATIC_LEAVE_EPOCH => member.leave_temporarily(),
             _ if request.has_valid_epoch(member) => return Ok(self.update(request, context, now)),
             _ => return Err(ResponseError::FencedMemberEpoch),
         }

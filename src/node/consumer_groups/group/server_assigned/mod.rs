@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use topics::SubscribedTopics;
 pub use topics::{Subscription, compile_pattern};
 
-use super::{AssignmentProtocol, CommitIdentity};
+use super::{AssignmentProtocol, CommitIdentity, OffsetChange};
 use crate::metadata::MetadataImage;
 use crate::planted_bugs;
 
@@ -56,6 +56,9 @@ pub struct AssignedMember {
     pub assigned: Partitions,
     /// No longer assigned, but not released yet.
     revoking: Partitions,
+    /// The member epoch in which the member got each partition that it owns (KIP-1251), by topic and index.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    assignment_epochs: BTreeMap<TopicId, BTreeMap<u32, i32>>,
     session_timeout: Duration,
     rebalance_timeout: Duration,
     #[serde(skip)]
@@ -68,6 +71,42 @@ pub struct AssignedMember {
 impl AssignedMember {
     fn owns(&self, partition: &(TopicId, u32)) -> bool {
         self.assigned.contains(partition) || self.revoking.contains(partition)
+    }
+
+    /// Gives new partitions the member's epoch, and forgets those that the member has released.
+    fn update_assignment_epochs(&mut self) {
+        let before = std::mem::take(&mut self.assignment_epochs);
+        for (topic, index) in self.assigned.union(&self.revoking) {
+            let known = before.get(topic).and_then(|epochs| epochs.get(index));
+            let epochs = self.assignment_epochs.entry(*topic).or_default();
+            epochs.insert(*index, known.copied().unwrap_or(self.epoch));
+        }
+    }
+
+    /// `None` if the member does not own the partition of this commit.
+    fn assignment_epoch(&self, change: &OffsetChange) -> Option<i32> {
+        let topic = change.value.as_ref()?.topic?;
+        let epochs = self.assignment_epochs.get(&topic)?;
+        epochs.get(&change.partition.cast_unsigned()).copied()
+    }
+
+    /// Keeps the partitions of a static member for its successor, which owns them from its join on.
+    fn leave_temporarily(&mut self) {
+        self.epoch = STATIC_LEAVE_EPOCH;
+        self.revoking.clear();
+        self.rebalance_ends = None;
+        self.update_assignment_epochs();
+        for epoch in self
+            .assignment_epochs
+            .values_mut()
+            .flat_map(BTreeMap::values_mut)
+        {
+            *epoch = JOIN_EPOCH;
+        }
+    }
+
+    pub fn end_session(&mut self, now: Instant) {
+        self.session_ends = Some(now);
     }
 
     fn renew_session(&mut self, now: Instant) {
@@ -152,7 +191,29 @@ impl ServerAssignedGroup {
         self.epoch += late.count() as i32;
     }
 
-    /// Checks that a member may commit or fetch offsets. Fails if it is unknown, or does not send its current epoch.
+    /// Checks that a member may commit offsets. A commit may cross the heartbeat that raises the member's epoch, so an
+    /// older epoch is valid if the member has owned all these partitions since then (KIP-1251). Otherwise fails as
+    /// [`Self::check_epoch`] does.
+    pub fn check_commit(
+        &self,
+        identity: CommitIdentity<'_>,
+        changes: &[OffsetChange],
+    ) -> Result<(), ResponseError> {
+        let epoch = identity.generation;
+        if let Some(member) = self.members.get(identity.member_id)
+            && epoch < member.epoch
+            && changes.iter().all(|change| {
+                member
+                    .assignment_epoch(change)
+                    .is_some_and(|since| since <= epoch)
+            })
+        {
+            return Ok(());
+        }
+        self.check_epoch(identity)
+    }
+
+    /// Checks that a member may fetch offsets. Fails if it is unknown, or does not send its current epoch.
     pub fn check_epoch(&self, identity: CommitIdentity<'_>) -> Result<(), ResponseError> {
         match self.members.get(identity.member_id) {
             None => Err(ResponseError::UnknownMemberId),
@@ -282,11 +343,16 @@ impl ServerAssignedGroup {
             member.assigned = &member.assigned & &member.target;
         }
         if !is_released(&member.revoking) {
+            member.update_assignment_epochs();
             return member.start_rebalance_timer(now);
         }
         member.revoking.clear();
         member.epoch = epoch;
+        // A partition that the member has just released counts as new if it returns at once.
+        member.update_assignment_epochs();
         let available = self.available_to(id);
-        self.member_mut(id).assigned.extend(available);
+        let member = self.member_mut(id);
+        member.assigned.extend(available);
+        member.update_assignment_epochs();
     }
 }

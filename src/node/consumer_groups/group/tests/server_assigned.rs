@@ -9,6 +9,7 @@ use super::*;
 use crate::consumer_groups::group::server_assigned::{
     Assignor, GroupContext, Heartbeat, HeartbeatAccepted,
 };
+use crate::consumer_groups::records::OffsetValue;
 use crate::metadata::MetadataImage;
 
 const ORDERS: TopicId = TopicId(Uuid::from_u128(1));
@@ -37,6 +38,22 @@ fn beat(id: &str, epoch: i32, owned: &[u32]) -> Heartbeat {
         pattern: Some(r"\Qor\E[d&&[][\w-.]{1,99}".into()),
         owned: Some(owned.iter().map(|index| (ORDERS, *index)).collect()),
         ..Heartbeat::default()
+    }
+}
+
+fn offset_of(partition: i32) -> OffsetChange {
+    let value = OffsetValue {
+        offset: 1,
+        leader_epoch: -1,
+        metadata: String::new(),
+        committed_at: 0,
+        expires_at: None,
+        topic: Some(ORDERS),
+    };
+    OffsetChange {
+        topic: "orders".into(),
+        partition,
+        value: Some(value),
     }
 }
 
@@ -82,6 +99,32 @@ impl Bench {
         self.receive(request)
     }
 
+    fn fail_over(&mut self) {
+        let stored = self.group.last_write.record.take().unwrap().value.unwrap();
+        self.group = self.reloaded(GroupValue::decode(&stored).unwrap());
+    }
+
+    /// Whether a known member may commit. The answer must be the same in a transaction.
+    fn may_commit(&mut self, member_id: &str, generation: i32, partitions: &[i32]) -> bool {
+        let committer = CommitIdentity {
+            member_id,
+            instance: None,
+            generation,
+        };
+        let changes: Vec<_> = partitions.iter().copied().map(offset_of).collect();
+        let plain = self
+            .group
+            .check_commit(committer, &changes, self.effects.now);
+        match (
+            plain,
+            self.group.check_transactional_commit(committer, &changes),
+        ) {
+            (Ok(()), Ok(())) => true,
+            (Err(ResponseError::StaleMemberEpoch), Err(ResponseError::IllegalGeneration)) => false,
+            other => panic!("{other:?}"),
+        }
+    }
+
     /// Member a has been asked to release partition 1 for member b.
     fn revoking() -> Self {
         let mut bench = Self::new();
@@ -95,8 +138,7 @@ impl Bench {
 #[test]
 fn a_partition_moves_only_after_its_owner_has_released_it_even_across_a_failover() {
     let mut bench = Bench::revoking();
-    let stored = bench.group.last_write.record.take().unwrap().value.unwrap();
-    bench.group = bench.reloaded(GroupValue::decode(&stored).unwrap());
+    bench.fail_over();
     assert_eq!(bench.exchange(beat("b", 2, &[])), Ok((2, vec![])));
     assert_eq!(bench.exchange(beat("a", 1, &[0])), Ok((2, vec![0])));
     assert_eq!(bench.exchange(beat("b", 2, &[])), Ok((2, vec![1])));
@@ -115,7 +157,7 @@ fn a_member_that_keeps_a_revoked_partition_is_removed_after_its_rebalance_timeou
 }
 
 #[test]
-fn the_previous_member_epoch_may_repeat_a_heartbeat_but_not_commit() {
+fn the_previous_member_epoch_may_repeat_a_heartbeat() {
     let mut bench = Bench::revoking();
     for _ in 0..2 {
         assert_eq!(bench.exchange(beat("a", 1, &[0])), Ok((2, vec![0])));
@@ -124,26 +166,62 @@ fn the_previous_member_epoch_may_repeat_a_heartbeat_but_not_commit() {
         bench.exchange(beat("a", 1, &[0, 1])),
         Err(ResponseError::FencedMemberEpoch)
     );
-    let old = CommitIdentity {
-        member_id: "a",
-        instance: None,
-        generation: 1,
-    };
-    assert_eq!(
-        bench.group.check_commit(old, bench.effects.now),
-        Err(ResponseError::StaleMemberEpoch)
-    );
-    assert_eq!(
-        bench.group.check_transactional_commit(old),
-        Err(ResponseError::IllegalGeneration)
-    );
-    assert_eq!(
-        bench.group.check_transactional_commit(CommitIdentity {
-            generation: 2,
-            ..old
-        }),
-        Ok(())
-    );
+}
+
+#[test]
+fn an_older_epoch_commits_only_partitions_that_the_member_has_kept_even_across_a_failover() {
+    let mut bench = Bench::revoking();
+    assert_eq!(bench.exchange(beat("a", 1, &[0])), Ok((2, vec![0])));
+    bench.fail_over();
+    assert!(bench.may_commit("a", 1, &[0]));
+    assert!(bench.may_commit("a", 2, &[0]));
+    assert!(!bench.may_commit("a", 1, &[1]));
+    assert!(!bench.may_commit("a", 1, &[0, 1]));
+    for epoch in [-1, 0, 3] {
+        assert!(!bench.may_commit("a", epoch, &[0]), "epoch {epoch}");
+    }
+}
+
+#[test]
+fn a_late_commit_stays_fenced_after_its_partition_has_returned() {
+    let mut bench = Bench::revoking();
+    bench.exchange(beat("a", 1, &[0])).unwrap();
+    assert_eq!(bench.exchange(beat("b", 2, &[])), Ok((2, vec![1])));
+    bench.exchange(beat("b", -1, &[])).unwrap();
+    assert_eq!(bench.exchange(beat("a", 2, &[0])), Ok((3, vec![0, 1])));
+    bench.fail_over();
+    for epoch in [1, 2] {
+        assert!(bench.may_commit("a", epoch, &[0]));
+        assert!(!bench.may_commit("a", epoch, &[1]));
+    }
+}
+
+#[test]
+fn an_older_epoch_commits_a_revoked_partition_until_the_member_releases_it() {
+    let mut bench = Bench::new();
+    bench.exchange(beat("a", 0, &[])).unwrap();
+    for epoch in [0, -1] {
+        bench.exchange(beat("b", epoch, &[])).unwrap();
+    }
+    assert_eq!(bench.exchange(beat("a", 1, &[0, 1])), Ok((3, vec![0, 1])));
+    bench.exchange(beat("b", 0, &[])).unwrap();
+    assert_eq!(bench.exchange(beat("a", 3, &[0, 1])), Ok((3, vec![0])));
+    assert!(bench.may_commit("a", 1, &[1]));
+    bench.exchange(beat("a", 3, &[0])).unwrap();
+    assert!(!bench.may_commit("a", 1, &[1]));
+}
+
+#[test]
+fn a_reload_removes_only_the_member_whose_expiry_was_not_stored() {
+    let mut bench = Bench::revoking();
+    let stored = bench.group.last_write.record.clone();
+    bench.pass(SESSION / 2);
+    let live = bench.group.live_members();
+    bench.group.last_write.record = stored;
+    bench.fail_over();
+    bench.group.end_sessions_except(&live, bench.effects.now.at);
+    bench.pass(Duration::ZERO);
+    assert_eq!(bench.exchange(beat("b", 2, &[])), Ok((3, vec![0, 1])));
 }
 
 #[test]

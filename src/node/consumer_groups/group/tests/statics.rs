@@ -58,7 +58,7 @@ fn the_old_member_id_of_a_restarted_static_member_is_fenced() {
         generation: 2,
     };
     assert_eq!(
-        bench.group.check_commit(committer, bench.effects.now),
+        bench.group.check_commit(committer, &[], bench.effects.now),
         fenced
     );
     let refused = bench.join_now(rejoining("ib", "b")).unwrap_err();

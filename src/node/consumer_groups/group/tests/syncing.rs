@@ -163,7 +163,7 @@ fn an_offset_commit_with_a_wrong_generation_or_member_id_is_rejected() {
             instance: None,
             generation,
         };
-        bench.group.check_commit(committer, bench.effects.now)
+        bench.group.check_commit(committer, &[], bench.effects.now)
     };
     assert_eq!(check("a", 1), Ok(()));
     assert_eq!(check("a", 0), Err(ResponseError::IllegalGeneration));
@@ -180,11 +180,11 @@ fn an_empty_group_accepts_offset_commits_without_a_generation() {
         generation: -1,
     };
     assert_eq!(
-        bench.group.check_commit(non_member, bench.effects.now),
+        bench.group.check_commit(non_member, &[], bench.effects.now),
         Ok(())
     );
     non_member.generation = 3;
-    let answer = bench.group.check_commit(non_member, bench.effects.now);
+    let answer = bench.group.check_commit(non_member, &[], bench.effects.now);
     assert_eq!(answer, Err(ResponseError::UnknownMemberId));
 }
 
@@ -198,7 +198,7 @@ fn a_consumer_group_rejects_offset_commits_in_the_sync_phase_of_a_rebalance() {
     };
     bench.join(newcomer("b"));
     assert_eq!(
-        bench.group.check_commit(committer, bench.effects.now),
+        bench.group.check_commit(committer, &[], bench.effects.now),
         Ok(())
     );
     bench.join(member("a"));
@@ -206,7 +206,7 @@ fn a_consumer_group_rejects_offset_commits_in_the_sync_phase_of_a_rebalance() {
         generation: 2,
         ..committer
     };
-    let answer = bench.group.check_commit(committer, bench.effects.now);
+    let answer = bench.group.check_commit(committer, &[], bench.effects.now);
     assert_eq!(answer, Err(ResponseError::RebalanceInProgress));
 }
 

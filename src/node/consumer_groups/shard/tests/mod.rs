@@ -1,5 +1,7 @@
 //! Tests of a shard over a log in memory: leadership, loading, order and failed appends.
 
+mod sessions;
+
 use std::sync::Arc;
 use std::time::Duration;
 

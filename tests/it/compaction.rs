@@ -8,12 +8,14 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
-use chronik_client::Connection;
-use chronik_client::admin::NewTopic;
+use chronik_client::admin::{Admin, BrokerAddresses, NewTopic, OffsetSpec, topic_name};
 use chronik_client::consumer::{Position, fetch};
 use chronik_client::producer::{NewRecord, Producer, ProducerEvent, ProducerSettings, PushError};
+use chronik_client::{Connection, InVersion};
 use chronik_model::NodeId;
-use chronik_protocol::records::Record;
+use chronik_protocol::records::{BatchBuilder, Record};
+use kafka_protocol::messages::ListOffsetsRequest;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::support::output::print_line;
@@ -202,4 +204,68 @@ async fn compaction_leaves_one_record_per_key_after_a_million_updates() {
             .contains("copied the leader's compacted segments")
     );
     cluster.assert_no_panic();
+}
+
+/// The offset of the record with the largest timestamp (KIP-734).
+async fn offset_of_max_timestamp(admin: &Admin) -> i64 {
+    let topic = ListOffsetsTopic::default()
+        .with_name(topic_name(ACCOUNTS.0))
+        .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(-3)]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![topic]);
+    let response = admin
+        .call(InVersion {
+            version: 7,
+            request,
+        })
+        .await
+        .unwrap();
+    response.topics[0].partitions[0].offset
+}
+
+#[tokio::test]
+async fn a_search_by_time_continues_after_a_batch_whose_records_are_compacted_or_deleted() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let configs = [
+        ("cleanup.policy", "compact,delete"),
+        ("segment.ms", "1"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("retention.ms", "-1"),
+    ];
+    create(&cluster, &configs).await;
+    let (topic, partition) = ACCOUNTS;
+    let writer = BrokerAddresses::Bootstrap(cluster.bootstrap())
+        .connect()
+        .await
+        .unwrap();
+    for (timestamp, keys) in [(2000, &["a", "b"][..]), (1000, &["b"])] {
+        let mut batch = BatchBuilder::new();
+        for key in keys {
+            batch.push(timestamp, Some(key.as_bytes()), Some(b"value"), &[]);
+        }
+        writer
+            .append(topic, partition, batch.build())
+            .await
+            .unwrap();
+    }
+    let leader = cluster.leader(topic, partition).await;
+    until(
+        "compaction has removed the end of the first batch",
+        async || {
+            let records = read(&cluster, leader).await?;
+            let offsets: Vec<i64> = records.iter().map(|record| record.offset).collect();
+            (offsets == [0, 2])
+                .then_some(())
+                .ok_or(format!("{offsets:?}"))
+        },
+    )
+    .await;
+    let admin = Admin::connect(cluster.kafka(leader), SOON).await.unwrap();
+    admin.delete_records(topic, partition, 1).await.unwrap();
+    for (time, expected) in [(0, 2), (2000, -1)] {
+        let found = admin.list_offset(topic, partition, OffsetSpec::Time(time));
+        assert_eq!(found.await.unwrap(), expected, "timestamp {time}");
+    }
+    assert_eq!(offset_of_max_timestamp(&admin).await, 2);
 }

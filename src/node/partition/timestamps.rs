@@ -1,11 +1,20 @@
 //! Finds records by their timestamps, for ListOffsets.
 
 use std::io;
+use std::ops::Range;
 
+use bytes::Bytes;
 use chronik_protocol::records;
 use kafka_protocol::ResponseError;
 
 use super::{Partition, TimestampHit};
+
+/// The records of a batch that lie in the searched range.
+struct SearchedBatch {
+    records: Vec<records::Record>,
+    /// The offset after the batch. Compaction may have removed the records right before it.
+    end_offset: i64,
+}
 
 impl Partition {
     /// Finds the first record whose timestamp is at least `timestamp`, among the offsets less than `end_offset`. Blocks
@@ -15,23 +24,21 @@ impl Partition {
         timestamp: i64,
         end_offset: i64,
     ) -> Result<Option<TimestampHit>, ResponseError> {
-        let mut from = self.offsets().log_start;
-        loop {
-            let range = from..end_offset;
-            let base = self.group.log().batch_with_timestamp(timestamp, range);
-            let records = self.records_at(base)?;
-            let mut kept = records
-                .iter()
-                .filter(|record| (from..end_offset).contains(&record.offset));
-            if let Some(record) = kept.find(|record| record.timestamp >= timestamp) {
+        let mut range = self.offsets().log_start..end_offset;
+        // In the batch at the log start, the record with this timestamp may be deleted.
+        while !range.is_empty() {
+            let base = self
+                .group
+                .log()
+                .batch_with_timestamp(timestamp, range.clone());
+            let batch = self.batch_at(base, &range)?;
+            let mut records = batch.records.iter();
+            if let Some(record) = records.find(|record| record.timestamp >= timestamp) {
                 return Ok(Some(self.hit(record)));
             }
-            // In the batch at the log start, the record with this timestamp may be deleted.
-            match records.last() {
-                Some(last) if last.offset >= from => from = last.offset + 1,
-                _ => return Ok(None),
-            }
+            range.start = batch.end_offset;
         }
+        Ok(None)
     }
 
     /// Finds the record with the largest timestamp (KIP-734), among those whose offset is less than `end_offset`.
@@ -42,36 +49,53 @@ impl Partition {
             return Ok(None);
         }
         // In the batch at the log start, the record with the largest timestamp may be deleted.
-        let first = self.records_at(Ok(Some(log_start)))?;
-        let next = first.last().map_or(log_start, |record| record.offset + 1);
-        let base = self.group.log().batch_with_max_timestamp(next..end_offset);
-        let others = self.records_at(base)?;
-        let kept = |record: &&records::Record| (log_start..end_offset).contains(&record.offset);
-        let kept = first.iter().filter(kept);
+        let first = self.batch_at(Ok(Some(log_start)), &(log_start..end_offset))?;
+        let rest = first.end_offset.min(end_offset)..end_offset;
+        let base = self.group.log().batch_with_max_timestamp(rest.clone());
+        let later = self.batch_at(base, &rest)?;
         // If several records have the largest timestamp, the first one counts. `max_by_key` returns
         // the last one, so the order is reversed.
-        let kept = kept.chain(&others).rev();
+        let kept = first.records.iter().chain(&later.records).rev();
         let newest = kept.max_by_key(|record| record.timestamp);
         Ok(newest.map(|record| self.hit(record)))
     }
 
-    /// The records of the batch at `base`; none if no batch was found.
-    fn records_at(
+    /// Reads the batch at `base`. If there is none, the result has no records and ends with `range`.
+    fn batch_at(
         &self,
         base: io::Result<Option<i64>>,
-    ) -> Result<Vec<records::Record>, ResponseError> {
-        let Some(base) = base.map_err(|error| self.unreadable(&error))? else {
-            return Ok(Vec::new());
-        };
-        // The batch may begin before the log start, where nothing can be read.
+        range: &Range<i64>,
+    ) -> Result<SearchedBatch, ResponseError> {
+        let batch = base.and_then(|base| match base {
+            Some(base) => self.read_batch(base.max(range.start)),
+            None => Ok(Bytes::new()),
+        });
+        let batch = batch.map_err(|error| self.unreadable(&error))?;
+        if batch.is_empty() {
+            return Ok(SearchedBatch {
+                records: Vec::new(),
+                end_offset: range.end,
+            });
+        }
+        let header = records::BatchHeader::parse(&batch).map_err(|error| error.code())?;
+        let mut records = records::records(&batch).map_err(|error| error.code())?;
+        records.retain(|record| range.contains(&record.offset));
+        Ok(SearchedBatch {
+            records,
+            end_offset: header.last_offset() + 1,
+        })
+    }
+
+    fn read_batch(&self, offset: i64) -> io::Result<Bytes> {
+        // The log start may have moved during the search, and nothing before it can be read.
         let offsets = self.offsets();
-        let from = base.max(offsets.log_start);
-        let batches = self
-            .group
+        let from = offset.max(offsets.log_start);
+        if from >= offsets.high_watermark {
+            return Ok(Bytes::new());
+        }
+        self.group
             .log()
-            .read_batches(from, offsets.high_watermark, 1);
-        let batches = batches.map_err(|error| self.unreadable(&error))?;
-        records::records(&batches).map_err(|error| error.code())
+            .read_batches(from, offsets.high_watermark, 1)
     }
 
     fn hit(&self, record: &records::Record) -> TimestampHit {

@@ -28,6 +28,9 @@ KAFKA_SETTINGS = [
     "log.cleaner.backoff.ms=100",
     "log.segment.delete.delay.ms=100",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms=100",
+    # Kafka then computes an assignment within the heartbeat, as our node does.
+    "group.consumer.assignment.interval.ms=0",
+    "group.consumer.assignor.offload.enable=false",
 ]
 
 

@@ -32,13 +32,17 @@ DEFECTS = {
 TOLERATED_DEFECTS = ["no max timestamp", "first timestamp as max", "last timestamp as max"]
 OTHER_DEFECTS = ["checksum", "garbage", "huge count and delta", "two batches", "cut"]
 # In ms after the client's `epoch_ms`; None is a record without a timestamp.
-TIMES = st.sampled_from([0, 1000, 2000, 3000, 4000] * 4 + [-48 * HOUR, 2 * HOUR, None])
+USUAL_TIMES = [0, 1000, 2000, 3000, 4000]
+TIMES = st.sampled_from(USUAL_TIMES * 4 + [-48 * HOUR, 2 * HOUR, None])
 RECORD = st.tuples(st.sampled_from(["k", "l", "m"] * 4 + [None]), mostly(10, 10, 0, 900, None), TIMES)
 BATCH = {
     "records": st.lists(RECORD, min_size=1, max_size=4),
     "codec": st.sampled_from(CODECS),
     "defect": st.sampled_from([None] * 32 + TOLERATED_DEFECTS * 8 + [*DEFECTS, *OTHER_DEFECTS]),
 }
+# Batches that a compacted topic accepts. With more keys, more of them outlast a compaction in part.
+KEYED_RECORD = st.tuples(st.sampled_from("klmnopqr"), mostly(10, 0, None), st.sampled_from(USUAL_TIMES))
+STORED_BATCH = {"records": st.lists(KEYED_RECORD, min_size=1, max_size=4), "defect": mostly(None, *TOLERATED_DEFECTS)}
 
 
 def numbered(client, records):

@@ -20,7 +20,12 @@ TRANSIENT = {
     "NOT_ENOUGH_REPLICAS",
     "CONCURRENT_TRANSACTIONS",
 }
-NAMES = {6: "NOT_LEADER_OR_FOLLOWER", 3: "UNKNOWN_TOPIC_OR_PARTITION", -1: "UNKNOWN_SERVER_ERROR"}
+NAMES = {
+    -1: "UNKNOWN_SERVER_ERROR",
+    3: "UNKNOWN_TOPIC_OR_PARTITION",
+    6: "NOT_LEADER_OR_FOLLOWER",
+    128: "INVALID_REGULAR_EXPRESSION",
+}
 
 OPERATIONS = {}
 
@@ -111,10 +116,14 @@ class Client:
         self.prefix = prefix
         # The timestamps of records are relative to this time.
         self.epoch_ms = epoch_ms
-        self.producers, self.members, self.member_epochs = {}, {}, {}
+        self.producers, self.members, self.assigned_members = {}, {}, {}
+        # All members of the group with the protocol of KIP-848 ask for the assignor of the first one.
+        self.assignor = None
         self.records_sent = 0
         # When each topic was last created.
         self.created_at = {}
+        # The short name and the number of each topic that was created, by its id.
+        self.topic_labels = {}
         # Set if the broker is our node.
         self.own_cluster = None
 

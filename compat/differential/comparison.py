@@ -94,7 +94,8 @@ class Comparison:
         return ours
 
     def can_continue(self):
-        return not self.difference and not groups.have_different_leaders(*self.clients)
+        choices = groups.have_different_leaders, server_assigned.have_different_assignments
+        return not self.difference and not any(differ(*self.clients) for differ in choices)
 
     def add_arrivals(self, *observations):
         quiet_at = time.monotonic() + QUIET_SECONDS
@@ -137,7 +138,7 @@ def check_stored(brokers, file):
     listed = next((one for one in DELIBERATE if one.name == file.stem), None)
     if listed is None:
         assert difference is None, f"\n{difference}"
-        assert comparison.steps == steps, "the brokers chose different group leaders before the last step"
+        assert comparison.steps == steps, "the brokers chose different leaders or partitions before the last step"
     else:
         assert difference, "the brokers no longer differ; remove the entry from deliberate.py"
         assert difference.deliberate() is listed and difference.steps == steps, f"\n{difference}"

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from .batches import TOLERATED_DEFECTS
 from .producers import NEW
+from .server_assigned import INSTANCES
 from .topics import COMPACTED
 
 # `applies` takes the step, what our node's client observed, and what Kafka's did.
@@ -45,6 +46,8 @@ def mistakes(step):
         ("MESSAGE_TOO_LARGE",): [size for _, size, _ in records].count(900) > 2,
         ("UNSUPPORTED_COMPRESSION_TYPE",): step.get("codec") == "zstd" and step["version"] < 7,
         ("INVALID_CONFIG",): step.get("config"),
+        ("INVALID_REGULAR_EXPRESSION",): step.get("mistake") == "pattern",
+        ("UNRELEASED_INSTANCE_ID",): step["operation"] == "join_assigned_group" and INSTANCES[step["member"]],
     }
     return [names for names, is_made in possible.items() if is_made]
 
@@ -114,6 +117,17 @@ DELIBERATE = [
         lambda step, ours, kafka: kafka.get("is deleted") and not ours["error"] and not ours["is deleted"],
     ),
     Deliberate(
+        "time-of-a-deleted-record",
+        "A search by time finds the first record that is not deleted. Kafka searches only one segment, and returns no "
+        "offset if the matching records of that segment are below the log start.",
+        lambda step, ours, kafka: (
+            kafka.get("after deleted records")
+            and errors(ours, kafka) == (None, None)
+            and kafka["offset"] == -1
+            and ours["offset"] == kafka["after deleted records"] >= 0
+        ),
+    ),
+    Deliberate(
         "largest-timestamp-in-an-open-transaction",
         "With `read_committed`, ListOffsets returns the largest timestamp below the last stable offset. Kafka returns "
         "no offset while a later record has a larger one.",
@@ -165,7 +179,8 @@ DELIBERATE = [
     ),
     Deliberate(
         "two-mistakes",
-        "If a produce request or a change of a config has two mistakes, the brokers may report different ones.",
+        "If a produce request, a change of a config or a join with KIP-848 has two mistakes, the brokers may report "
+        "different ones.",
         has_two_mistakes,
     ),
 ]

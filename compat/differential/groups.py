@@ -217,12 +217,13 @@ def commit_fields(client, member, drift, topic, partition, offset, metadata):
 
 
 def commit_result(client, response):
-    found = error(response.topics[0].partitions[0].error_code)
+    partitions = sorted(response.topics[0].partitions, key=lambda one: one.partition_index)
+    found, *others = (error(one.error_code) for one in partitions)
     if found == "OFFSET_METADATA_TOO_LARGE":
         # Such a commit may create the group. Apache Kafka shows it only after the coordinator's next write.
         _, fields = commit_fields(client, None, 0, COMPACTED, 0, 0, 0)
         client.call("OffsetCommit", 8, **{**fields, "group_id": "other"})
-    return {"error": found}
+    return {"error": found, "other partitions": others}
 
 
 @operation(**COMMIT, version=versions(2, 9))
@@ -232,18 +233,21 @@ def commit_offset(client, version, **commit):
     return commit_result(client, response)
 
 
-@operation(producer=TRANSACTIONAL, zombie=ZOMBIES, **COMMIT, version=versions(0, 4))
-def commit_offset_in_transaction(client, producer, zombie, version, **commit):
+def send_offsets(client, producer, zombie, version, **fields):
+    """`fields` are those of TxnOffsetCommit, without the producer's."""
     transaction = identity(client, producer, session_of(client, producer, zombie))
     if producer != NEW and (
-        code := client.call("AddOffsetsToTxn", version, **transaction, group_id=client.name(GROUP)).error_code
+        code := client.call("AddOffsetsToTxn", version, **transaction, group_id=fields["group_id"]).error_code
     ):
         return {"error": error(code), "request": "AddOffsetsToTxn"}
-    generation, fields = commit_fields(client, **commit)
-    response = client.call(
-        "TxnOffsetCommit", 5 if producer == NEW else version, generation_id=generation, **transaction, **fields
-    )
+    response = client.call("TxnOffsetCommit", 5 if producer == NEW else version, **transaction, **fields)
     return commit_result(client, response)
+
+
+@operation(producer=TRANSACTIONAL, zombie=ZOMBIES, **COMMIT, version=versions(0, 4))
+def commit_offset_in_transaction(client, producer, zombie, version, **commit):
+    generation, fields = commit_fields(client, **commit)
+    return send_offsets(client, producer, zombie, version, generation_id=generation, **fields)
 
 
 @operation(topic=st.none() | TOPICS, stable=st.booleans(), version=versions(2, 9))

@@ -213,7 +213,7 @@ def let_transaction_time_out(client, producer, commits):
 
 @operation()
 def compact(client):
-    """Waits until only the newest record of each key is left."""
+    """Waits until only the newest committed record of each key is left."""
     if list_offset(client, COMPACTED, 0, LATEST, isolation=1).offset < list_offset(client, COMPACTED, 0, LATEST).offset:
         return {"error": "skipped"}
     eager = {"segment.ms": "1", "min.cleanable.dirty.ratio": "0.0"}
@@ -225,8 +225,8 @@ def compact(client):
     client.records_sent += 2
 
     def is_compacted():
-        keys = [key for _, key, _, _ in read_all(client, COMPACTED, 0, isolation=1)]
-        return len(keys) == len(set(keys))
+        keys = {key for _, key, _, _ in read_all(client, COMPACTED, 0, isolation=1)}
+        return len(read_all(client, COMPACTED, 0)) == len(keys)
 
     observed = {"compacted": until(is_compacted), **read_compacted(client)}
     set_configs(client, COMPACTED, dict.fromkeys(eager))

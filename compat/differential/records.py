@@ -93,14 +93,36 @@ def list_offsets(client, topic, partition, time, isolation, epoch, version):
     found = list_offset(
         client, topic, partition, timestamp, version, isolation, leader_epoch(client, topic, partition, epoch)
     )
+    start = list_offset(client, topic, partition, EARLIEST).offset
+    is_searched = start > 0 and time >= 0
     return {
         "error": error(found.error_code),
         "offset": found.offset,
         "time": batches.relative(client, found.timestamp),
-        "is deleted": 0 <= found.offset < list_offset(client, topic, partition, EARLIEST).offset,
+        "is deleted": 0 <= found.offset < start,
+        "after deleted records": first_fetched_since(client, topic, partition, time) if is_searched else None,
         "passes over a transaction": time == MAX_TIMESTAMP
         and is_before_largest(client, topic, partition, found.offset),
     }
+
+
+def first_fetched_since(client, topic, partition, millis):
+    """The offset of the first record or marker since this time, by a fetch from the log start; -1 if there is none."""
+    position = list_offset(client, topic, partition, EARLIEST).offset
+    while data := fetch_partition(client, topic, {"partition": partition, "fetch_offset": position}).records:
+        for batch, records in batches.decode(client, data):
+            for offset, _, _, own in records:
+                is_late = batch.is_control_batch or own == "now" or (own is not None and own >= millis)
+                if offset >= position and is_late:
+                    return offset
+            position = batch.next_offset
+    return -1
+
+
+def search_by_time(client, topic, partition, millis):
+    """A fetch replaces Kafka's empty result, or most sequences would end at time-of-a-deleted-record."""
+    found = list_offset(client, topic, partition, client.epoch_ms + millis).offset
+    return first_fetched_since(client, topic, partition, millis) if found < 0 and not client.own_cluster else found
 
 
 def is_before_largest(client, topic, partition, offset):
@@ -115,7 +137,7 @@ def list_offsets_of_all_records(client, topic):
     found = {}
     for partition in range(len(describe(client, topic).partitions)):
         for millis in {millis for _, _, _, millis in read_all(client, topic, partition)} - {None, "now"}:
-            found[partition, millis] = list_offset(client, topic, partition, client.epoch_ms + millis).offset
+            found[partition, millis] = search_by_time(client, topic, partition, millis)
     return {"offsets": sorted(found.items())} if found else {"error": "skipped"}
 
 
@@ -142,6 +164,17 @@ def delete_records(client, topic, partition, offset, version):
     topics = [{"name": client.name(topic), "partitions": [{"partition_index": partition, "offset": offset}]}]
     result = client.call("DeleteRecords", version, topics=topics, timeout_ms=10_000).topics[0].partitions[0]
     return {"error": error(result.error_code), "log start": result.low_watermark}
+
+
+@operation(topic=mostly("a", COMPACTED), count=st.integers(1, 12))
+def advance_log_start(client, topic, count):
+    """Deletes one offset at a time, and searches by time after each."""
+    start, end = (list_offset(client, topic, 0, which).offset for which in (EARLIEST, LATEST))
+    found = []
+    for offset in range(start + 1, min(start + count, end) + 1):
+        assert delete_records(client, topic, 0, offset, 2) == {"error": None, "log start": offset}
+        found.append([search_by_time(client, topic, 0, millis) for millis in batches.USUAL_TIMES])
+    return {"by time": found, "records": read_all(client, topic, 0)} if found else {"error": "skipped"}
 
 
 @operation(topic=st.sampled_from(["a", "b", COMPACTED]))

@@ -9,16 +9,26 @@ from pathlib import Path
 
 import hypothesis
 from hypothesis import stateful
+from hypothesis import strategies as st
 
-from . import deliberate
+from . import batches, deliberate
 from .client import OPERATIONS
 from .comparison import Comparison, replay
 from .groups import NAMES
+from .topics import COMPACTED
 
 STEPS = 60
 SEQUENCES_PER_SEED = 12
 # An operation is left out after it has needed this many seconds to show a difference, mostly by a timeout.
 SLOW_SECONDS = 4
+# In this theme, all operations use the only partition of the compacted topic, and batches that it stores.
+COMPACTION = {
+    "produce": 10,
+    **dict.fromkeys(["compact", "advance_log_start", "produce_idempotently", "end_transaction"], 3),
+    **dict.fromkeys(["produce_in_transaction", "delete_records", "fetch", "restart"], 1),
+    **dict.fromkeys(["list_offsets", "list_offsets_of_all_records"], 1),
+}
+COMPACTION_ARGUMENTS = {"topic": st.just(COMPACTED), "partition": st.just(0), **batches.STORED_BATCH}
 # The seeds take turns with these weights of operations. With all operations at once, few sequences would get far.
 THEMES = [
     dict.fromkeys(OPERATIONS, 1),
@@ -42,10 +52,12 @@ THEMES = [
         **dict.fromkeys(["create_topic_again", "delete_topic", "restart"], 1),
     },
     {
-        **dict.fromkeys(["join_assigned_group", "consumer_heartbeat"], 5),
-        **dict.fromkeys(["commit_with_member_epoch", "describe_assigned_group", "alter_credential"], 3),
-        **dict.fromkeys(["create_topic_again", "restart"], 1),
+        "commit_with_member_epoch": 8,
+        **dict.fromkeys(["join_assigned_group", "consumer_heartbeat", "heartbeat_of_all_members"], 5),
+        **dict.fromkeys(["fetch_with_member_epoch", "describe_assigned_group", "alter_credential"], 2),
+        **dict.fromkeys(["end_transaction", "create_topic_again", "create_partitions", "restart"], 1),
     },
+    COMPACTION,
 ]
 
 
@@ -136,6 +148,8 @@ def state_machine(search, weights):
     rules = {}
     for name, weight in weights.items():
         _, strategies = OPERATIONS[name]
+        if weights is COMPACTION:
+            strategies = {key: COMPACTION_ARGUMENTS.get(key, strategy) for key, strategy in strategies.items()}
         for copy in range(weight):
             rules[f"{name}_{copy}"] = rule(name, strategies)
             rules[f"{name}_{copy}"].__name__ = f"{name}_{copy}"

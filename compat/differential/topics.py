@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from .client import error, mostly, operation, until, versions
 
 TOPIC_RESOURCE = 2
-# Only this topic is compacted. The moment of a compaction is free, so most operations leave it alone.
+# Only this topic is compacted. Its segments are sealed, and so compacted, only by the operation `compact`.
 COMPACTED = "c"
 GROUP = "group"
 TOPICS = mostly("a", "a", "b")
@@ -78,6 +78,7 @@ def create_topic(client, topic, partitions, config, version):
     if code == 0:
         client.created_at[topic] = time.monotonic()
         wait_for_partitions(client, topic, partitions)
+        client.topic_labels[describe(client, topic).topic_id] = topic, len(client.topic_labels)
     return {"error": error(code)}
 
 

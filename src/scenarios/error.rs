@@ -38,6 +38,8 @@ pub enum ScenarioError {
     Bootstrap(#[from] BootstrapError),
     #[error(transparent)]
     Recording(#[from] RecordingError),
+    #[error("cannot save all files of the run: {0}")]
+    SaveFiles(std::io::Error),
     /// The scenario cannot run on this cluster.
     #[error("{0}")]
     Unsupported(String),

@@ -277,7 +277,7 @@ async fn judge(
         printer,
         &report,
         args.verdict.report.as_deref().or_else(default),
-    );
+    )?;
     outcome.data = json!({ "application": outcome.data });
     Ok(outcome)
 }

@@ -110,7 +110,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         &args.cluster.choose(printer)?,
         &args.verdict.options(),
     ))?;
-    Ok(outcome(printer, &report, args.verdict.report.as_deref()))
+    outcome(printer, &report, args.verdict.report.as_deref())
 }
 
 /// Removes the files that a command will write to the directory of `--report`. It calls this before anything that
@@ -162,38 +162,52 @@ pub async fn check(
 }
 
 /// Converts the report of an application test into the command's output and exit code. If `directory` is set, also
-/// writes the HTML report, JUnit file and traffic recording there. A failed write only causes a warning.
-pub fn outcome(printer: &Printer, report: &ApplicationReport, directory: Option<&Path>) -> Outcome {
-    let mut page = None;
-    let mut warnings = Vec::new();
-    if let Some(directory) = directory {
-        let path = directory.join(PAGE);
-        match std::fs::create_dir_all(directory)
-            .and_then(|()| std::fs::write(&path, application_html(report)))
-            .and_then(|()| std::fs::write(directory.join(JUNIT), application_junit(report)))
-            .and_then(|()| std::fs::write(directory.join(RECORDING), report.recording.encode()))
-        {
-            Ok(()) => page = Some(path.display().to_string()),
-            Err(error) => warnings.push(format!(
-                "cannot write the report in {}: {error}",
-                directory.display()
-            )),
+/// writes the HTML report, JUnit file and traffic recording there. Fails if the test has passed and one of them cannot
+/// be written. Any other conclusion keeps its exit code, and has the write error as a warning.
+pub fn outcome(
+    printer: &Printer,
+    report: &ApplicationReport,
+    directory: Option<&Path>,
+) -> CommandResult {
+    let written = directory
+        .map(|directory| write_report(report, directory))
+        .transpose();
+    let page = written.as_ref().ok().and_then(Option::as_deref);
+    let text = text(report, page, printer.stdout);
+    let mut outcome = Outcome::new(data(report, page, &text)).with_text(text);
+    match written {
+        Ok(_) => {}
+        Err(failure) if report.conclusion() == Conclusion::Pass => {
+            return Err(failure.fact("the test itself has passed"));
         }
+        Err(failure) => outcome.warnings.push(failure.message),
     }
-    let text = text(report, page.as_deref(), printer.stdout);
-    let outcome = Outcome::new(data(report, page.as_deref(), &text))
-        .with_text(text)
-        .with_warnings(warnings);
     let (exit, code) = match report.conclusion() {
-        Conclusion::Pass => return outcome,
+        Conclusion::Pass => return Ok(outcome),
         Conclusion::Fail => (Exit::Failed, "APPLICATION_FAILED"),
         _ => (Exit::Inconclusive, "INCONCLUSIVE"),
     };
-    outcome.with_error(Failure::new(
-        exit,
-        code,
-        report.headline().unwrap_or_default(),
-    ))
+    let headline = report.headline().unwrap_or_default();
+    Ok(outcome.with_error(Failure::new(exit, code, headline)))
+}
+
+/// Returns the path of the HTML page. After an error, none of the report's files is left.
+fn write_report(report: &ApplicationReport, directory: &Path) -> Result<String, Failure> {
+    let page = directory.join(PAGE);
+    let written = std::fs::create_dir_all(directory)
+        .and_then(|()| std::fs::write(&page, application_html(report)))
+        .and_then(|()| std::fs::write(directory.join(JUNIT), application_junit(report)))
+        .and_then(|()| std::fs::write(directory.join(RECORDING), report.recording.encode()));
+    if let Err(source) = written {
+        // The first error is the one to report.
+        drop(remove_old_report(
+            Some(directory),
+            &[PAGE, JUNIT, RECORDING],
+        ));
+        let action = format!("cannot write the report in {}", directory.display());
+        return Err(Failure::system(action, &source).hint("choose another directory with --report"));
+    }
+    Ok(page.display().to_string())
 }
 
 fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
@@ -310,7 +324,7 @@ pub fn verify(printer: &Printer, path: &Path) -> CommandResult {
             "{name} is damaged, or no recording of this version"
         ))
     })?;
-    Ok(outcome(printer, &ApplicationReport::new(recording), None))
+    outcome(printer, &ApplicationReport::new(recording), None)
 }
 
 /// Returns the default directory for the report of the `verdict` command. It is `report`, or `chronik-report` if

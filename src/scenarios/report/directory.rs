@@ -132,7 +132,8 @@ fn create(path: &Path) -> io::Result<File> {
 /// Replaces a file atomically, so that readers never see half of it.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let unfinished = path.with_extension("unfinished");
-    create(&unfinished)?.write_all(text.as_bytes())?;
+    let written = create(&unfinished)?.write_all(text.as_bytes());
+    written.inspect_err(|_| drop(remove(&unfinished)))?;
     std::fs::rename(&unfinished, path)
 }
 

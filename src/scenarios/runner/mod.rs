@@ -281,10 +281,14 @@ async fn clean_up(
         warnings.extend(run.delete_all_topics().await);
     }
     let mut result = ended.and_then(|ending| conclude(&recorder, began, ending));
-    if let (Ok(result), Some(keep)) = (&mut result, &run.plan.keep) {
-        let kept = keep_files(&run, keep, &mut result.report).await;
-        let failed = |error| format!("cannot save all files of the run: {error}");
-        warnings.extend(kept.err().map(failed));
+    if let (Ok(ran), Some(keep)) = (&mut result, &run.plan.keep)
+        && let Err(error) = keep_files(&run, keep, &mut ran.report).await
+    {
+        // The error must not hide a violation.
+        match ran.report.conclusion {
+            Conclusion::Pass => result = Err(ScenarioError::SaveFiles(error)),
+            _ => warnings.push(ScenarioError::SaveFiles(error).to_string()),
+        }
     }
     if let Ok(ran) = &result
         && let Some(cause) = outside_cause(&run, &ran.report).await

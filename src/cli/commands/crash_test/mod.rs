@@ -142,7 +142,7 @@ pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
         launched.stop().await?;
         report
     })?;
-    Ok(verdict::outcome(printer, &report, Some(args.directory())))
+    verdict::outcome(printer, &report, Some(args.directory()))
 }
 
 async fn test(

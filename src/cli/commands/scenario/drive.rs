@@ -155,6 +155,9 @@ pub fn to_failure(target: &Target, error: ScenarioError) -> Failure {
         ScenarioError::Recording(RecordingError::Write(error)) => {
             Failure::system("cannot write the history", &error)
         }
+        ScenarioError::SaveFiles(error) => {
+            Failure::system("cannot save all files of the run", &error)
+        }
         ScenarioError::Recording(RecordingError::Event(error)) => {
             Failure::new(Exit::Bug, "BUG", "the recorded history is inconsistent")
                 .fact(error.to_string())

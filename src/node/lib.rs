@@ -50,7 +50,8 @@ pub use self::search::{SearchLag, SearchService, StartSearch};
 #[cfg(fuzzing)]
 pub use self::storage::fuzz::damage_and_recover;
 pub use self::storage::{
-    CompactedWriter, GroupLog, LogEntry, LogKind, LogPosition, Payload, Storage, StorageOptions,
+    CompactedWriter, GroupLog, LogEntry, LogKind, LogPosition, Payload, SpaceLevel, Storage,
+    StorageOptions,
 };
 
 /// Runs one node until it is asked to stop or hits a fatal error, and returns its exit status.

@@ -29,6 +29,7 @@ use super::search::StartSearch;
 use super::shutdown::{self, HasParent, ShutdownRequest};
 use super::storage::{
     DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions, VoterCheck,
+    is_out_of_space,
 };
 use super::{http, planted_bugs};
 
@@ -373,9 +374,10 @@ fn storage_failed(error: &StorageError) -> FatalError {
         StorageError::Refused(_) => NodeExit::Precondition,
         StorageError::Io { .. } => NodeExit::Storage,
     };
+    let is_full = matches!(error, StorageError::Io { source, .. } if is_out_of_space(source));
     FatalError {
         exit,
         what: error.to_string(),
-        hint: None,
+        hint: is_full.then(|| "free disk space, then start the node again".to_owned()),
     }
 }

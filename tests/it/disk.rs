@@ -1,9 +1,7 @@
 //! A slow or full disk affects its own node, but not the cluster.
 
 use std::fs;
-#[cfg(feature = "planted-bugs")]
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use chronik_model::{NodeId, NodeStatus};
 
@@ -12,6 +10,7 @@ use crate::support::cluster::NODES;
 use crate::support::cluster::{Cluster, Data, others};
 use crate::support::load::Loaded;
 use crate::support::output::print_line;
+use crate::support::user::User;
 use crate::support::wait::until;
 
 /// Time limit from the removal of the quota until all replicas are in sync.
@@ -62,6 +61,80 @@ async fn a_node_survives_a_full_disk_and_rejoins_the_isr_once_space_is_free() {
     let now = status_of(&cluster, full).await;
     assert_eq!((now.boot, now.disk_full), (boot, false), "it never exited");
     orders.judge().await;
+}
+
+#[tokio::test]
+async fn a_cluster_with_only_full_disks_elects_a_leader_serves_reads_and_frees_space() {
+    let user = User::new();
+    user.up(&[]);
+    user.script(
+        "chronik-dev topic create orders --partitions 1
+        chronik-dev produce orders --count 100 --size 20000
+        for node in 1 2 3; do chronik-dev disk fill $node; done",
+    );
+    let mut produce = user.spawn(&["produce", "orders", "--count=1"]);
+    let mut messages = produce.stderr.by_ref().map(Result::unwrap);
+    assert!(messages.any(|line| line.contains("a fault has filled the disk")));
+    assert!(messages.next().unwrap().contains("chronik-dev heal"));
+
+    user.ok(&["kill", "leader:orders/0"]);
+    let read = || user.ok(&["consume", "orders", "--from-beginning", "--format={offset}"]);
+    assert_eq!(read().lines().count(), 100);
+    user.ok(&["start", "all"]);
+
+    let large_segments = || {
+        user.script("find data -path '*/groups/*' -size +1000k || true")
+            .lines()
+            .count()
+    };
+    assert_eq!(large_segments(), 3);
+    user.ok(&["topic", "truncate", "orders"]);
+    until(
+        "the open segments are deleted",
+        async || match large_segments() {
+            0 => Ok(()),
+            left => Err(format!("{left} are left")),
+        },
+    )
+    .await;
+    user.ok(&["heal"]);
+    assert!(produce.child.wait().unwrap().success());
+    assert_eq!(read(), "100\n");
+}
+
+/// The followers' disks fill first, so the leader has a record that they have rejected.
+#[tokio::test]
+async fn a_record_in_flight_does_not_block_a_deletion_on_full_disks() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic("orders", 1).await;
+    let leader = cluster.leader("orders", 0).await;
+    let produce =
+        |timeout| crate::produce::one(cluster.kafka(leader), ("orders", 0), b"value", timeout);
+    produce(LONG).await.unwrap();
+    for follower in others(leader) {
+        cluster.run(&format!("disk fill {follower}")).await;
+    }
+    assert!(produce(Duration::from_secs(1)).await.is_err());
+    cluster.run(&format!("disk fill {leader}")).await;
+    cluster.run("topic truncate orders").await;
+}
+
+#[test]
+fn a_verdict_fails_if_its_report_cannot_be_written_whole() {
+    let user = User::new();
+    user.up(&["--nodes=1", "--client-links"]);
+    user.script(
+        "chronik-dev topic create orders
+        chronik-dev produce orders --count 10
+        chronik-dev verdict
+        mkdir -p report/junit.xml",
+    );
+    user.expect(
+        "chronik-dev verdict --report report",
+        5,
+        "cannot write the report",
+    );
+    assert!(!user.path("report/report.html").exists());
 }
 
 /// Every segment read takes 300 ms, which is longer than the timeout that marks a peer as down.
@@ -122,7 +195,6 @@ async fn a_cold_read_causes_no_leader_change() {
     assert_eq!(terms(&cluster).await, before, "a leader was deposed");
 }
 
-#[cfg(feature = "planted-bugs")]
 const LONG: Duration = Duration::from_secs(30);
 
 #[cfg(feature = "planted-bugs")]

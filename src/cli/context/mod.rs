@@ -7,6 +7,7 @@ pub mod container_options;
 pub mod duration;
 pub mod engine;
 pub mod fault_names;
+pub mod full_disk;
 pub mod launch;
 pub mod log_position;
 pub mod open_files;

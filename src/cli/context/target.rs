@@ -50,7 +50,7 @@ pub struct Target {
     pub has_own_settings: bool,
     pub registry: Option<RegistryClient>,
     /// `None` with `--bootstrap`.
-    cluster: Option<Cluster>,
+    pub(super) cluster: Option<Cluster>,
 }
 
 impl TargetArgs {

@@ -1,6 +1,7 @@
 //! If this node's disk is nearly full, logs a warning and transfers leadership of its partitions to
 //! other nodes.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_model::NodeId;
@@ -36,23 +37,33 @@ pub async fn monitor_disk_space(cluster: Cluster) {
             _ => {}
         }
         before = now;
-        if now != SpaceLevel::Enough {
-            hand_over_partitions(&cluster).await;
+        let is_cluster_full = &cluster.groups.is_cluster_full;
+        if now == SpaceLevel::Enough {
+            is_cluster_full.store(false, Ordering::Relaxed);
+            continue;
         }
+        let unfit = unfit_peers(&cluster).await;
+        is_cluster_full.store(unfit.len() == cluster.spec.peers.len(), Ordering::Relaxed);
+        move_partitions(&cluster.groups, &cluster.links, &unfit).await;
     }
 }
 
 /// Transfers leadership to replicas that can take over. Without such a replica this node stays the
 /// leader and still serves reads.
 pub(super) async fn hand_over_partitions(cluster: &Cluster) {
+    let unfit = unfit_peers(cluster).await;
+    move_partitions(&cluster.groups, &cluster.links, &unfit).await;
+}
+
+/// The peers that cannot take over partitions.
+async fn unfit_peers(cluster: &Cluster) -> Vec<NodeId> {
     let peers = cluster.spec.peers.iter();
     let responses = join_all(peers.map(async |peer| (peer.id, can_lead(cluster, peer.id).await)));
     let unfit = responses
         .await
         .into_iter()
         .filter(|(_, can_lead)| !can_lead);
-    let unfit: Vec<NodeId> = unfit.map(|(node, _)| node).collect();
-    move_partitions(&cluster.groups, &cluster.links, &unfit).await;
+    unfit.map(|(node, _)| node).collect()
 }
 
 /// Asks `peer` whether it can take over the leadership of partitions. False if it does not respond in time, is

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use chronik_model::{GroupId, MemberId};
@@ -13,12 +14,16 @@ type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 
 /// Clones share the groups.
 #[derive(Clone, Default)]
-pub struct RaftGroups(watch::Sender<Groups>);
+pub struct RaftGroups {
+    groups: watch::Sender<Groups>,
+    /// Set while this node's disk is full and no peer can lead, as when all nodes share a full file system.
+    pub is_cluster_full: Arc<AtomicBool>,
+}
 
 impl RaftGroups {
     /// Registers a started group. Panics if its id is already registered.
     pub fn insert(&self, group: Arc<RaftGroup>) {
-        self.0.send_modify(|groups| {
+        self.groups.send_modify(|groups| {
             let old = groups.insert(group.id(), group);
             assert!(old.is_none(), "a group is started once");
         });
@@ -27,13 +32,13 @@ impl RaftGroups {
     /// Removes and returns a Raft group, which the caller then shuts down. `None` if it does not run on this node.
     pub fn remove(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
         let mut group = None;
-        self.0.send_modify(|groups| group = groups.remove(&id));
+        self.groups.send_modify(|groups| group = groups.remove(&id));
         group
     }
 
     /// The group with this id; `None` if it does not run on this node.
     pub fn get(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
-        self.0.borrow().get(&id).cloned()
+        self.groups.borrow().get(&id).cloned()
     }
 
     /// Waits until the Raft group `id` runs on this node, and returns it. If `member` is given, the local replica must
@@ -52,18 +57,18 @@ impl RaftGroups {
         if let Some(group) = self.get(id).filter(is_meant) {
             return Some(group);
         }
-        let mut groups = self.0.subscribe();
+        let mut groups = self.groups.subscribe();
         let started = groups.wait_for(|groups| groups.get(&id).is_some_and(is_meant));
         let groups = tokio::time::timeout(timeout, started).await.ok()?.ok()?;
         groups.get(&id).cloned()
     }
 
     pub fn all(&self) -> Vec<Arc<RaftGroup>> {
-        self.0.borrow().values().cloned().collect()
+        self.groups.borrow().values().cloned().collect()
     }
 
     /// Returns a receiver that is notified when a Raft group is added to or removed from this node.
     pub fn watch(&self) -> watch::Receiver<Groups> {
-        self.0.subscribe()
+        self.groups.subscribe()
     }
 }

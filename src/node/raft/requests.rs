@@ -1,6 +1,7 @@
 //! Handles the Raft messages that peers send to this node's groups.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,7 +38,26 @@ pub async fn handle_request(
     }
     let guard = group.begin_call().await;
     let guard = guard.ok_or(PeerError::NoReplica(id))?;
+    if method == PeerMethod::Append {
+        return append(&groups, &group, payload).await;
+    }
     handle(&group, &guard, method, payload).await
+}
+
+async fn append(
+    groups: &RaftGroups,
+    group: &RaftGroup,
+    payload: Bytes,
+) -> Result<Bytes, PeerError> {
+    let request = codec::decode_append(payload)?;
+    if !accepts_backlog(groups, group) {
+        check_space(group, &request)?;
+    }
+    group.log().wait_for_capacity().await;
+    check_takes_part(group)?;
+    let result = group.raft().append_entries(request).await;
+    let response = codec::AppendResponse::from(result.map_err(PeerError::failed)?);
+    Ok(codec::encode(&response))
 }
 
 async fn install_snapshot(group: &Arc<RaftGroup>, payload: Bytes) -> Result<Bytes, PeerError> {
@@ -56,15 +76,6 @@ async fn handle(
 ) -> Result<Bytes, PeerError> {
     let raft = group.raft();
     match method {
-        PeerMethod::Append => {
-            let request = codec::decode_append(payload)?;
-            check_space(group, &request)?;
-            group.log().wait_for_capacity().await;
-            check_takes_part(group)?;
-            let result = raft.append_entries(request).await;
-            let response = codec::AppendResponse::from(result.map_err(PeerError::failed)?);
-            Ok(codec::encode(&response))
-        }
         PeerMethod::PreVote => Ok(group.handle_pre_vote(payload)?),
         PeerMethod::Vote => {
             let request: VoteRequest<TypeConfig> = codec::decode(payload)?;
@@ -94,6 +105,12 @@ async fn handle(
         }
         _ => Err(PeerError::malformed("not a request to a group")),
     }
+}
+
+/// If all disks are full, no leader accepts new records. Followers still take those that were in flight: no later entry
+/// can be committed without them, so a new leader would serve no reads, and no records could be deleted.
+fn accepts_backlog(groups: &RaftGroups, group: &RaftGroup) -> bool {
+    groups.is_cluster_full.load(Ordering::Relaxed) && !group.log().is_reserve_half_used()
 }
 
 /// Rejects records if only the reserved disk space is left. The reserve is for votes, metadata, the

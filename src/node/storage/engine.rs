@@ -1,6 +1,5 @@
 //! Starts and stops the storage: its shared components and its threads.
 
-use chronik_model::SyncMode;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::thread::{self, JoinHandle};
 
-use super::disk::{Disk, Faults};
+use super::disk::{Disk, Faults, WhenFull};
 use super::group::LogInner;
 use super::queue::WriteQueue;
 use super::recovery::{self, Recovered};
@@ -45,10 +44,11 @@ pub fn start(
     options: StorageOptions,
     faults: Faults,
 ) -> io::Result<(Arc<StorageThreads>, Vec<DamagedLog>)> {
-    let disk = prepare(dir, options.sync, faults)?;
+    let disk = prepare(dir, options, faults)?;
     let file_cache = Arc::new(SegmentFileCache::new(disk.clone()));
     let allocator = WalFileAllocator::new(disk.clone(), options.wal_bytes);
     let mut recovered = recovery::recover(&disk, &file_cache, &allocator, options)?;
+    disk.capacity.set_when_full(WhenFull::Wait);
     let damage = std::mem::take(&mut recovered.damage);
     let groups = Mutex::new(restored(&disk, &mut recovered));
     let shared = Arc::new(StorageContext {
@@ -69,14 +69,14 @@ pub fn start(
 }
 
 /// Creates the directories and makes their names durable.
-fn prepare(dir: &Path, sync: SyncMode, faults: Faults) -> io::Result<Arc<Disk>> {
+fn prepare(dir: &Path, options: StorageOptions, faults: Faults) -> io::Result<Arc<Disk>> {
     if !dir.is_dir() {
         fs::create_dir_all(dir)?;
         if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            sync.perform(|| File::open(parent)?.sync_all())?;
+            options.sync.perform(|| File::open(parent)?.sync_all())?;
         }
     }
-    let disk = Disk::open(dir, sync, faults)?;
+    let disk = Disk::open(dir, options, faults)?;
     let new_wal = disk.create_dir(wal::DIRECTORY)?;
     let new_groups = disk.create_dir("groups")?;
     if new_wal || new_groups {
@@ -146,6 +146,8 @@ impl StorageContext {
 impl StorageThreads {
     /// Waits for the threads to end. Skips the current thread, which may be one of them.
     pub fn join(&self) {
+        // The write-ahead log has all acknowledged changes, so no write needs to wait for space.
+        self.shared.disk.capacity.set_when_full(WhenFull::Fail);
         let threads = self
             .threads
             .lock()

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::compacted::{CompactedSegments, CompactionPlan};
 use super::index_row::IndexRow;
 use super::queue::{Urgency, WriteOp};
-use super::record::{LogChange, StoredEntry, WalRecord};
+use super::record::{EntryKind, LogChange, StoredEntry, WalRecord};
 use super::snapshots::SnapshotFiles;
 use super::tail::Tail;
 use super::view::LogView;
@@ -141,6 +141,11 @@ impl GroupLog {
     /// Which writes the remaining disk space still allows.
     pub fn space(&self) -> SpaceLevel {
         self.storage.space_level()
+    }
+
+    /// Whether a full disk has taken half of the reserve file. The other half is kept for deletions.
+    pub fn is_reserve_half_used(&self) -> bool {
+        self.shared().disk.capacity.reserve.is_half_used()
     }
 
     /// Waits until the storage's write queue has room for an append. Also returns if the storage has stopped.
@@ -448,6 +453,9 @@ impl VisibleLog {
     fn append(&mut self, shared: &StorageContext, mut entry: StoredEntry) -> io::Result<WalRecord> {
         let opens = self.view.opens_segment(shared.segment_bytes);
         entry.opens = opens.then(|| shared.next_segment_number());
+        if !opens && self.empties_open_segment(&entry, shared.segment_bytes) {
+            entry.kind = EntryKind::Seal;
+        }
         let position = self.view.append(&entry).map_err(rejected)?;
         let row = IndexRow::new(&entry, position, 0, false);
         let payload = entry.payload.clone();

@@ -59,7 +59,7 @@ use chronik_model::{GroupId, NodeId, SyncMode};
 pub use clock::{decode_clock, encode_clock};
 pub use compacted::{CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog};
 use disk::Faults;
-pub use disk::SpaceLevel;
+pub use disk::{SpaceLevel, is_out_of_space};
 use engine::{StorageContext, StorageThreads};
 use group::LogInner;
 pub use log_start::{decode_log_start, encode_log_start};
@@ -306,7 +306,7 @@ impl Storage {
         self.shared().disk.capacity.space()
     }
 
-    /// Updates how much space is left under the quota that simulates a full disk. Rereads the quota file and, if a
+    /// Updates how much space is left, and refills the reserve file. Rereads the quota file and, if a
     /// quota is set, measures the stored files. Does blocking I/O. Fails if the quota file is unreadable or invalid.
     pub fn measure_space(&self) -> io::Result<()> {
         // An idle node has no sync that would notice a slow disk.

@@ -52,7 +52,8 @@ pub fn load<T>(
                     tracing::warn!(path, %what, "a damaged file was restored from its copy");
                 }
                 if let Some(bytes) = bytes.as_deref().filter(|_| other != bytes) {
-                    disk.replace(other_path, bytes)?;
+                    disk.capacity
+                        .retry_while_full(|| disk.replace(other_path, bytes))?;
                 }
                 return Ok(Some(Ok(value)));
             }

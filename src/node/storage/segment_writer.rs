@@ -123,9 +123,12 @@ impl SegmentWriter {
         let synced_file = match self.synced_file.take() {
             Some(synced_file) => synced_file,
             None if self.disk.exists(synced::PATH) => self.disk.open_file(synced::PATH)?,
-            None => self.disk.create(synced::PATH)?,
+            None => self
+                .disk
+                .capacity
+                .retry_while_full(|| self.disk.create(synced::PATH))?,
         };
-        synced_file.write_at(&synced::encode(batch.seq), 0)?;
+        synced_file.write_with_retry(&[IoSlice::new(&synced::encode(batch.seq))], 0)?;
         self.synced_file = Some(synced_file);
         Ok(())
     }
@@ -175,15 +178,16 @@ impl SegmentWriter {
         let opens = first.opens.is_some();
         written.names_dirty |= opens;
         let directory = directory(group);
+        let capacity = &self.disk.capacity;
         if opens {
             // A snapshot that is being saved may have created the directory without syncing its
             // name yet. So the name is synced even if the directory exists.
-            self.disk.create_dir(&directory)?;
+            capacity.retry_while_full(|| self.disk.create_dir(&directory))?;
             self.directories_dirty |= written.view.segments.len() == 1;
         }
         let file = |path: &str| {
             if opens {
-                self.file_cache.create(path)
+                capacity.retry_while_full(|| self.file_cache.create(path))
             } else {
                 self.file_cache.get(path)
             }
@@ -191,9 +195,9 @@ impl SegmentWriter {
         for (data_path, row_path) in written.view.files(&directory, &segment) {
             let (data_file, row_file) = (file(&data_path)?, file(&row_path)?);
             if !data.is_empty() {
-                data_file.write_all_at(&mut data.clone(), start.unwrap_or(0))?;
+                data_file.write_with_retry(&data, start.unwrap_or(0))?;
             }
-            row_file.write_at(&rows, row_at)?;
+            row_file.write_with_retry(&[IoSlice::new(&rows)], row_at)?;
         }
         Ok(())
     }
@@ -217,7 +221,8 @@ impl SegmentWriter {
         let bytes = Checkpoint::encode(wal_position, groups);
         // Until both copies of the checkpoint are replaced, the older one may still need the
         // obsolete files.
-        sealed::replace(&self.disk, checkpoint::PATH, &bytes)?;
+        let replace = || sealed::replace(&self.disk, checkpoint::PATH, &bytes);
+        self.disk.capacity.retry_while_full(replace)?;
         self.clean(open_logs)?;
         for number in self.oldest_wal..wal_position.file {
             self.allocator.retire(number)?;
@@ -235,22 +240,27 @@ impl SegmentWriter {
             live.lock()
                 .expect("no thread panics while it holds the groups")
         };
+        // On a file system with copy-on-write, a deletion needs space too.
+        let capacity = &self.disk.capacity;
         for (group, name) in std::mem::take(&mut self.obsolete_files) {
             let directory = directory(group);
             let path = format!("{directory}/{name}");
             self.file_cache.forget(&path);
-            match live().get(&group) {
-                Some(log) => log.snapshots.discard(&name)?,
-                None => sealed::remove(&self.disk, &path)?,
-            }
+            capacity.retry_while_full(|| match live().get(&group) {
+                Some(log) => log.snapshots.discard(&name),
+                None => sealed::remove(&self.disk, &path),
+            })?;
         }
         for group in std::mem::take(&mut self.removed) {
-            let live = live();
-            if !self.groups.contains_key(&group) && !live.contains_key(&group) {
+            capacity.retry_while_full(|| {
+                let live = live();
+                if self.groups.contains_key(&group) || live.contains_key(&group) {
+                    return Ok(());
+                }
                 let directory = directory(group);
                 self.file_cache.close_files_in(&directory);
-                self.disk.remove_dir(&directory)?;
-            }
+                self.disk.remove_dir(&directory)
+            })?;
         }
         Ok(())
     }
@@ -296,17 +306,12 @@ mod tests {
     use super::*;
     use crate::storage::Faults;
     use crate::storage::snapshots::SnapshotFiles;
-    use crate::storage::tests::at;
+    use crate::storage::tests::{OPTIONS, at};
 
     #[test]
     fn cleaning_up_a_deleted_log_keeps_the_snapshot_of_a_new_log_with_the_same_id() {
         let root = tempfile::tempdir().unwrap();
-        let disk = Disk::open(
-            root.path(),
-            chronik_model::SyncMode::Always,
-            Faults::of_directory(root.path()),
-        )
-        .unwrap();
+        let disk = Disk::open(root.path(), OPTIONS, Faults::of_directory(root.path())).unwrap();
         disk.create_dir("groups").unwrap();
         let file_cache = Arc::new(SegmentFileCache::new(disk.clone()));
         let allocator = WalFileAllocator::new(disk.clone(), 1 << 20);

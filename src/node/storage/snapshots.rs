@@ -92,16 +92,22 @@ impl SnapshotFiles {
     }
 
     /// Stores `state` as the Raft snapshot that covers the log up to `position`. The snapshot is durable on return.
-    /// Fails if a file cannot be written or synced.
+    /// Waits while the disk is full. Fails if a file cannot be written or synced.
     pub fn save(&self, position: LogPosition, state: &[u8]) -> io::Result<()> {
         let mut body = Vec::with_capacity(state.len() + 16);
         body.extend(position.index.to_le_bytes());
         body.extend(position.term.to_le_bytes());
         body.extend(state);
+        let bytes = sealed::seal(MAGIC, &body);
+        self.disk
+            .capacity
+            .retry_while_full(|| self.write(position, &bytes))
+    }
+
+    fn write(&self, position: LogPosition, bytes: &[u8]) -> io::Result<()> {
         let files = self.files();
         self.disk.create_dir(&self.directory)?;
-        let bytes = sealed::seal(MAGIC, &body);
-        sealed::replace(&self.disk, &self.path(position), &bytes)?;
+        sealed::replace(&self.disk, &self.path(position), bytes)?;
         self.disk.sync_dir("groups")?;
         self.known().insert(position.index, position.term);
         drop(files);

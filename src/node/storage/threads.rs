@@ -5,8 +5,9 @@
 //! ```
 //!
 //! The writer never waits for the flusher, and an acknowledgement never waits for a segment. An
-//! idle storage sets no timer, so its threads do not wake up. Any disk error stops both threads:
-//! waiting callers get the error, and nothing is retried.
+//! idle storage sets no timer, so its threads do not wake up. On a full disk, a thread waits
+//! until its write succeeds. The writer's file is allocated in advance, so it stores votes while the flusher waits.
+//! Any other disk error, and any failed sync, stops both threads: waiting callers get the error.
 
 use std::collections::VecDeque;
 use std::io;

@@ -284,7 +284,7 @@ impl LogView {
         self.committed = self.committed.min(self.last);
     }
 
-    /// Removes segments whose entries are all purged. Keeps the last segment, which may still grow.
+    /// Removes segments whose entries are all purged. If none is left, the next entry opens one.
     fn purge(&mut self, upto: LogPosition, log_start: i64) -> Vec<Segment> {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return Vec::new();
@@ -292,9 +292,11 @@ impl LogView {
         self.purged = Some(upto);
         self.log_start = log_start;
         self.members = self.members.split_off(&(upto.index + 1));
-        let sealed = self.segments.len().saturating_sub(1);
-        let removed = self.segments[..sealed].partition_point(|s| s.last.index <= upto.index);
+        let removed = self
+            .segments
+            .partition_point(|s| s.last.index <= upto.index);
         let mut removed: Vec<Segment> = self.segments.drain(..removed).collect();
+        self.must_open |= self.segments.is_empty();
         if self.compacted_end() < log_start {
             removed.append(&mut self.compacted);
         }
@@ -415,13 +417,13 @@ mod tests {
     }
 
     #[test]
-    fn purging_a_log_drops_whole_segments_but_never_the_last_segment() {
+    fn purging_a_log_drops_whole_segments_including_the_last_one() {
         let mut view = LogView::default();
         grow(&mut view, 7);
         assert_eq!(view.purge(at(4), 10).len(), 1);
         assert_eq!(view.first_index(), Some(5));
-        assert_eq!(view.purge(at(6), 14).len(), 1);
-        assert_eq!((view.first_index(), view.segments.len()), (None, 1));
+        assert_eq!(view.purge(at(6), 14).len(), 2);
+        assert_eq!((view.first_index(), view.segments.len()), (None, 0));
         grow(&mut view, 1);
         assert_eq!(view.first_index(), Some(7));
     }

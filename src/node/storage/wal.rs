@@ -16,13 +16,14 @@
 //! ```
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use chronik_model::{SyncMode, defaults};
 
-use super::disk::{DirectFile, Disk, DiskFile, SECTOR};
+use super::disk::{BLOCK, DirectFile, Disk, DiskFile, SECTOR, SpaceLevel};
 use super::record::{BATCH, HEADER, LogChange, UNSYNCED, WalRecord, WalRecordHeader, padded};
 use super::stats::StorageStats;
 
@@ -34,7 +35,8 @@ const VERSION: u32 = 1;
 /// Payloads up to this size are copied into the buffer with the headers, which is cheaper than a
 /// separate slice.
 const COPIED: usize = 4096;
-const ZEROS: usize = 1 << 20;
+/// Zeros are written in pieces of this size. On a full disk, a file has one piece.
+const ZEROS: usize = 256 << 10;
 /// Maximum number of files kept for recycling.
 const MAX_SPARES: usize = 2;
 
@@ -113,7 +115,9 @@ impl WalFileAllocator {
             return Ok(());
         }
         drop(spares);
-        self.disk.remove(&path)
+        self.disk
+            .capacity
+            .retry_while_full(|| self.disk.remove(&path))
     }
 
     fn spares(&self) -> MutexGuard<'_, Vec<u64>> {
@@ -127,7 +131,8 @@ impl WalFileAllocator {
         let spare = self.spares().pop();
         let path = path(number);
         let file = if let Some(spare) = spare {
-            self.disk.rename(&self::path(spare), &path)?;
+            let rename = || self.disk.rename(&self::path(spare), &path);
+            self.disk.capacity.retry_while_full(rename)?;
             self.disk.open_file(&path)?
         } else {
             self.fill(&path, number)?
@@ -137,14 +142,14 @@ impl WalFileAllocator {
     }
 
     fn fill(&self, path: &str, number: u64) -> io::Result<DiskFile> {
-        let file = self.disk.create(path)?;
+        let capacity = &self.disk.capacity;
+        let file = capacity.retry_while_full(|| self.disk.create(path))?;
         let size = self.size(number);
-        let zeros = vec![0; ZEROS.min(size as usize)];
-        let mut at = 0;
-        while at < size {
-            let length = zeros.len().min((size - at) as usize);
-            file.write_at(&zeros[..length], at)?;
-            at += length as u64;
+        for at in (0..size).step_by(ZEROS) {
+            write_zeros(&file, at..size.min(at + ZEROS as u64))?;
+            if capacity.space() == SpaceLevel::Reserve {
+                break;
+            }
         }
         file.sync()?;
         Ok(file)
@@ -190,13 +195,22 @@ impl CurrentWalFile {
         Ok(Self { file, size, direct })
     }
 
+    /// Makes the file long enough for a batch that ends at `end`. A direct write is also a sync, so it could not be
+    /// repeated on a full disk.
+    fn allocate(&mut self, end: u64) -> io::Result<()> {
+        let size = end.next_multiple_of(BLOCK as u64).max(self.size);
+        write_zeros(&self.file, self.size..size)?;
+        self.size = size;
+        Ok(())
+    }
+
     /// Writes a batch after the previous one, which ends at position `end`. Syncs the batch if
     /// `sync` is not [`SyncMode::Os`].
-    fn append(&mut self, slices: &mut [IoSlice<'_>], end: u64, sync: SyncMode) -> io::Result<()> {
+    fn append(&mut self, slices: &[IoSlice<'_>], end: u64, sync: SyncMode) -> io::Result<()> {
         if let Some(direct) = &mut self.direct {
             return direct.append(slices);
         }
-        self.file.write_all_at(slices, end)?;
+        self.file.write_with_retry(slices, end)?;
         match sync {
             SyncMode::Always | SyncMode::Simulated => self.file.sync(),
             SyncMode::Os => Ok(()),
@@ -268,10 +282,11 @@ impl Wal {
         let Some(current) = &mut self.current else {
             return Err(io::Error::other("no write-ahead log file is open"));
         };
+        current.allocate(end)?;
         let mut encoded = EncodedBatch::new(self.end.file, &opening, records);
         encoded.pad(padding as usize);
         let started = Instant::now();
-        current.append(&mut encoded.slices(), self.end.position, sync)?;
+        current.append(&encoded.slices(), self.end.position, sync)?;
         let mut stats = stats.lock().expect("no thread panics while it counts");
         if sync != SyncMode::Os {
             stats.add_sync(started.elapsed());
@@ -343,7 +358,7 @@ impl Wal {
 
     /// Writes the header of a file. The sync of the first batch makes it durable.
     fn start_file(&mut self, file: DiskFile) -> io::Result<()> {
-        file.write_at(&file_header(self.end.file), 0)?;
+        file.write_with_retry(&[IoSlice::new(&file_header(self.end.file))], 0)?;
         self.current = Some(CurrentWalFile::open(file, START, self.sync)?);
         Ok(())
     }
@@ -355,6 +370,16 @@ impl Drop for Wal {
             drop(joined(making));
         }
     }
+}
+
+fn write_zeros(file: &DiskFile, range: Range<u64>) -> io::Result<()> {
+    static PIECE: [u8; BLOCK] = [0; BLOCK];
+    if range.is_empty() {
+        return Ok(());
+    }
+    let piece = |at| IoSlice::new(&PIECE[..BLOCK.min((range.end - at) as usize)]);
+    let pieces: Vec<_> = range.clone().step_by(BLOCK).map(piece).collect();
+    file.write_with_retry(&pieces, range.start)
 }
 
 fn joined(making: JoinHandle<io::Result<DiskFile>>) -> io::Result<DiskFile> {

@@ -31,7 +31,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use chronik_model::GroupId;
-use chronik_node::{AbortedTransactions, GroupLog, Retry};
+use chronik_node::{AbortedTransactions, GroupLog, Retry, SpaceLevel};
 use tantivy::directory::RamDirectory;
 
 use self::build::{IndexedParts, SplitPlan, build};
@@ -56,6 +56,8 @@ pub enum IndexError {
     Index(#[from] tantivy::TantivyError),
     #[error("cannot write a split: {0}")]
     Split(#[from] SplitError),
+    #[error("the disk is full")]
+    DiskFull,
     /// tantivy panicked. The node's log has the message.
     #[error("the indexer panicked on a record")]
     Panic,
@@ -286,7 +288,16 @@ impl PartitionIndex {
         Ok(Split::new_in_memory(index, content)?)
     }
 
+    /// The last space of a disk is for the log, because an index can be built later.
+    fn check_space(&self) -> Result<(), IndexError> {
+        match self.log.space() {
+            SpaceLevel::Reserve => Err(IndexError::DiskFull),
+            SpaceLevel::Low | SpaceLevel::Enough => Ok(()),
+        }
+    }
+
     fn index_to_disk(&self, plan: SplitPlan) -> Result<Split, IndexError> {
+        self.check_space()?;
         let build_dir = split_set::create_build_dir(&self.home, "chunk")?;
         let (_, content) = build(SplitDirectory::open(&build_dir), plan, &self.log)?;
         Ok(Split::seal((&build_dir, &self.home), self.group, content)?)
@@ -332,7 +343,10 @@ impl PartitionIndex {
     fn merge(&self, run: &[Arc<Split>], storage: SplitStorage) -> Result<bool, IndexError> {
         let merged = match storage {
             SplitStorage::InMemory => merge::merge_in_memory(run)?,
-            SplitStorage::OnDisk => merge::merge_to_disk(run, self.group, &self.home)?,
+            SplitStorage::OnDisk => {
+                self.check_space()?;
+                merge::merge_to_disk(run, self.group, &self.home)?
+            }
         };
         let replaced = self.split_set().replace(run, Arc::new(merged));
         discard(&replaced);

@@ -193,9 +193,7 @@ impl ClusterDir {
     /// socket regardless of their environment variables. Fails if the file cannot be written.
     pub fn set_socket(&self, socket: &Path) -> Result<(), DirectoryError> {
         let path = self.path.join(CONTROL);
-        let written =
-            create_file(&path).and_then(|mut file| file.write_all(socket.as_os_str().as_bytes()));
-        written.map_err(io_error("write", &path))
+        overwrite(&path, socket.as_os_str().as_bytes()).map_err(io_error("write", &path))
     }
 
     /// Whether this directory might contain a cluster's saved configuration. Returns false only if the file and its
@@ -327,8 +325,7 @@ impl ClusterDir {
         text: &str,
     ) -> Result<(), DirectoryError> {
         let path = self.node(node).join(name);
-        let written = create_file(&path).and_then(|mut file| file.write_all(text.as_bytes()));
-        written.map_err(io_error("write", &path))
+        overwrite(&path, text.as_bytes()).map_err(io_error("write", &path))
     }
 
     /// The directory of the certificates and the properties files for clients.
@@ -342,7 +339,7 @@ impl ClusterDir {
         create_private(&dir).map_err(io_error("create", &dir))?;
         files
             .iter()
-            .try_for_each(|(name, text)| create_file(&dir.join(name))?.write_all(text.as_bytes()))
+            .try_for_each(|(name, text)| overwrite(&dir.join(name), text.as_bytes()))
             .map_err(io_error("write to", &dir))
     }
 
@@ -420,6 +417,18 @@ fn create_file(path: &Path) -> io::Result<File> {
         .truncate(true)
         .mode(0o600)
         .open(path)
+}
+
+/// Reuses the blocks of an existing file, so that a node or a stored cluster can start on a full disk.
+fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(path)?;
+    file.write_all(content)?;
+    file.set_len(content.len() as u64)
 }
 
 /// Opens a file for appending, or creates it with mode 0600. Fails if the path cannot be written.

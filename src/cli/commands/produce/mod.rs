@@ -2,6 +2,7 @@
 
 mod input;
 mod record_args;
+mod too_large;
 
 use std::io::IsTerminal;
 use std::pin::pin;
@@ -18,9 +19,11 @@ use chronik_registry::client::Encoder;
 use clap::builder::NonEmptyStringValueParser;
 use input::{Line, MAX_LINE, Source};
 use serde_json::{Value, json};
+use too_large::TooLarge;
 
 use super::bench::acks_parser;
 use crate::cli::context::duration::millis;
+use crate::cli::context::full_disk::FullDisk;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
@@ -41,6 +44,8 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to retry while the brokers have no majority. The producer retries a batch for the same
 /// time.
 const GIVE_UP_AFTER: Duration = Duration::from_mins(1);
+/// KAFKA_STORAGE_ERROR: the answer of a leader whose disk is full.
+const STORAGE_ERROR: ErrorCode = ErrorCode(56);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -182,20 +187,12 @@ struct ProduceRun {
     failed_attempts: u64,
     last_trouble: Option<String>,
     last_message_at: Option<Instant>,
+    /// Set from a storage error until all records are acked.
+    full_disk: Option<FullDisk>,
     /// Set when a record is too large. The command then reads no more input.
     too_large: Option<TooLarge>,
     /// The command ended because these partitions have no leader.
     leaderless: Vec<LeaderlessPartition>,
-}
-
-/// A record that is too large, so retries do not help.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum TooLarge {
-    /// A line that is longer than [`MAX_LINE`], or than the topic allows.
-    Line { number: u64, bytes: u64, limit: u64 },
-    /// A record that exceeds the topic's `max.message.bytes`, even alone in a batch. `bytes` is the
-    /// size of that batch.
-    Record { partition: u32, bytes: usize },
 }
 
 impl ProduceRun {
@@ -221,6 +218,7 @@ impl ProduceRun {
             failed_attempts: 0,
             last_trouble: None,
             last_message_at: None,
+            full_disk: None,
             too_large: None,
             leaderless: Vec::new(),
         })
@@ -246,7 +244,7 @@ impl ProduceRun {
                         held = self.whole(line, args, target).await;
                     }
                 }
-                Some(event) = self.producer.next(), if busy => self.note(printer, event),
+                Some(event) = self.producer.next(), if busy => self.note(printer, target, event).await,
                 found = &mut leaderless, if busy => {
                     if found.iter().any(|leaderless| self.producer.has_pending_records(leaderless.partition)) {
                         self.leaderless = found;
@@ -324,15 +322,29 @@ impl ProduceRun {
         true
     }
 
-    fn note(&mut self, printer: &Printer, event: ProducerEvent) {
+    async fn note(&mut self, printer: &Printer, target: &Target, event: ProducerEvent) {
         match event {
             ProducerEvent::Acked(ack) => self.note_ack(printer, &ack),
             ProducerEvent::GaveUp(range) => self.given_up += u64::from(range.records),
+            ProducerEvent::Failed(Failed {
+                error: AttemptError::Code(STORAGE_ERROR),
+                ..
+            }) => self.note_full_disk(printer, target).await,
             ProducerEvent::Failed(failed) => self.note_failure(printer, &failed),
             ProducerEvent::Unreachable(error) => self.trouble(printer, error.to_string()),
             ProducerEvent::Moved { partition, leader } => {
                 printer.print_verbose(format!("partition {partition}: trying {leader}"));
             }
+        }
+    }
+
+    async fn note_full_disk(&mut self, printer: &Printer, target: &Target) {
+        self.failed_attempts += 1;
+        if self.full_disk.is_none() {
+            let FullDisk { cause, hint } = self.full_disk.insert(target.full_disk().await);
+            printer.print_progress(format!(
+                "{cause}; retrying for up to a minute\nhint: {hint}"
+            ));
         }
     }
 
@@ -365,6 +377,9 @@ impl ProduceRun {
         if let Some(base) = ack.base_offset {
             tally.first = tally.first.or(Some(base));
             tally.last = Some(base + i64::from(ack.range.records) - 1);
+        }
+        if self.full_disk.is_some() && self.acked() == self.number {
+            self.full_disk = None;
         }
         printer.print_verbose(format!(
             "partition {}: {} records acked by {}",
@@ -413,6 +428,9 @@ impl ProduceRun {
                     .fact(format!("caused by: {cause}"))
                     .hint(target.replicas_down_hint()));
             }
+            if let Some(FullDisk { cause, hint }) = self.full_disk {
+                return Err(failure.fact(format!("caused by: {cause}")).hint(hint));
+            }
             return Err(match self.last_trouble {
                 Some(trouble) => failure.fact(format!("caused by: {trouble}")),
                 None => failure,
@@ -460,28 +478,6 @@ impl ProduceRun {
             "failed_attempts": self.failed_attempts,
             "partitions": partitions,
         })
-    }
-}
-
-impl TooLarge {
-    fn failure(self, topic: &str, limit: Option<&str>) -> Failure {
-        let refused = |message| Failure::new(Exit::Failed, "NOT_DELIVERED", message);
-        match self {
-            Self::Line {
-                number,
-                bytes,
-                limit,
-            } => refused(format!(
-                "line {number} has {bytes} bytes; the maximum is {limit}"
-            )),
-            Self::Record { partition, bytes } => {
-                let limit = limit.map_or_else(String::new, |limit| format!(" = {limit}"));
-                refused(format!(
-                    "a record for partition {partition} needs a batch of {bytes} bytes, \
-                     but topic {topic:?} has the limit {MAX_BYTES}{limit}"
-                ))
-            }
-        }
     }
 }
 

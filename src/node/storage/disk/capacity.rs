@@ -2,22 +2,32 @@
 //!
 //! A file `quota` in the data directory limits the size of that directory to a decimal number of
 //! bytes. It is read again while the node runs, so it can be raised or removed. If little space is
-//! left, the node rejects records and keeps the rest for votes: a node that cannot write a vote to
-//! its write-ahead log must stop.
+//! left, the node rejects records and keeps the rest for votes and metadata. If the quota is used up,
+//! files cannot grow, as on a full file system.
+//!
+//! Another program can take the rest at any moment. [`Capacity::retry_while_full`] handles that.
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use chronik_model::defaults::LOW_DISK_SPACE;
 use chronik_platform::disk_space;
+use nix::errno::Errno;
+
+use super::reserve::ReserveFile;
 
 const QUOTA: &str = "quota";
 const LOW: i64 = LOW_DISK_SPACE as i64;
 /// Below this many free bytes followers reject records, too. The rest is for votes, metadata, and
 /// entries that are in the write-ahead log but not in their segments yet.
 const RESERVE: i64 = 32 << 20;
+/// Pause between two attempts of a write. No system call waits for free space.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// After a write has failed for lack of space, the disk counts as full for at least this long.
+const MIN_FULL_TIME: Duration = Duration::from_millis(500);
 
 /// What the node may still store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,36 +39,124 @@ pub enum SpaceLevel {
     Enough,
 }
 
+/// What a write does if the disk is full and the reserve file is used up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WhenFull {
+    Wait,
+    /// The storage starts or stops, which must not take forever.
+    Fail,
+}
+
 pub struct Capacity {
     root: PathBuf,
+    pub reserve: ReserveFile,
     /// Free bytes under the quota; `i64::MAX` if there is no quota.
     quota_left: AtomicI64,
-    space: Mutex<SpaceLevel>,
+    state: Mutex<SpaceState>,
+}
+
+struct SpaceState {
+    level: SpaceLevel,
+    when_full: WhenFull,
+    /// When a write last failed for lack of space; `None` once space has returned. The free bytes of a file system show
+    /// neither the user's quota nor a lack of inodes.
+    failed_at: Option<Instant>,
+    /// The size of the directory when the quota was found used up. It cannot grow beyond that.
+    max_stored: Option<i64>,
+}
+
+/// Whether the error is ENOSPC or EDQUOT.
+pub fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 impl Capacity {
     /// Creates a tracker of the free disk space for the storage directory `root`, and takes the first measurement.
     /// Fails if the directory's quota file is unreadable or invalid.
-    pub fn of(root: &Path) -> io::Result<Self> {
+    pub fn of(root: &Path, wal_bytes: u64) -> io::Result<Self> {
         let capacity = Self {
             root: root.to_owned(),
+            reserve: ReserveFile::new(root, wal_bytes),
             quota_left: AtomicI64::new(i64::MAX),
-            space: Mutex::new(SpaceLevel::Enough),
+            state: Mutex::new(SpaceState {
+                level: SpaceLevel::Enough,
+                when_full: WhenFull::Fail,
+                failed_at: None,
+                max_stored: None,
+            }),
         };
         capacity.measure()?;
         Ok(capacity)
     }
 
-    /// Recomputes how much of the data directory's simulated disk quota is left: the limit in its quota file, if any,
-    /// minus the size of the stored files. If the quota file is invalid, fails and changes nothing.
+    /// Measures the free space, and refills the reserve file. If the quota file is invalid, keeps the last quota and
+    /// fails.
     pub fn measure(&self) -> io::Result<()> {
-        let left = match read_quota(&self.root)? {
-            Some(quota) => quota.saturating_sub(stored(&self.root)),
-            None => i64::MAX,
-        };
-        self.quota_left.store(left, Ordering::Relaxed);
+        let measured = self.measure_quota();
+        match self.reserve.refill(self.remaining_bytes()) {
+            Err(error) if is_out_of_space(&error) => self.record_failure(),
+            // After any other error, the node runs without a reserve.
+            _ => {
+                let failed_at = &mut self.state().failed_at;
+                failed_at.take_if(|at| at.elapsed() >= MIN_FULL_TIME);
+            }
+        }
         self.update();
+        measured
+    }
+
+    fn measure_quota(&self) -> io::Result<()> {
+        let quota = read_quota(&self.root)?;
+        let stored = quota.map_or(0, |_| stored(&self.root));
+        let left = quota.unwrap_or(i64::MAX).saturating_sub(stored);
+        self.quota_left.store(left, Ordering::Relaxed);
+        let mut state = self.state();
+        state.max_stored = (left <= 0).then(|| state.max_stored.unwrap_or(stored));
         Ok(())
+    }
+
+    /// Fails with ENOSPC if the quota is used up and the directory cannot grow by `growth` bytes.
+    pub fn check_quota(&self, growth: impl FnOnce() -> io::Result<u64>) -> io::Result<()> {
+        let Some(max_stored) = self.state().max_stored else {
+            return Ok(());
+        };
+        let growth = growth()? as i64;
+        if growth > 0 && stored(&self.root) + growth > max_stored {
+            return Err(Errno::ENOSPC.into());
+        }
+        Ok(())
+    }
+
+    /// Repeats `write` while it fails for lack of space: first with space from the reserve file, then until space
+    /// returns. Fails on any other error, on any failed sync, and instead of waiting under [`WhenFull::Fail`].
+    ///
+    /// `write` must have the same result after a partial attempt. The caller must hold no lock, because this may block for hours.
+    pub fn retry_while_full<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            let error = match write() {
+                Err(error) if is_out_of_space(&error) => error,
+                result => return result,
+            };
+            self.record_failure();
+            if self.reserve.release_step() {
+                continue;
+            }
+            if self.state().when_full == WhenFull::Fail {
+                return Err(error);
+            }
+            std::thread::park_timeout(RETRY_PAUSE);
+        }
+    }
+
+    pub fn set_when_full(&self, when_full: WhenFull) {
+        self.state().when_full = when_full;
+    }
+
+    fn record_failure(&self) {
+        self.state().failed_at = Some(Instant::now());
     }
 
     /// Reduces the remaining disk quota by `bytes`, after a write to a segment file.
@@ -87,10 +185,8 @@ impl Capacity {
 
     /// Returns how full the disk is. The level decides which kinds of writes the node still accepts.
     pub fn space(&self) -> SpaceLevel {
-        *self
-            .space
-            .lock()
-            .expect("no thread panics while it holds the space")
+        let state = self.state();
+        state.failed_at.map_or(state.level, |_| SpaceLevel::Reserve)
     }
 
     fn update(&self) {
@@ -99,10 +195,11 @@ impl Capacity {
             RESERVE..LOW => SpaceLevel::Low,
             _ => SpaceLevel::Enough,
         };
-        *self
-            .space
-            .lock()
-            .expect("no thread panics while it holds the space") = now;
+        self.state().level = now;
+    }
+
+    fn state(&self) -> MutexGuard<'_, SpaceState> {
+        self.state.lock().expect("no holder panics")
     }
 }
 
@@ -137,7 +234,7 @@ mod tests {
     fn a_changed_disk_quota_takes_effect_at_the_next_free_space_measurement() {
         let dir = tempfile::tempdir().unwrap();
         let quota = |bytes: i64| fs::write(dir.path().join(QUOTA), format!("{bytes}\n")).unwrap();
-        let capacity = Capacity::of(dir.path()).unwrap();
+        let capacity = Capacity::of(dir.path(), 0).unwrap();
         let space = || capacity.space();
         assert_eq!(space(), SpaceLevel::Enough);
         quota(LOW - 1);
@@ -165,7 +262,7 @@ mod tests {
     fn a_non_numeric_disk_quota_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(QUOTA), "10 MB").unwrap();
-        let error = Capacity::of(dir.path()).err().unwrap();
+        let error = Capacity::of(dir.path(), 0).err().unwrap();
         assert!(
             error
                 .to_string()

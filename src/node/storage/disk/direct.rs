@@ -15,7 +15,7 @@ use chronik_platform::open_direct;
 use super::{Disk, DiskFile, DiskOperation, SECTOR, describe};
 
 /// Alignment of memory, file positions and lengths for direct I/O. No disk needs a larger one.
-const BLOCK: usize = 4096;
+pub const BLOCK: usize = 4096;
 /// Maximum size of one write. A longer append uses several.
 const MAX_WRITE: usize = 1 << 20;
 
@@ -149,7 +149,7 @@ mod tests {
         let dir = tempfile::tempdir_in(".").unwrap();
         let disk = Disk::open(
             dir.path(),
-            chronik_model::SyncMode::Always,
+            crate::storage::tests::OPTIONS,
             Faults::default(),
         )
         .unwrap();

@@ -8,13 +8,15 @@
 //! - A file `power-cut` in that directory makes the next start simulate a power loss.
 //!
 //! A file `quota` limits the size of the stored data (`capacity.rs`). Paths are relative to the
-//! storage directory. Failed operations are not retried.
+//! storage directory. Operations are not retried here. A caller that cannot do without a write passes it to
+//! [`Capacity::retry_while_full`].
 
 mod capacity;
 mod direct;
 mod faults;
 mod ledger;
 mod power_loss;
+mod reserve;
 mod sync_delay;
 
 use std::fs::{self, File, OpenOptions};
@@ -24,9 +26,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use capacity::Capacity;
-pub use capacity::SpaceLevel;
+pub use capacity::{SpaceLevel, WhenFull, is_out_of_space};
 use chronik_model::SyncMode;
-pub use direct::DirectFile;
+pub use direct::{BLOCK, DirectFile};
 pub use faults::{DiskOperation, Faults};
 #[cfg(test)]
 pub use faults::{FaultPlan, SyncKind};
@@ -40,6 +42,8 @@ pub use power_loss::simulate_requested_power_loss;
 use rustix::buffer::spare_capacity;
 use rustix::io::{pread, retry_on_intr};
 use sync_delay::SyncDelay;
+
+use super::StorageOptions;
 
 /// A storage directory.
 ///
@@ -65,12 +69,12 @@ pub struct DiskFile {
 impl Disk {
     /// Opens the existing storage directory `root`. `faults` holds the disk faults that a test injects. Fails if the
     /// directory has a control file for simulating a full disk or a power loss, and that file cannot be loaded.
-    pub fn open(root: &Path, sync: SyncMode, faults: Faults) -> io::Result<Arc<Self>> {
+    pub fn open(root: &Path, options: StorageOptions, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),
-            capacity: Capacity::of(root)?,
+            capacity: Capacity::of(root, options.wal_bytes)?,
             sync_delay: SyncDelay::of(root),
-            sync,
+            sync: options.sync,
             ledger: Ledger::open_if_exists(root)?,
             faults,
         }))
@@ -90,6 +94,7 @@ impl Disk {
     pub fn create(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
         self.faults.inject_before(DiskOperation::Name, path)?;
         let file = self.named("create", path, |full| {
+            self.capacity.check_quota(|| Ok(NAME_BYTES))?;
             OpenOptions::new()
                 .read(true)
                 .write(true)
@@ -107,7 +112,11 @@ impl Disk {
             return Ok(false);
         }
         self.faults.inject_before(DiskOperation::Name, path)?;
-        match self.named("make directory", path, fs::create_dir) {
+        let create = |full| {
+            self.capacity.check_quota(|| Ok(NAME_BYTES))?;
+            fs::create_dir(full)
+        };
+        match self.named("make directory", path, create) {
             // Another thread created the directory first.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(false),
             made => made?,
@@ -196,6 +205,10 @@ impl Disk {
     /// Fsyncs the directory `path`, so that file creations, renames and deletions in it are durable. Fails if it is
     /// missing, or on an I/O error.
     pub fn sync_dir(&self, path: &str) -> io::Result<()> {
+        self.sync_names(path).map_err(failed_sync)
+    }
+
+    fn sync_names(&self, path: &str) -> io::Result<()> {
         self.faults.inject_before(DiskOperation::Sync, path)?;
         if self.faults.skips_directory_syncs() {
             return Ok(());
@@ -292,6 +305,8 @@ impl DiskFile {
         self.disk
             .faults
             .inject_before(DiskOperation::Write, &self.path)?;
+        let growth = || Ok((position + length as u64).saturating_sub(self.len()?));
+        self.failed("write", self.capacity().check_quota(growth))?;
         self.disk.update_ledger(|ledger| {
             ledger.record_write(&self.path, position..position + length as u64)
         })?;
@@ -313,6 +328,12 @@ impl DiskFile {
         Ok(())
     }
 
+    /// Like [`Self::write_all_at`], but a full disk delays the write: see [`Capacity::retry_while_full`].
+    pub fn write_with_retry(&self, slices: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.capacity()
+            .retry_while_full(|| self.write_all_at(&mut slices.to_vec(), position))
+    }
+
     /// Truncates or extends the file to `length` bytes, without syncing. Fails on an I/O error.
     pub fn set_len(&self, length: u64) -> io::Result<()> {
         self.disk
@@ -326,6 +347,10 @@ impl DiskFile {
     /// An error is final, and the caller must stop. The kernel has marked the pages as clean, so a
     /// second sync would succeed without writing them.
     pub fn sync(&self) -> io::Result<()> {
+        self.sync_data().map_err(failed_sync)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
         self.disk
             .faults
             .inject_before(DiskOperation::Sync, &self.path)?;
@@ -345,6 +370,8 @@ impl DiskFile {
 
 /// A disk writes a sector of this many bytes completely or not at all.
 pub const SECTOR: u64 = 512;
+/// A new name needs this much room under a quota.
+const NAME_BYTES: u64 = 1;
 /// Maximum number of slices per system call; Linux accepts 1,024.
 const MAX_SLICES: usize = 1024;
 
@@ -355,6 +382,11 @@ pub fn parent(path: &str) -> &str {
 
 fn describe(what: &str, path: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{what} {path}: {error}"))
+}
+
+/// Hides the kind of the error, so that no caller retries a sync that has failed for lack of space.
+fn failed_sync(error: io::Error) -> io::Error {
+    io::Error::other(error)
 }
 
 fn tolerate_missing(result: io::Result<()>) -> io::Result<()> {

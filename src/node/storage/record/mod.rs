@@ -34,7 +34,7 @@ pub enum EntryKind {
     Membership,
     /// A new log start, or a clock entry. It is stored in the segment, and reads of batches leave it out.
     Control,
-    /// Ends its segment, and says how far compaction goes. Stored like [`EntryKind::Control`].
+    /// Ends its segment, and has a compaction plan or a new log start. Stored like [`EntryKind::Control`].
     Seal,
 }
 

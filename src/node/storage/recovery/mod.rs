@@ -271,7 +271,9 @@ impl Recovery {
                     let bytes = self.disk.read(from)?.unwrap_or_default();
                     if self.disk.read(to)?.as_ref() != Some(&bytes) {
                         self.file_cache.forget(to);
-                        self.disk.replace(to, &bytes)?;
+                        self.disk
+                            .capacity
+                            .retry_while_full(|| self.disk.replace(to, &bytes))?;
                     }
                 }
             }

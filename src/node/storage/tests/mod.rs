@@ -2,6 +2,7 @@
 
 mod compacted;
 mod damage;
+mod full_disk;
 mod log;
 mod model;
 mod power;

@@ -1,6 +1,6 @@
 //! `chaos`: overlapping faults in rounds, under load, all drawn from the seed.
 //!
-//! A round has kills, pauses, one-way cuts, slow links and a slow disk. At its start one node may lose its disk
+//! A round has kills, pauses, one-way cuts, slow links and a slow or full disk. At its start one node may lose its disk
 //! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions, a
 //! static, a cooperative and a KIP-848 group run beside many idle consumers,
 //! [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
@@ -42,6 +42,7 @@ pub const SCENARIO: Scenario = Scenario {
         FaultKind::Cut,
         FaultKind::Slow,
         FaultKind::DiskSlow,
+        FaultKind::DiskFull,
         FaultKind::DiskLoss,
         FaultKind::DiskDamage,
     ],
@@ -285,7 +286,10 @@ async fn run_round(
 ) -> Result<bool, ScenarioError> {
     run.enter_phase(Phase::During, false);
     let overlapping = run.allow_stalls(OVERLAPPING_FAULTS);
-    let slow_disk = run.nemesis()?.inject(round.slow_disk.clone()).await?;
+    let disk_fault = run
+        .nemesis()?
+        .inject(round.lasting_disk_fault.clone())
+        .await?;
     // Before the moves, because the disk of a partition's only replica must not be lost.
     if let Some((node, act)) = round.disk {
         break_disk(run, node, act).await?;
@@ -296,7 +300,7 @@ async fn run_round(
         _never = operations => unreachable!("operators run until they are dropped"),
     };
     injected?;
-    run.nemesis()?.end(slow_disk).await?;
+    run.nemesis()?.end(disk_fault).await?;
     drop(overlapping);
     run.enter_phase(Phase::During, true);
     Ok(has_moved)

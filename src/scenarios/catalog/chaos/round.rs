@@ -35,8 +35,8 @@ pub struct TimedFault {
 pub struct ChaosRound {
     /// Sorted by start time.
     pub acts: Vec<TimedFault>,
-    /// It lasts for the whole round, because a sync that takes no time hides races.
-    pub slow_disk: Fault,
+    /// A slow or full disk for the whole round. It is mostly slow, because a sync that takes no time hides races.
+    pub lasting_disk_fault: Fault,
     /// At most one node loses data in a round.
     pub disk: Option<(NodeId, DiskFault)>,
     /// The node that is down while a topic is deleted. `None` if this round deletes no topic.
@@ -66,9 +66,14 @@ impl ChaosRound {
         let deletes = rng.random_bool(0.3);
         let without = nodes.choose(rng).copied();
         let delay = Duration::from_millis(rng.random_range(SYNC_TAKES));
+        let lasting = if rng.random_bool(0.25) {
+            DiskFault::Full
+        } else {
+            DiskFault::Slow(delay)
+        };
         Self {
             acts,
-            slow_disk: Fault::Disk(slow_node, DiskFault::Slow(delay)),
+            lasting_disk_fault: Fault::Disk(slow_node, lasting),
             disk,
             copies_from,
             deletes_without: without.filter(|_| deletes),

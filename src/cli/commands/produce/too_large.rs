@@ -1,0 +1,36 @@
+//! The error for a record that is too large.
+
+use super::MAX_BYTES;
+use crate::cli::output::outcome::{Exit, Failure};
+
+/// A record that is too large, so retries do not help.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TooLarge {
+    /// A line that is longer than [`super::MAX_LINE`], or than the topic allows.
+    Line { number: u64, bytes: u64, limit: u64 },
+    /// A record that exceeds the topic's `max.message.bytes`, even alone in a batch. `bytes` is the
+    /// size of that batch.
+    Record { partition: u32, bytes: usize },
+}
+
+impl TooLarge {
+    pub fn failure(self, topic: &str, limit: Option<&str>) -> Failure {
+        let refused = |message| Failure::new(Exit::Failed, "NOT_DELIVERED", message);
+        match self {
+            Self::Line {
+                number,
+                bytes,
+                limit,
+            } => refused(format!(
+                "line {number} has {bytes} bytes; the maximum is {limit}"
+            )),
+            Self::Record { partition, bytes } => {
+                let limit = limit.map_or_else(String::new, |limit| format!(" = {limit}"));
+                refused(format!(
+                    "a record for partition {partition} needs a batch of {bytes} bytes, \
+                     but topic {topic:?} has the limit {MAX_BYTES}{limit}"
+                ))
+            }
+        }
+    }
+}

@@ -52,6 +52,11 @@ def cluster(options):
     started = json.loads(run(f"up -d --json {options}"))["data"]
     try:
         yield started
+    except Exception:
+        # The logs end with the file system.
+        for node in started["nodes"]:
+            print(node["name"], *Path(node["log"]).read_text().splitlines()[-100:], sep="\n", flush=True)
+        raise
     finally:
         run("down")
 

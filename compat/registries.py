@@ -119,7 +119,7 @@ def go(*modules):
 
 
 def maven(*artifacts):
-    """Artifacts of org.apache.kafka. A name without an extension is a class of theirs."""
+    """Artifacts of org.apache.kafka, or `GROUP:ARTIFACT`. A name without an extension is a class of theirs."""
 
     def fetch(folder, version):
         need("javac", "default-jdk-headless")
@@ -166,7 +166,7 @@ def librdkafka(folder, version):
 
 
 def pom(artifacts, version):
-    wanted = [("org.apache.kafka", artifact, version) for artifact in artifacts]
+    wanted = [(*f"org.apache.kafka:{artifact}".split(":")[-2:], version) for artifact in artifacts]
     dependencies = "".join(
         f"<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId><version>{number}</version></dependency>"
         for group, artifact, number in [*wanted, ("org.slf4j", "slf4j-simple", "1.7.36")]

@@ -1,14 +1,12 @@
 //! Avro, Protobuf and JSON Schema: whether two schemas are compatible, and records in Confluent's wire format.
 //!
-//! Crates parse the schemas. They see only the texts of a [`Bundle`], so a reference opens no file and no connection.
+//! The parsers see only the texts of a [`Bundle`], so a reference opens no file and no connection.
 
 mod avro;
-mod avro_compatibility;
+mod input;
 mod json;
-mod json_compatibility;
+mod proof;
 mod protobuf;
-mod protobuf_compatibility;
-mod protobuf_text;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +17,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use self::input::Input;
 
 /// The limit of Confluent Cloud.
 pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
@@ -291,12 +291,26 @@ fn parse_json(text: &str) -> Result<Value> {
     Ok(schema)
 }
 
-/// Removes the white space between the tokens of JSON, and keeps the order of its keys.
+/// Java reads Avro schemas with the comments of C, which Protobuf has too.
+fn without_comments(text: &str) -> std::borrow::Cow<'_, str> {
+    static COMMENT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"("(?:[^"\\]|\\.)*"?)|//.*|/\*(?s:.*?)(?:\*/|$)"#)
+            .expect("the expression is valid")
+    });
+    COMMENT.replace_all(text, "$1")
+}
+
+/// Removes the white space between the tokens of JSON and needless escapes, and keeps the order of its keys.
 fn compact_json(text: &str) -> String {
     static SPACE: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r#"("(?:[^"\\]|\\.)*")|\s+"#).expect("the expression is valid")
     });
-    SPACE.replace_all(text, "$1").into_owned()
+    let respell = |token: &regex::Captures<'_>| {
+        serde_json::from_str::<Value>(&token[0])
+            .map(|string| string.to_string())
+            .unwrap_or_default()
+    };
+    SPACE.replace_all(text, respell).into_owned()
 }
 
 /// Whether schemas that differ only in the order of their parts are the same.
@@ -316,11 +330,11 @@ pub enum Schema {
 impl Schema {
     fn check_reads(&self, writer: &Self) -> Result<()> {
         match (self, writer) {
-            (Self::Avro(reader), Self::Avro(writer)) => avro_compatibility::check(reader, writer),
+            (Self::Avro(reader), Self::Avro(writer)) => avro::compatibility::check(reader, writer),
             (Self::Protobuf(reader), Self::Protobuf(writer)) => {
-                protobuf_compatibility::check(reader, writer)
+                protobuf::compatibility::check(reader, writer)
             }
-            (Self::Json(reader), Self::Json(writer)) => json_compatibility::check(reader, writer),
+            (Self::Json(reader), Self::Json(writer)) => json::compatibility::check(reader, writer),
             _ => Err(error("the schema types differ")),
         }
     }
@@ -329,22 +343,25 @@ impl Schema {
     pub fn stored_text(&self, text: &str, normalization: Normalization) -> String {
         match (self, normalization) {
             (Self::Protobuf(file), _) if protobuf::is_serialized(text) => {
-                protobuf_text::print(file)
+                protobuf::text::print(file, protobuf::text::Order::Declared)
             }
             (Self::Protobuf(_), _) => text.to_owned(),
-            (Self::Json(schema), Normalization::On) => schema.root.to_string(),
-            _ => compact_json(text),
+            (Self::Json(schema), Normalization::On) => schema.normalized.clone(),
+            _ => compact_json(&without_comments(text)),
         }
     }
 
     /// A hash that is equal for schemas which get the same id, apart from their references.
     pub fn fingerprint(&self, text: &str, normalization: Normalization) -> String {
         let canonical = match self {
-            Self::Avro(schema) => schema.canonical.clone().into_bytes(),
-            Self::Protobuf(file) => protobuf::canonical(file, normalization),
-            Self::Json(_) => self.stored_text(text, normalization).into_bytes(),
+            Self::Avro(schema) => serde_json::to_string(schema).expect("all keys are strings"),
+            Self::Protobuf(file) => protobuf::canonical(file, text, normalization),
+            Self::Json(_) => self.stored_text(text, normalization),
         };
-        BASE64_STANDARD.encode(ring::digest::digest(&ring::digest::SHA256, &canonical))
+        BASE64_STANDARD.encode(ring::digest::digest(
+            &ring::digest::SHA256,
+            canonical.as_bytes(),
+        ))
     }
 
     /// The descriptor of a Protobuf schema in base64, which some serializers ask for; `None` for other formats.
@@ -358,31 +375,58 @@ impl Schema {
     /// Encodes JSON as a zero byte, the schema's `id` and the data. A string needs no quotes. Protobuf uses the first
     /// message of the schema. Fails if the schema does not allow the value.
     pub fn encode(&self, id: i32, text: &[u8]) -> Result<Vec<u8>> {
-        let encode = |value: &Value, json: &[u8]| match self {
-            Self::Avro(schema) => schema.encode(value),
-            Self::Protobuf(file) => protobuf::encode(file, value),
-            Self::Json(schema) => schema.validate(value).map(|()| json.to_vec()),
+        let text = str::from_utf8(text).map_err(error)?;
+        let data = if self.is_bare_string(text) {
+            self.encode_json(&Value::from(text).to_string())?
+        } else {
+            self.encode_json(text)?
         };
-        let as_json = serde_json::from_slice(text)
-            .map_err(|cause| error(format_args!("invalid JSON: {cause}")))
-            .and_then(|value| encode(&value, text));
-        let data = as_json.or_else(|first| {
-            let string = Value::from(str::from_utf8(text).map_err(error)?);
-            encode(&string, string.to_string().as_bytes()).map_err(|_| first)
-        })?;
         Ok([&[0][..], &id.to_be_bytes(), &data].concat())
+    }
+
+    fn encode_json(&self, text: &str) -> Result<Vec<u8>> {
+        let input = Input::parse(text)?;
+        match self {
+            Self::Avro(schema) => schema.encode(&input),
+            Self::Protobuf(file) => protobuf::record::encode(file, &input),
+            Self::Json(schema) => {
+                schema.validate(&serde_json::from_str(text).map_err(error)?)?;
+                Ok(text.into())
+            }
+        }
     }
 
     /// Converts the data after a schema id to JSON, or to a string without quotes. Fails if it does not fit the schema.
     pub fn decode(&self, data: &[u8]) -> Result<String> {
         let json = match self {
             Self::Avro(schema) => schema.decode(data)?.to_string(),
-            Self::Protobuf(file) => protobuf::decode(file, data)?.to_string(),
+            Self::Protobuf(file) => protobuf::record::decode(file, data)?.to_string(),
             Self::Json(_) => serde_json::from_slice::<&serde_json::value::RawValue>(data)
                 .map_err(error)?
                 .to_string(),
         };
-        Ok(serde_json::from_str(&json).unwrap_or(json))
+        let bare = serde_json::from_str::<String>(&json).ok();
+        Ok(bare
+            .filter(|text| self.is_bare_string(text))
+            .unwrap_or(json))
+    }
+
+    /// Whether a text is a string without its quotes. A record with a mistake must not be stored as a string.
+    fn is_bare_string(&self, text: &str) -> bool {
+        let is_textual = match self {
+            Self::Avro(schema) => schema.is_textual(),
+            Self::Json(schema) => schema.is_textual(),
+            Self::Protobuf(_) => return false,
+        };
+        if !is_textual && text.trim_start().starts_with(['{', '[', '"']) {
+            return false;
+        }
+        match Input::parse(text) {
+            Ok(Input::String(_)) => false,
+            Ok(Input::Null) => is_textual && self.encode_json(text).is_err(),
+            Ok(_) => is_textual,
+            Err(_) => true,
+        }
     }
 }
 

@@ -1,8 +1,11 @@
 //! Makes unique records from a sample, without changing the types or the shapes of its ids.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use chronik_client::json_record::InputRecord;
-use serde_json::{Value, json};
+use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 
 /// The last group of a UUID has this length. It also fits the ends of other long ids, such as a ULID.
 const RANDOM_TAIL: usize = 12;
@@ -79,10 +82,13 @@ impl Sample {
             .map(String::as_str)
             .filter(|path| !fields.contains(path));
         let fields: Vec<_> = event_ids.chain(fields.iter().copied()).collect();
-        let object = self.object.clone().filter(|_| !fields.is_empty());
-        let value = object.map(|object| numbered(object, &fields, number).to_string().into());
+        let value = self.record.value.clone().map(|value| {
+            fields.iter().fold(value, |json, path| {
+                numbered(&json, path, number).map_or(json, |changed| changed.to_string().into())
+            })
+        });
         InputRecord {
-            value: value.or_else(|| self.record.value.clone()),
+            value,
             headers,
             ..InputRecord::default()
         }
@@ -143,18 +149,18 @@ fn names_event_id(name: &[u8]) -> bool {
     .contains(&name.trim_start_matches('x'))
 }
 
-fn numbered(mut object: Value, fields: &[&str], number: u64) -> Value {
-    for path in fields {
-        let field = path.split('.').try_fold(&mut object, |parent, name| {
-            Some(parent.as_object_mut()?.entry(name).or_insert(json!({})))
-        });
-        match field {
-            Some(Value::String(id)) => *id = with_number(id, number),
-            Some(other) => *other = number.into(),
-            None => {}
-        }
-    }
-    object
+/// The other fields keep their text, so that no decimal is rounded. `None` unless the path leads through objects.
+fn numbered(json: &[u8], path: &str, number: u64) -> Option<Box<RawValue>> {
+    let mut object: BTreeMap<String, &RawValue> = serde_json::from_slice(json).ok()?;
+    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+    let old = object.get(name).map_or("{}", |field| field.get());
+    let new = match serde_json::from_str::<String>(old) {
+        _ if !rest.is_empty() => numbered(old.as_bytes(), rest, number)?,
+        Ok(id) => to_raw_value(&with_number(&id, number)).ok()?,
+        Err(_) => to_raw_value(&number).ok()?,
+    };
+    object.insert(name.to_owned(), &new);
+    to_raw_value(&object).ok()
 }
 
 /// Puts `number` at the end of a long random id, or in place of the last digits of another one, or else appends it.
@@ -204,6 +210,12 @@ mod tests {
             r#"{"meta":{"eventId":"7","id":1}}"#
         );
         assert_eq!(value("no JSON", &["id"]), "no JSON");
+    }
+
+    #[test]
+    fn a_long_decimal_is_not_rounded() {
+        let line = r#"{"amount":1234567890123456.78,"id":7}"#;
+        assert_eq!(Sample::parse(line).record(&["id"], 7).value.unwrap(), line);
     }
 
     #[test]

@@ -1,3 +1,6 @@
+mod generators;
+mod properties;
+
 use super::Format::{Avro, Json, Protobuf};
 use super::*;
 
@@ -8,6 +11,10 @@ fn parse(format: Format, text: &str) -> Result<Schema> {
         imports: indexmap::IndexMap::new(),
     }
     .parse()
+}
+
+fn round_trip(schema: &Schema, input: &str) -> Result<String> {
+    schema.decode(&schema.encode(1, input.replace('\'', "\"").as_bytes())?[5..])
 }
 
 fn record(fields: &str) -> String {
@@ -70,39 +77,22 @@ fn protobuf_compatibility_compares_fields_by_number() {
 }
 
 #[test]
-fn a_json_schema_reads_another_one_if_it_allows_all_its_values() {
-    assert_wider(
-        Json,
-        "{'type':'number'}",
-        "{'type':'integer'}",
-        "type number",
-    );
-    assert_wider(
-        Json,
-        "{}",
-        "{'properties':{'a':{'type':'string'}}}",
-        "content model is open",
-    );
-    assert_wider(Json, "{'maximum':3}", "{'exclusiveMaximum':3}", "maximum");
-    assert_wider(Json, "{'enum':[1,2]}", "{'const':1}", "fewer values");
-    assert_wider(
-        Json,
-        "{'oneOf':[{'type':'null'},{'type':'string'}]}",
-        "{'type':['null','string'],'minLength':1}",
-        "minLength",
-    );
-    assert_wider(
-        Json,
-        "{'items':{'$ref':'#'}}",
-        "{'items':{'$ref':'#'},'required':['a']}",
-        "required",
-    );
-    assert_wider(
-        Json,
-        "{}",
-        "{'if':{'const':1},'then':false}",
-        "cannot judge",
-    );
+fn json_schemas_are_compared_by_the_rules_of_confluent() {
+    for row in [
+        "{'type':'number'} | {'type':'integer'} | type number",
+        "{'type':'object'} | {'properties':{'a':{'type':'string'}}} | content model is open",
+        "{'maximum':4} | {'maximum':3} | maximum",
+        "{'multipleOf':0.1} | {'multipleOf':0.3} | multipleOf",
+        "{'enum':[1,2]} | {'enum':[1]} | fewer values",
+        "{'anyOf':[{'type':'null'},{'type':'string'}]} | {'type':['null','string'],'minLength':1} | minLength",
+        "{'anyOf':[{'minimum':1},{'maximum':3}]} | {'oneOf':[{'minimum':1},{'maximum':3}]} | as oneOf",
+        "{'anyOf':[{},{'type':'null'}]} | {'anyOf':[{'type':'null'},{'type':'string'}]} | any value",
+        "{'properties':{'a':{'$ref':'#'}}} | {'properties':{'a':{'$ref':'#'}},'required':['a']} | required",
+        "{} | {'if':{'const':1},'then':false} | as if",
+    ] {
+        let cells: Vec<_> = row.split(" | ").collect();
+        assert_wider(Json, cells[0], cells[1], cells[2]);
+    }
 }
 
 #[test]
@@ -242,5 +232,80 @@ fn a_map_in_an_avro_union_is_not_taken_for_the_name_of_a_branch() {
             .decode(&schema.encode(1, map.as_bytes()).unwrap()[5..])
             .unwrap(),
         map
+    );
+}
+
+#[test]
+fn a_string_has_quotes_only_where_it_could_be_another_value() {
+    for [schema, input, printed] in [
+        ["'string'", "'7'", "7"],
+        ["'string'", "{a", "{a"],
+        ["'string'", "null", "null"],
+        ["['null','string']", "'null'", r#""null""#],
+        ["['int','string']", "'7'", r#""7""#],
+        ["['int','string']", "seven", "seven"],
+    ] {
+        assert_eq!(
+            round_trip(&parse(Avro, schema).unwrap(), input).unwrap(),
+            printed
+        );
+    }
+}
+
+#[test]
+fn avro_attributes_that_java_drops_make_no_other_schema() {
+    let fingerprint = |attribute: &str| {
+        let text = record(&format!("{{'name':'a',{attribute}'type':['null','int']}}"));
+        parse(Avro, &text)
+            .unwrap()
+            .fingerprint(&text, Normalization::Off)
+    };
+    for dropped in [
+        "'doc':null,",
+        "'aliases':[],",
+        "'order':'ascending',",
+        "/* a */",
+    ] {
+        assert_eq!(fingerprint(dropped), fingerprint(""), "{dropped}");
+    }
+    for kept in ["'doc':'',", "'aliases':['b'],", "'default':null,", "'x':1,"] {
+        assert_ne!(fingerprint(kept), fingerprint(""), "{kept}");
+    }
+}
+
+#[test]
+fn an_avro_array_of_billions_of_nulls_is_not_decoded() {
+    let schema = parse(Avro, "{'type':'array','items':'null'}").unwrap();
+    assert_eq!(schema.decode(&[3, 0, 0]).unwrap(), "[null,null]");
+    assert!(schema.decode(&[254, 255, 255, 255, 127, 0]).is_err());
+}
+
+#[test]
+fn a_message_after_a_map_is_found_whether_the_index_counts_the_map_or_not() {
+    let text = message(
+        "map<bool, bool> m = 1; message A { int32 a = 1; } message B { int32 b = 1; int32 c = 2; }",
+    );
+    let schema = parse(Protobuf, &text).unwrap();
+    for (index, tag, printed) in [
+        (1, 8, r#"{"a":7}"#),
+        (2, 8, r#"{"b":7,"c":0}"#),
+        (0, 8, r#"{"a":7}"#),
+        (1, 16, r#"{"b":0,"c":7}"#),
+    ] {
+        assert_eq!(schema.decode(&[4, 0, 2 * index, tag, 7]).unwrap(), printed);
+    }
+}
+
+#[test]
+fn a_json_schema_may_have_the_mistakes_that_confluent_tolerates() {
+    let text = r"{'$schema':'http://json-schema.org/schema#','examples':1,'required':['examples','examples'],
+        'properties':{'examples':{'$ref':'#/$defs/a'}},'definitions':{'a':{'pattern':'^[\\w-.]\\_'}}}";
+    let schema = parse(Json, text).unwrap();
+    assert!(round_trip(&schema, "{'examples':'-_'}").is_ok());
+    assert!(round_trip(&schema, "{'examples':'+_'}").is_err());
+    assert!(
+        schema
+            .stored_text(text, Normalization::On)
+            .contains(r#""examples":1"#)
     );
 }

@@ -1,5 +1,11 @@
 //! JSON Schemas, and the validation of records.
 
+mod bounds;
+pub(super) mod compatibility;
+mod containers;
+mod dialect;
+mod subschema;
+
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -10,8 +16,10 @@ use super::{Bundle, Result, error, parse_json};
 
 #[derive(Debug)]
 pub struct JsonSchema {
-    pub(super) root: Value,
-    pub(super) imports: Imports,
+    /// The text with sorted keys.
+    pub(super) normalized: String,
+    root: Value,
+    imports: Imports,
     /// Only commands that write records keep one. Dropping it recurses along the references.
     validator: OnceLock<Result<Validator>>,
 }
@@ -50,9 +58,11 @@ impl JsonSchema {
         let imports = bundle
             .imports
             .iter()
-            .map(|(name, text)| Ok((name.clone(), parse_json(text)?)));
+            .map(|(name, text)| Ok((name.clone(), dialect::repaired(parse_json(text)?))));
+        let original = parse_json(&bundle.text)?;
         let schema = Self {
-            root: parse_json(&bundle.text)?,
+            normalized: original.to_string(),
+            root: dialect::repaired(original),
             imports: Imports(imports.collect::<Result<_>>()?),
             validator: OnceLock::new(),
         };
@@ -72,6 +82,13 @@ impl JsonSchema {
             .with_retriever(self.imports.clone())
             .build(&self.root)
             .map_err(error)
+    }
+
+    /// Whether each value is a string or null.
+    pub(super) fn is_textual(&self) -> bool {
+        let root = subschema::Subschema::root(self).resolved();
+        let mut types = root.types().peekable();
+        types.peek().is_some() && types.all(|name| ["string", "null"].contains(&name))
     }
 
     pub(super) fn validate(&self, value: &Value) -> Result<()> {

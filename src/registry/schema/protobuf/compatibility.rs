@@ -1,5 +1,4 @@
-//! The rules of Protobuf's guide "Updating A Message Type". As in Confluent's registry, packages and messages must
-//! also keep their names.
+//! The rules of Confluent's registry, which are close to Protobuf's guide "Updating A Message Type".
 
 use std::collections::HashSet;
 
@@ -7,7 +6,8 @@ use prost_reflect::{
     Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor,
 };
 
-use super::{Result, check_effort, error, require, within};
+use super::text::label;
+use crate::schema::{Result, check_effort, error, require, within};
 
 type MessagePair = (MessageDescriptor, MessageDescriptor);
 
@@ -56,8 +56,14 @@ fn check_message(
         .fields()
         .filter(|written| reader.get_field(written.number()).is_none())
     {
+        let is_choice_left = oneof(&written).is_some_and(|choice| {
+            reader.oneofs().any(|read| read.name() == choice.name())
+                || choice
+                    .fields()
+                    .any(|other| reader.get_field(other.number()).is_some())
+        });
         require(
-            !is_required(&written) && oneof(&written).is_none(),
+            !is_required(&written) && !is_choice_left,
             format_args!(
                 "the field {} is missing, but is required or part of a oneof",
                 written.name()
@@ -84,7 +90,7 @@ fn check_message(
     for read in reader.fields() {
         let written = writer.get_field(read.number());
         require(
-            !is_required(&read) || written.as_ref().is_some_and(is_required),
+            !is_required(&read) || written.is_some(),
             format_args!("the field {} is required, but may be missing", read.name()),
         )?;
         if let Some(written) = written {
@@ -97,22 +103,35 @@ fn check_message(
 fn check_field(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Result<Option<MessagePair>> {
     let read = reader.kind();
     let written = writer.kind();
+    let labels = [reader, writer].map(|field| {
+        if field.parent_message().is_map_entry() {
+            ""
+        } else {
+            label(field.field_descriptor_proto(), field.parent_file().syntax())
+        }
+    });
     let mismatch = || error(format_args!("{written:?} cannot be read as {read:?}"));
     match (&read, &written) {
         (Kind::Message(read), Kind::Message(written))
             if reader.is_group() == writer.is_group()
-                && (read.name() == written.name() || reader.is_map() || writer.is_map()) =>
+                && reader.is_map() == writer.is_map()
+                && (reader.is_map() || local_name(read) == local_name(written)) =>
         {
             Ok(Some((read.clone(), written.clone())))
         }
         (Kind::String | Kind::Bytes, Kind::String | Kind::Bytes) => Ok(None),
         _ if encoding(&read) == encoding(&written) => require(
-            reader.is_list() == writer.is_list(),
-            "the numeric field is repeated in only one of the schemas",
+            labels[0] == labels[1] || labels.contains(&""),
+            "the label of the numeric field has changed",
         )
         .map(|()| None),
         _ => Err(mismatch()),
     }
+}
+
+/// The name within its package.
+fn local_name(message: &MessageDescriptor) -> &str {
+    message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
 /// One type for all that share their encoding.

@@ -10,6 +10,10 @@ from .dice import Dice
 from .reference import Schema
 
 GENERATORS = {"AVRO": avro_schemas.schema, "JSON": json_schemas.schema, "PROTOBUF": protobuf_schemas.schema}
+# The seeds of the JSON Schema changes on which the verdicts differ, and must go on differing. docs/schema-registry.md
+# has both reasons, which concern only the drafts from 2019-09 on.
+LIST_OF_TYPES = {22, 68, 301, 410, 879, 945}
+IGNORED_BESIDE_DEFS = {47, 583, 735}
 
 
 class Comparison:
@@ -65,7 +69,9 @@ class Comparison:
         if is_protobuf:
             assert protoc.outline(returned) == protoc.outline(schema.text), f"{schema.text}\nbecomes\n{returned}"
         verdict = self.reads(schema, subject)
-        assert verdict["is_compatible"], f"it cannot read itself: {verdict}\n{schema.text}"
+        # Java refuses if the alias of a field is the name of another one.
+        reads_itself = schema.format != "AVRO" or self.reference.reads(schema, schema)
+        assert verdict["is_compatible"] == reads_itself, f"compared with itself: {verdict}\n{schema.text}"
 
     def check_generated(self, kind, dice):
         self.check_schema(Schema(kind, GENERATORS[kind](dice)))
@@ -78,10 +84,16 @@ class Comparison:
                 return pair
 
     def check_change(self, kind, dice):
+        differences = []
         for reader, writer in itertools.permutations(self.similar_pair(kind, dice)):
             expected = self.reference.reads(reader, writer)
             verdict = self.reads(reader, self.register(writer))
-            assert verdict.get("is_compatible") == expected, f"{verdict}\nreader {reader.text}\nwriter {writer.text}"
+            if verdict["is_compatible"] != expected:
+                differences.append(f"{verdict}\nreader {reader.text}\nwriter {writer.text}")
+        if kind == "JSON" and dice.seed in LIST_OF_TYPES | IGNORED_BESIDE_DEFS:
+            assert differences, "the verdicts agree now: remove the seed from its list"
+        else:
+            assert not differences, differences[0]
 
     def check_references(self, dice):
         """A union of two events, whose files define the same types or nearly the same."""

@@ -194,16 +194,16 @@ def with_nested(descriptor):
 def protobuf(cluster, dice):
     topic = Topic(cluster)
     files = protoc.compile_text(protobuf_schemas.schema(dice, list(protobuf_schemas.LABELS)))
-    check_messages(topic, GetMessages(files)[f"{files[-1].package}.M"], dice.original)
+    check_messages(topic, GetMessages(files)[f"{files[-1].package}.M"], dice.original, topic.registry)
 
 
-def check_messages(topic, first, random):
+def check_messages(topic, first, random, readers_registry):
     for kind in map(GetMessageClass, with_nested(first.DESCRIPTOR)):
         message = json_format.ParseDict(protobuf_json(kind.DESCRIPTOR, random), kind())
         text = topic.printed(ProtobufSerializer(kind, topic.registry), message)
         assert_equal(json_format.Parse(text, kind()), message)
         if kind is first:
-            deserialize = ProtobufDeserializer(kind, schema_registry_client=topic.registry)
+            deserialize = ProtobufDeserializer(kind, schema_registry_client=readers_registry)
             assert_equal(topic.produced(deserialize, text), message)
 
 
@@ -216,7 +216,8 @@ def built_in(cluster, file):
         category = "TYPE_ENUM" if kind.name in file.enum_types_by_name else "TYPE_MESSAGE"
         fields.add(name=f"f{number}", number=number, label=1, type=category, type_name=f".{kind.full_name}")
     (descriptor,) = descriptor_pool.Default().Add(holder).message_types_by_name.values()
-    check_messages(Topic(cluster), GetMessageClass(descriptor), Random(0))
+    # The deserializer cannot load the registered schema, because it lacks four of these files.
+    check_messages(Topic(cluster), GetMessageClass(descriptor), Random(0), None)
 
 
 CHECKS = {"AVRO": avro, "JSON": json_schema, "PROTOBUF": protobuf}

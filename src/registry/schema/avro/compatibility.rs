@@ -70,9 +70,9 @@ impl Resolution<'_> {
 
     fn check_field(&self, proof: &mut Proof, field: &Field, writer: &[Field]) -> Result<()> {
         let name = &field.name;
-        let mut found = writer.iter().filter(|written| {
-            written.name == *name || field.annotations.aliases.contains(&written.name)
-        });
+        let mut found = std::iter::once(name)
+            .chain(&field.annotations.aliases)
+            .filter_map(|name| writer.iter().find(|written| written.name == *name));
         match (found.next(), found.next()) {
             (None, _) => require(
                 field.default.is_some(),
@@ -82,7 +82,7 @@ impl Resolution<'_> {
                 .check(proof, &field.schema, &written.schema)
                 .map_err(within(name)),
             _ => Err(error(format_args!(
-                "the field {name} and its aliases match several written fields"
+                "more than one of the name and the aliases of the field {name} is written"
             ))),
         }
     }

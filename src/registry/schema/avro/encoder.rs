@@ -218,7 +218,7 @@ impl<'a> Encoder<'a> {
     }
 
     fn best_fit(&mut self, input: &Input, branches: &[Type]) -> Result<Branch> {
-        let mut order = Vec::from_iter(0..branches.len());
+        let mut order: Vec<_> = (0..branches.len()).collect();
         if self.notation == Notation::Record {
             order.sort_by_key(|index| distance(input, self.schema.resolve(&branches[*index])));
         }

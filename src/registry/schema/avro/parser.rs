@@ -147,11 +147,10 @@ impl Parser {
             "array" => Kind::Array(inner("items")?),
             "map" => Kind::Map(inner("values")?),
             "record" | "error" | "enum" | "fixed" => return self.define(json, namespace),
-            _ => primitive(name).ok_or_else(|| {
-                error(format_args!(
-                    "{name} is not a built-in type; refer to a named type by its name alone"
-                ))
-            })?,
+            _ => match primitive(name) {
+                Some(kind) => kind,
+                None => return Ok(self.refer(name, namespace)),
+            },
         };
         Ok(Type {
             properties: properties(json, &TYPE_KEYS),
@@ -182,6 +181,9 @@ impl Parser {
             properties: properties(json, &TYPE_KEYS),
             ..plain(kind.map_err(within(&name))?, &name)
         };
+        for alias in &definition.annotations.aliases {
+            alias.split('.').try_for_each(check_name)?;
+        }
         if matches!(definition.kind, Kind::Enum { .. }) {
             definition.properties.remove("default");
         }

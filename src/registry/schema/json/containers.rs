@@ -51,10 +51,14 @@ impl<'a> Content<'a> {
 
     /// The content of an array that is no tuple.
     fn of_all_items(schema: Subschema<'a>) -> Self {
-        match schema.tuple_keywords() {
-            [first, _] if !schema.values(first).is_empty() => Self::Open,
-            _ => Self::of(schema, "items"),
-        }
+        let items = schema.child("items").filter(|items| {
+            if schema.is_modern {
+                items.value.is_object() && schema.get("prefixItems").is_none()
+            } else {
+                !items.value.is_array()
+            }
+        });
+        items.map_or(Self::Open, Self::Limited)
     }
 
     /// The content after the items of a tuple.
@@ -62,6 +66,12 @@ impl<'a> Content<'a> {
         match schema.tuple_keywords() {
             [first, "items"]
                 if schema.values(first).is_empty() && schema.value["items"] != false =>
+            {
+                Self::Open
+            }
+            [_, rest]
+                if schema.value[rest] == false
+                    && matches!(Self::of_all_items(schema), Self::Limited(_)) =>
             {
                 Self::Open
             }
@@ -180,6 +190,10 @@ pub(super) fn check_array<'a>(
     require(
         reader.value["uniqueItems"] != true || writer.value["uniqueItems"] == true,
         "uniqueItems is stricter",
+    )?;
+    require(
+        !reader.is_modern || reader.get("contains").is_none() || writer.get("contains").is_some(),
+        "contains is new",
     )?;
     let unevaluated = |schema| Content::of(schema, "unevaluatedItems");
     for content in [

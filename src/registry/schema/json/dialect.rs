@@ -57,7 +57,7 @@ fn repair_keywords(keywords: &mut Map<String, Value>) {
             }
             ("pattern", Value::String(pattern)) => *pattern = from_java(pattern),
             (keyword, Value::Object(schemas)) if BY_NAME.contains(&keyword) => {
-                schemas.values_mut().for_each(repair)
+                schemas.values_mut().for_each(repair);
             }
             (keyword, inner) if !DATA.contains(&keyword) => repair(inner),
             _ => {}

@@ -104,7 +104,7 @@ pub struct Subschema<'a> {
     resource: &'a Value,
     schema: &'a JsonSchema,
     /// Whether it has draft 2019-09 or 2020-12.
-    is_modern: bool,
+    pub is_modern: bool,
 }
 
 impl<'a> Subschema<'a> {
@@ -256,9 +256,21 @@ impl<'a> Subschema<'a> {
             Constraint::Combination(criterion) => {
                 let distinct: indexmap::IndexSet<_> =
                     self.values(criterion.keyword()).iter().collect();
-                distinct.into_iter().map(|value| self.at(value)).collect()
+                distinct
+                    .into_iter()
+                    .flat_map(|value| self.at(value).as_branches())
+                    .collect()
             }
             _ => Vec::new(),
+        }
+    }
+
+    /// From draft 2019-09 on, Confluent's registry takes each constraint of a branch as a branch of its own.
+    fn as_branches(self) -> Vec<Self> {
+        if self.is_modern && self.constraint == Constraint::Several {
+            self.parts()
+        } else {
+            vec![self]
         }
     }
 

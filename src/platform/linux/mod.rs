@@ -11,7 +11,7 @@ use std::path::Path;
 
 pub use listener::listening_pid;
 use nix::sys::signal::Signal;
-pub use scheduler::{thread_times, throttled_time};
+pub use scheduler::{process_tree, thread_times, throttled_time};
 pub use splice::Pipe;
 
 /// A socket that is bound but does not listen refuses connections, so it can reserve a port.

@@ -6,6 +6,25 @@ use std::time::Duration;
 
 use crate::ThreadTimes;
 
+/// A process and its descendants. Blocks.
+pub fn process_tree(pid: u32) -> Vec<u32> {
+    let mut tree = vec![pid];
+    for thread in read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let children = read_to_string(thread.path().join("children")).unwrap_or_default();
+        tree.extend(
+            children
+                .split(' ')
+                .flat_map(str::parse)
+                .flat_map(process_tree),
+        );
+    }
+    tree
+}
+
 /// The times of each thread of a process. Empty if it has exited, or the kernel has no `schedstat`. Blocks.
 pub fn thread_times(pid: u32) -> Vec<ThreadTimes> {
     let threads = read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
@@ -46,6 +65,14 @@ pub fn throttled_time() -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_process_tree_has_the_children_and_not_the_parent() {
+        let child = std::process::id();
+        let parent = std::os::unix::process::parent_id();
+        assert!(process_tree(parent).contains(&child));
+        assert!(!process_tree(child).contains(&parent));
+    }
 
     #[test]
     fn the_name_of_a_thread_is_not_taken_for_its_state() {

@@ -35,6 +35,11 @@ pub fn open_direct(_path: &Path) -> Option<File> {
 /// whole process.
 pub fn lower_priority() {}
 
+/// Only the process itself: this system has no counters for which its descendants would matter.
+pub fn process_tree(pid: u32) -> Vec<u32> {
+    vec![pid]
+}
+
 /// Always empty: macOS reports these times only through calls that need unsafe code.
 pub fn thread_times(_pid: u32) -> Vec<crate::ThreadTimes> {
     Vec::new()

@@ -3,10 +3,12 @@
 //! A timer does not show that: the kernel promptly wakes a thread that mostly sleeps, even while busy ones get a
 //! fraction of the time that they need.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use chronik_platform::{ProcessInfo, ThreadTimes, load_average, thread_times, throttled_time};
+use chronik_platform::{
+    ProcessInfo, ThreadTimes, load_average, process_tree, thread_times, throttled_time,
+};
 
 use crate::history::{DelaySource, LostTime};
 use crate::workload::ProcessRole;
@@ -23,13 +25,18 @@ pub struct WaitCounters {
 impl WaitCounters {
     /// Blocks.
     pub fn read(processes: &HashMap<u32, ProcessRole>) -> Self {
-        let threads = processes.keys().copied().flat_map(thread_times);
-        let nodes = processes
+        // The process of another engine's node may be a script, whose children format the storage and run the broker.
+        let nodes: Vec<u32> = processes
             .iter()
-            .filter(|(_, role)| **role == ProcessRole::Node);
+            .filter(|(_, role)| **role == ProcessRole::Node)
+            .flat_map(|(pid, _)| process_tree(*pid))
+            .collect();
+        let all: HashSet<u32> = processes.keys().chain(&nodes).copied().collect();
+        let threads = all.into_iter().flat_map(thread_times);
         Self {
             nodes: nodes
-                .filter_map(|(pid, _)| Some((*pid, ProcessInfo::of(*pid)?.cpu_time)))
+                .iter()
+                .filter_map(|pid| Some((*pid, ProcessInfo::of(*pid)?.cpu_time)))
                 .collect(),
             threads: threads.map(|thread| (thread.id, thread)).collect(),
             throttled: throttled_time().unwrap_or_default(),

@@ -34,7 +34,12 @@ def avro_imports(file):
 def json_imports(file):
     """The package lacks the documents behind URLs, so empty schemas stand for them."""
     own = json.loads(file.read_text()).get("$id")
-    return {url: "{}" for url in re.findall(r'"\$ref": "(https://[^"#]+)"', file.read_text()) if url != own}
+    documents = {}
+    for url, pointer in re.findall(r'"\$ref": "(https://[^"#]+|[\w-]+\.json)#?([^"]*)"', file.read_text()):
+        part = documents.setdefault(url, {})
+        for key in pointer.split("/")[1:]:
+            part = part.setdefault(key, {})
+    return {url: json.dumps(document) for url, document in documents.items() if url != own}
 
 
 def protobuf_imports(file):

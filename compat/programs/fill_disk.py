@@ -174,7 +174,9 @@ def fill_and_free(load, clients):
         acked = set(load.acked["orders"])
         if number % 3 == 2:
             # As after a long time on a full disk. Writes then have to wait.
-            for reserve in DISK.glob("**/data/reserve"):
+            reserves = list(DISK.glob("**/data/reserve"))
+            assert len(reserves) == 3, reserves
+            for reserve in reserves:
                 os.truncate(reserve, 0)
         keep_full(random.uniform(1, 8))
         assert pids() == before, f"a node has exited in round {number}\n{run('status')}"

@@ -261,7 +261,7 @@ async fn a_search_by_time_continues_after_a_batch_whose_records_are_compacted_or
         },
     )
     .await;
-    let admin = Admin::connect(cluster.kafka(leader), SOON).await.unwrap();
+    let admin = Admin::connect(&cluster.kafka(leader), SOON).await.unwrap();
     admin.delete_records(topic, partition, 1).await.unwrap();
     for (time, expected) in [(0, 2), (2000, -1)] {
         let found = admin.list_offset(topic, partition, OffsetSpec::Time(time));

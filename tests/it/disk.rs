@@ -108,8 +108,8 @@ async fn a_record_in_flight_does_not_block_a_deletion_on_full_disks() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
-    let produce =
-        |timeout| crate::produce::one(cluster.kafka(leader), ("orders", 0), b"value", timeout);
+    let broker = cluster.kafka(leader);
+    let produce = |timeout| crate::produce::one(&broker, ("orders", 0), b"value", timeout);
     produce(LONG).await.unwrap();
     for follower in others(leader) {
         cluster.run(&format!("disk fill {follower}")).await;

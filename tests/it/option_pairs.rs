@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::process::Stdio;
+use std::time::Instant;
 
 use ClusterOption::{ClientLinks, OneNode, ProjectFile, Registry, Sasl, Tls};
 use Refusal::{Never, With, Without};
+use chronik_client::http;
+use chronik_model::NodePorts;
 
 use crate::support::user::{User, base, describe_output};
+use crate::support::wait::DEADLINE;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum ClusterOption {
@@ -40,6 +44,8 @@ const NO_REGISTRY: Refusal = Without(Registry, "--schema-registry");
 const NO_LINKS: Refusal = Without(ClientLinks, "--client-links");
 const NO_PEER: Refusal = With(OneNode, "node-2");
 
+const SCHEMA: &str = r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#;
+
 /// The arguments, in the order in which they run, and a part of the output.
 #[rustfmt::skip]
 const COMMANDS: &[(&str, &str, Refusal)] = &[
@@ -56,15 +62,18 @@ const COMMANDS: &[(&str, &str, Refusal)] = &[
     ("topic list --json", "\"t\"", Never),
     ("produce t < record", "acked", Never),
     ("consume t --group billing --from-beginning --max 1", "apple", Never),
-    ("search t apple --json", "hits", Never),
+    ("search t apple", "pie", Never),
     ("group list", "billing", Never),
     ("group describe billing", "billing", Never),
     ("ui", "billing", Never),
     ("verdict --settle 1s", "PASS", NO_LINKS),
     ("group reset billing --to start", "billing", Never),
     ("group delete billing", "billing", Never),
-    ("schema list", "", NO_REGISTRY),
-    ("schema show t-value 2>&1 | grep -i subject", "t-value", Without(Registry, "")),
+    ("schema list", "orders-value", NO_REGISTRY),
+    ("schema show orders-value", "decimal", NO_REGISTRY),
+    ("topic create orders", "created", Never),
+    ("produce orders < amount", "acked", Never),
+    ("consume orders --from-beginning", "12.50", Never),
     ("logs leader:t/0", "", Never),
     ("metrics leader:t/0", "ready", Never),
     ("bench --messages 100", "100", Never),
@@ -131,7 +140,7 @@ fn configure(user: &User, cluster: &[ClusterOption]) -> String {
     }
     if cluster.contains(&ProjectFile) {
         user.file("chronik.toml", &keys.join("\n"));
-        user.file("order.avsc", "\"string\"");
+        user.file("order.avsc", SCHEMA);
         flags.clear();
     }
     let links = if cluster.contains(&ClientLinks) {
@@ -144,6 +153,22 @@ fn configure(user: &User, cluster: &[ClusterOption]) -> String {
         flags.join(" "),
         base()
     )
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn register_schema(user: &User) {
+    let ports: NodePorts =
+        serde_json::from_value(user.data(&["status"])["nodes"][0]["ports"].take()).unwrap();
+    let registry = std::net::SocketAddr::from(([127, 0, 0, 1], ports.registry.unwrap()));
+    let body = serde_json::json!({"schema": SCHEMA}).to_string();
+    let response = http::post(
+        registry,
+        "/subjects/orders-value/versions",
+        body.into(),
+        DEADLINE,
+    )
+    .await;
+    assert_eq!(response.unwrap().0, 200);
 }
 
 /// Runs the dashboard on a pseudo-terminal until it draws `text`.
@@ -176,9 +201,7 @@ fn dashboard_shows(user: &User, text: &str) -> bool {
                 }
             }
         });
-        let shows = is_found
-            .recv_timeout(crate::support::wait::DEADLINE)
-            .is_ok();
+        let shows = is_found.recv_timeout(DEADLINE).is_ok();
         child.stdin.as_mut().unwrap().write_all(b"q").unwrap();
         child.wait().unwrap();
         shows
@@ -188,7 +211,8 @@ fn dashboard_shows(user: &User, text: &str) -> bool {
 fn failures(cluster: &[ClusterOption]) -> Vec<String> {
     let user = User::new();
     let variables = configure(&user, cluster);
-    user.file("record", "apple\n");
+    user.file("record", "apple pie\n");
+    user.file("amount", r#""12.50""#);
     user.file("ids", "");
     user.file(
         "sink",
@@ -199,19 +223,30 @@ fn failures(cluster: &[ClusterOption]) -> Vec<String> {
             return (!dashboard_shows(&user, text))
                 .then(|| format!("{cluster:?}: ui lacks {text:?}"));
         }
+        if command == "schema list" && cluster.contains(&Registry) {
+            register_schema(&user);
+        }
         let error = match refusal {
             With(option, error) if cluster.contains(&option) => Some(error),
             Without(option, error) if !cluster.contains(&option) => Some(error),
             _ => None,
         };
-        let output = user
-            .shell(&format!("{variables}; chronik-dev {command}"))
-            .output()
-            .unwrap();
-        let printed = describe_output(&output);
-        let holds =
-            output.status.success() == error.is_none() && printed.contains(error.unwrap_or(text));
-        (!holds).then(|| format!("{cluster:?}: {command}: {printed}"))
+        let deadline = Instant::now() + DEADLINE;
+        loop {
+            let output = user
+                .shell(&format!("{variables}; chronik-dev {command}"))
+                .output()
+                .unwrap();
+            let printed = describe_output(&output);
+            if output.status.success() == error.is_none() && printed.contains(error.unwrap_or(text))
+            {
+                return None;
+            }
+            // The search index follows the log with a delay.
+            if !command.starts_with("search") || Instant::now() > deadline {
+                return Some(format!("{cluster:?}: {command}: {printed}"));
+            }
+        }
     };
     COMMANDS.iter().filter_map(check).collect()
 }

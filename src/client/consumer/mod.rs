@@ -317,7 +317,8 @@ impl Consumer {
         for reader in &mut self.readers {
             reader.busy |= partitions.contains(&reader.partition);
         }
-        let (addr, idle) = (self.addrs[&node].clone(), self.idle.remove(&node));
+        let addr = self.addrs[&node].clone();
+        let idle = self.idle.remove(&node);
         let topic = self.settings.topic.clone();
         let isolation = self.settings.isolation;
         self.work.push(Box::pin(async move {

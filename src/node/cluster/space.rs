@@ -37,13 +37,13 @@ pub async fn monitor_disk_space(cluster: Cluster) {
             _ => {}
         }
         before = now;
-        let is_cluster_full = &cluster.groups.is_cluster_full;
+        let no_peer_can_lead = &cluster.groups.no_peer_can_lead;
         if now == SpaceLevel::Enough {
-            is_cluster_full.store(false, Ordering::Relaxed);
+            no_peer_can_lead.store(false, Ordering::Relaxed);
             continue;
         }
         let unfit = unfit_peers(&cluster).await;
-        is_cluster_full.store(unfit.len() == cluster.spec.peers.len(), Ordering::Relaxed);
+        no_peer_can_lead.store(unfit.len() == cluster.spec.peers.len(), Ordering::Relaxed);
         move_partitions(&cluster.groups, &cluster.links, &unfit).await;
     }
 }

@@ -17,7 +17,7 @@ type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 pub struct RaftGroups {
     groups: watch::Sender<Groups>,
     /// Set while this node's disk is full and no peer can lead, as when all nodes share a full file system.
-    pub is_cluster_full: Arc<AtomicBool>,
+    pub no_peer_can_lead: Arc<AtomicBool>,
 }
 
 impl RaftGroups {

@@ -110,7 +110,7 @@ async fn handle(
 /// If all disks are full, no leader accepts new records. Followers still take those that were in flight: no later entry
 /// can be committed without them, so a new leader would serve no reads, and no records could be deleted.
 fn accepts_backlog(groups: &RaftGroups, group: &RaftGroup) -> bool {
-    groups.is_cluster_full.load(Ordering::Relaxed) && !group.log().is_reserve_half_used()
+    groups.no_peer_can_lead.load(Ordering::Relaxed) && !group.log().is_reserve_half_used()
 }
 
 /// Rejects records if only the reserved disk space is left. The reserve is for votes, metadata, the

@@ -187,7 +187,7 @@ struct ProduceRun {
     failed_attempts: u64,
     last_trouble: Option<String>,
     last_message_at: Option<Instant>,
-    /// Set from a storage error until all records are acked.
+    /// Set from a storage error until all records are acked, or another error follows.
     full_disk: Option<FullDisk>,
     /// Set when a record is too large. The command then reads no more input.
     too_large: Option<TooLarge>,
@@ -330,7 +330,10 @@ impl ProduceRun {
                 error: AttemptError::Code(STORAGE_ERROR),
                 ..
             }) => self.note_full_disk(printer, target).await,
-            ProducerEvent::Failed(failed) => self.note_failure(printer, &failed),
+            ProducerEvent::Failed(failed) => {
+                self.full_disk = None;
+                self.note_failure(printer, &failed);
+            }
             ProducerEvent::Unreachable(error) => self.trouble(printer, error.to_string()),
             ProducerEvent::Moved { partition, leader } => {
                 printer.print_verbose(format!("partition {partition}: trying {leader}"));

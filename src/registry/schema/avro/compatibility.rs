@@ -82,7 +82,7 @@ impl Resolution<'_> {
                 .check(proof, &field.schema, &written.schema)
                 .map_err(within(name)),
             _ => Err(error(format_args!(
-                "more than one of the name and the aliases of the field {name} is written"
+                "the field {name} matches several written fields by its name or aliases"
             ))),
         }
     }

@@ -9,11 +9,13 @@ use crate::schema::{Result, SchemaError, error, require, within};
 
 /// Defaults can make a record much larger than its JSON.
 const MAX_DATUM_BYTES: usize = 64 << 20;
+/// The error of a union has one cause for each branch, so it would double with each nested union.
+const MAX_CAUSE_CHARS: usize = 300;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Notation {
     Record,
-    /// That of defaults in a schema: there are no logical types, and each character of a string is one byte.
+    /// For the defaults of a schema: there are no logical types, and each character of a string is one byte.
     Default,
 }
 
@@ -227,7 +229,9 @@ impl<'a> Encoder<'a> {
             match self.encode(input, &branches[index]) {
                 Ok(bytes) => return Ok(Branch { index, bytes }),
                 Err(_) if branches[index].kind == Kind::Null && branches.len() > 1 => {}
-                Err(cause) => causes.push(cause.0),
+                Err(cause) => {
+                    causes.push(cause.0.chars().take(MAX_CAUSE_CHARS).collect::<String>())
+                }
             }
             self.check_effort()?;
         }

@@ -1,5 +1,5 @@
 //! The files that Confluent's serializers import without a reference. Only the names and numbers of their fields are
-//! here; `compat/run schemas` compares these with the published files.
+//! here; `compat/run schemas` compares these with the files that googleapis and Confluent publish (Apache 2.0).
 
 use protox::file::{File, FileResolver, GoogleFileResolver};
 

@@ -36,7 +36,7 @@ pub fn encode(file: &FileDescriptor, input: &Input) -> Result<Vec<u8>> {
     Ok([vec![0], message.encode_to_vec()].concat())
 }
 
-/// The JSON for the crate, which would round numbers, and let the last of two values for a field win.
+/// Prepares the JSON for prost-reflect, which would round numbers, and let the last of two values for a field win.
 fn exact(input: &Input, kind: &Kind) -> Result<Value> {
     let mismatch = || error(format_args!("expected {kind:?}, found {input}"));
     let float = |number: String| Ok(number.replace("inf", "Infinity").into());
@@ -243,7 +243,7 @@ pub fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<Value> {
         .into_iter()
         .filter_map(|candidate| DynamicMessage::decode(candidate, data).ok())
         .min_by_key(|message| message.unknown_fields().count())
-        .ok_or_else(|| error("the schema lacks the record's message"))?;
+        .ok_or_else(|| error("the record fits no message of the schema"))?;
     visit(&mut message, 0, &mut wrap_opaque)?;
 
     // As text, a float keeps its shortest form.
@@ -269,7 +269,7 @@ fn take_indexes(data: &mut &[u8]) -> Option<Vec<usize>> {
 }
 
 /// The types that the indexes can mean, the more likely one first. Confluent's serializers count the entry types of maps
-/// among the nested messages. Only that for Java skips them, if it normalizes the schema or has it from a text with `map`.
+/// among the nested messages. Only the Java serializer skips them, if it normalizes the schema or has it from a text with `map`.
 fn message_types(file: &FileDescriptor, indexes: &[usize]) -> Vec<MessageDescriptor> {
     let follow = |is_counted: fn(&MessageDescriptor) -> bool| {
         let outer = file.messages().nth(indexes[0])?;

@@ -52,7 +52,7 @@ impl ChaosRound {
         let mut free = nodes.to_vec();
         free.shuffle(rng);
         // The node that loses data is the last one, so it is another.
-        let slow_node = free[0];
+        let disk_fault_node = free[0];
         let disk = rng.random_bool(0.5).then(|| free.pop()).flatten();
         let disk = disk.map(|node| (node, disk_act(rng)));
         let copies_from = rng.random_bool(0.4).then(|| free.pop()).flatten();
@@ -66,14 +66,16 @@ impl ChaosRound {
         let deletes = rng.random_bool(0.3);
         let without = nodes.choose(rng).copied();
         let delay = Duration::from_millis(rng.random_range(SYNC_TAKES));
-        let lasting = if rng.random_bool(0.25) {
+        // A node may refuse to start on a full disk.
+        let kill = Fault::Process(disk_fault_node, ProcessFault::Kill);
+        let lasting = if rng.random_bool(0.4) && acts.iter().all(|timed| timed.act != kill) {
             DiskFault::Full
         } else {
             DiskFault::Slow(delay)
         };
         Self {
             acts,
-            lasting_disk_fault: Fault::Disk(slow_node, lasting),
+            lasting_disk_fault: Fault::Disk(disk_fault_node, lasting),
             disk,
             copies_from,
             deletes_without: without.filter(|_| deletes),

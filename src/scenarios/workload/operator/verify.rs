@@ -127,7 +127,8 @@ impl Operator {
     /// applied all acked changes yet.
     async fn read(&self, node: NodeId, partition: u32) -> RequestResult<ReplicaLog> {
         let acked = &self.partitions[partition as usize];
-        let (addr, timeout) = (self.context.brokers[&node].clone(), self.timeout());
+        let addr = self.context.brokers[&node].clone();
+        let timeout = self.timeout();
         let leader = self
             .leader_according_to(&Admin::connect(&addr, timeout).await?, partition)
             .await?;

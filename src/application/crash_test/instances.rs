@@ -22,6 +22,8 @@ const HEARTBEAT: Duration = Duration::from_secs(3);
 
 /// A second instance has this long to join, in addition to three times the first start.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// A service holds a lock for only a part of its time, so one of these freezes usually comes without it.
+const FREEZE_ATTEMPTS: u32 = 4;
 
 /// Whether the writes of the service are held while it learns of a rebalance.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -244,8 +246,23 @@ impl CrashTest<'_> {
         }
     }
 
-    /// Keeps the instance frozen until a second one has had its partitions for `duration`.
+    /// Repeats the freeze while the second instance exits. The first may be frozen with a lock, such as that of SQLite.
     async fn freeze_at(&mut self, step: FaultApi, duration: Duration) -> Result<RoundStatus> {
+        for _ in 1..FREEZE_ATTEMPTS {
+            let status = self.try_freeze_at(step, duration).await?;
+            if !matches!(status, RoundStatus::NotTested(_)) {
+                return Ok(status);
+            }
+            let caught_up = self.catch_up().await?;
+            if caught_up.ends_the_test() {
+                return Ok(caught_up);
+            }
+        }
+        self.try_freeze_at(step, duration).await
+    }
+
+    /// Keeps the instance frozen until a second one has had its partitions for `duration`.
+    async fn try_freeze_at(&mut self, step: FaultApi, duration: Duration) -> Result<RoundStatus> {
         // An instance that waits for an ack has inputs that it has not committed yet.
         let is_busy = if step == FaultApi::Fetch {
             self.feed_one_record().await?
@@ -266,6 +283,8 @@ impl CrashTest<'_> {
         if self.service.second.obstacle().is_some() {
             // The frozen instance has lost its partitions all the same.
             status = RoundStatus::Passed;
+        } else if status != RoundStatus::Passed && self.service.has_newest_exited {
+            status = RoundStatus::NotTested("a second instance exits while the first is frozen; if it migrates the schema, move that to --reset".into());
         }
         self.pass_time(Load::Steady, duration).await?;
         if step == FaultApi::Fetch {

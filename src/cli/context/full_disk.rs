@@ -27,7 +27,8 @@ impl Target {
     }
 }
 
-async fn find_full_disk(cluster: &Cluster) -> Option<FullDisk> {
+/// `None` if the disks of the cluster have space.
+pub async fn find_full_disk(cluster: &Cluster) -> Option<FullDisk> {
     let handle = cluster.connect().await.ok()?;
     if let Err(no_space) = handle.dir().check_space(LOW_DISK_SPACE) {
         let truncate = cluster.command_line("topic truncate TOPIC");

@@ -6,6 +6,7 @@ use chronik_project::{
 use chronik_supervisor::{ClusterName, ControlError, ControlErrorCode, DirectoryError, escape};
 
 use super::cluster::{Cluster, user_dirs};
+use super::full_disk::{FullDisk, find_full_disk};
 use super::target::Target;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
@@ -34,8 +35,15 @@ pub async fn set_up(
     let target = Target::from_cluster(cluster.clone()).await?;
     let failed = |error| setup_failure(error, &target);
     let setup = ProjectSetup::lock(project, &user_dirs(), &cluster.name).await;
-    let warnings = work(setup.map_err(failed)?).await.map_err(failed)?;
-    Ok(warnings.into_iter().map(warning_text).collect())
+    let mut failure = match work(setup.map_err(failed)?).await {
+        Ok(warnings) => return Ok(warnings.into_iter().map(warning_text).collect()),
+        Err(error) => failed(error),
+    };
+    if let Some(FullDisk { cause, hint }) = find_full_disk(cluster).await {
+        failure.facts.push(cause);
+        failure.hints.insert(0, hint);
+    }
+    Err(failure)
 }
 
 fn warning_text(warning: SetupWarning) -> String {

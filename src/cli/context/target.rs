@@ -328,12 +328,18 @@ fn with_facts(failure: Failure, reasons: &[CallError]) -> Failure {
 
 impl From<RegistryCallError> for Failure {
     fn from(error: RegistryCallError) -> Self {
+        let hint = match error {
+            RegistryCallError::Refused { status: 501, .. } => {
+                "use that version, or delete the cluster's data with `chronik-dev down --wipe`"
+            }
+            _ => "`chronik-dev status` shows whether a majority of the nodes runs",
+        };
         Self::new(
             Exit::Precondition,
             "REFUSED",
             "a request to the Schema Registry failed",
         )
         .fact(format!("caused by: {error}"))
-        .hint("`chronik-dev status` shows whether a majority of the nodes runs")
+        .hint(hint)
     }
 }

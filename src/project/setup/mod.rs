@@ -124,23 +124,28 @@ impl<'a> ProjectSetup<'a> {
         if had_failover {
             self.note("leader epochs start again, so restart producers that use librdkafka".into());
         }
+        let incomplete = |error| SetupError::IncompleteReset(Box::new(error));
         let active = self
             .run_admin("delete the groups", async |admin| {
                 admin.delete_dynamic_configs().await?;
                 admin.abort_transactions().await?;
                 admin.delete_all_groups().await
             })
-            .await?;
+            .await
+            .map_err(incomplete)?;
         for group in active {
             self.note(format!(
                 "group {group:?} had members; a consumer that still runs may keep its old position"
             ));
         }
         if let Some(registry) = self.registry {
-            registry.reset().await?;
+            registry
+                .reset()
+                .await
+                .map_err(|error| incomplete(error.into()))?;
         }
         let added = self.add_missing(&[]).await;
-        added.map_err(|error| SetupError::IncompleteReset(Box::new(error)))
+        added.map_err(incomplete)
     }
 
     /// Retries `work` after temporary errors such as a leader change. `action` completes the error "cannot ...".

@@ -55,6 +55,8 @@ pub enum RegistryError {
     Internal,
     #[error("The topic of the schemas is not available: {0}. A change may still take effect.")]
     Store(String),
+    #[error("Another version of chronik-dev has stored the schemas. They are unchanged.")]
+    OtherStorageVersion,
 }
 
 impl RegistryError {
@@ -83,6 +85,7 @@ impl RegistryError {
             Self::TooLarge => 42209,
             Self::Internal => 500,
             Self::Store(_) => 50001,
+            Self::OtherStorageVersion => 501,
         }
     }
 

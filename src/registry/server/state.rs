@@ -9,11 +9,15 @@ use crate::schema::{Bundle, Compatibility, Reference, Schema, SchemaSource};
 
 /// The subject whose config and mode apply to all others.
 pub const GLOBAL: &str = "";
+/// Raise it if fingerprints change, or if a parser refuses schemas that it has accepted.
+pub const STORAGE_VERSION: u32 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredSchema {
     pub source: SchemaSource,
     pub fingerprint: String,
+    #[serde(default)]
+    pub storage_version: u32,
     /// Whether its last version was deleted permanently. It stays stored, so that no other schema gets its id.
     pub is_removed: bool,
 }

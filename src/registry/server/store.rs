@@ -14,7 +14,7 @@ use chronik_protocol::records::BatchBuilder;
 use chronik_protocol::topic::{ADMIN_CLIENT, SCHEMAS_TOPIC};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::state::{Change, RegistryState};
+use super::state::{Change, RegistryState, STORAGE_VERSION};
 use super::{RegistryError, Result, SchemaTrial};
 
 /// Longer than a failover of Apache Kafka.
@@ -58,13 +58,16 @@ impl Store {
         &self.state
     }
 
-    /// Creates or reads the topic, unless that has been done.
+    /// Creates or reads the topic, unless that has been done. Fails if its schemas have another storage version.
     pub async fn load(&mut self) -> Result<()> {
-        if self.is_loaded {
-            Ok(())
-        } else {
-            self.retry(Self::try_load).await
+        if !self.is_loaded {
+            self.retry(Self::try_load).await?;
         }
+        let mut schemas = self.state.schemas.values();
+        if schemas.any(|schema| schema.storage_version != STORAGE_VERSION) {
+            return Err(RegistryError::OtherStorageVersion);
+        }
+        Ok(())
     }
 
     /// Stores and applies the changes. After a failure, the next [`Self::flush`] does that.

@@ -4,7 +4,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::state::{
-    Change, Config, GLOBAL, Mode, RegistryState, StoredSchema, Subject, Version, Visibility,
+    Change, Config, GLOBAL, Mode, RegistryState, STORAGE_VERSION, StoredSchema, Subject, Version,
+    Visibility,
 };
 use super::{ApiRequest, RegistryError, Result};
 use crate::schema::{MAX_SCHEMA_BYTES, Normalization, Schema, SchemaSource};
@@ -72,6 +73,7 @@ impl SubjectRequest<'_> {
             StoredSchema {
                 source,
                 fingerprint,
+                storage_version: STORAGE_VERSION,
                 is_removed: false,
             },
             parsed,
@@ -308,7 +310,8 @@ impl SubjectRequest<'_> {
                     );
                 }
                 "normalize" => config.normalize = value.as_bool(),
-                _ if *value == false => {}
+                // Other switches are accepted in the state that they always have.
+                _ if *value == (field == "validateNewSchemas") => {}
                 _ => return Err(RegistryError::Unsupported(field.clone())),
             }
         }

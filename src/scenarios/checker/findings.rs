@@ -265,7 +265,8 @@ impl<'a> ViolationLog<'a> {
         location: ViolationLocation,
         describe: impl FnOnce(&str) -> String,
     ) {
-        let Some(lost) = self.history.excuse_for_deadline(wait) else {
+        let excuse = self.history.excuse_for_deadline(wait);
+        let Some(lost) = excuse.or_else(|| self.history.excuse_for_end_before(wait)) else {
             return self.record_violation(location, describe);
         };
         let name = location

@@ -150,6 +150,14 @@ impl History {
         let delayed = lost.length.max(time_limit_extension(&self.delays, wait));
         (!wait.is_empty() && delayed > wait.end.since(wait.start) * 3 / 4).then_some(lost)
     }
+
+    /// The delays that explain why the run was given up before `wait`. Its nodes may still have been starting then.
+    pub fn excuse_for_end_before(&self, wait: &Range<Micros>) -> Option<LostTime> {
+        let ending = self
+            .ending_expectation()
+            .filter(|ending| ending.at <= wait.start && !wait.is_empty())?;
+        self.excuse_for_deadline(&(ending.began?..ending.at))
+    }
 }
 
 impl LostTime {

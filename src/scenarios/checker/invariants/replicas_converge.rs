@@ -124,7 +124,9 @@ mod tests {
     use crate::checker::findings::InvariantResult;
     use crate::checker::tests::history_builder::{HistoryBuilder, copy};
     use crate::checker::{Invariant, check_history};
-    use crate::history::{Event, Healed, Micros, ReplicaRead};
+    use crate::history::{
+        DelaySource, EndReason, Event, Expectation, Healed, MachineDelay, Micros, ReplicaRead,
+    };
 
     fn result(history: HistoryBuilder) -> InvariantResult {
         history.result(Invariant::ReplicasConverge)
@@ -135,6 +137,31 @@ mod tests {
             .copy(1, &[1, 2])
             .copy(2, &[1, 2])
             .event(Event::Replica(replica))
+    }
+
+    #[test]
+    fn a_replica_may_be_behind_if_a_busy_machine_has_ended_the_run() {
+        let after_delay = |length, values| {
+            let at = Micros(800_000);
+            let of = DelaySource::RunQueue;
+            let ending = Expectation {
+                began: Some(Micros(0)),
+                ..Expectation::broken(at, "nodes start", String::new())
+            };
+            let history = with(ReplicaRead {
+                goal: 2,
+                ..copy(3, values)
+            })
+            .event(ending.into())
+            .event(Event::MachineDelay(MachineDelay { at, of, length }))
+            .ended(EndReason::GaveUp);
+            check_history(&history)
+                .invariant(Invariant::ReplicasConverge)
+                .result
+        };
+        assert_eq!(after_delay(Micros(700_000), &[1]), InvariantResult::Unknown);
+        assert_eq!(after_delay(Micros(100_000), &[1]), InvariantResult::Failed);
+        assert_eq!(after_delay(Micros(700_000), &[3]), InvariantResult::Failed);
     }
 
     #[test]

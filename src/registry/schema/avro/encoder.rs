@@ -230,7 +230,7 @@ impl<'a> Encoder<'a> {
                 Ok(bytes) => return Ok(Branch { index, bytes }),
                 Err(_) if branches[index].kind == Kind::Null && branches.len() > 1 => {}
                 Err(cause) => {
-                    causes.push(cause.0.chars().take(MAX_CAUSE_CHARS).collect::<String>())
+                    causes.push(cause.0.chars().take(MAX_CAUSE_CHARS).collect::<String>());
                 }
             }
             self.check_effort()?;

@@ -74,6 +74,9 @@ pub fn run_writer(context: &StorageContext, mut wal: Wal, flusher: &Sender<Synce
             context.queue.fail(&error);
         }
     }
+    if let Err(error) = wal.close() {
+        context.queue.fail(&error);
+    }
 }
 
 fn store(shared: &StorageContext, wal: &mut Wal, ops: &[WriteOp]) -> io::Result<WalPosition> {

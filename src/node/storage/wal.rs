@@ -331,6 +331,11 @@ impl Wal {
         Ok(())
     }
 
+    /// Waits for the creation of a next file that is no longer needed. Fails if that has failed.
+    pub fn close(mut self) -> io::Result<()> {
+        self.next.take().map(joined).transpose().map(drop)
+    }
+
     fn make_room(&mut self, total: u64) -> io::Result<()> {
         if self.current.is_none() {
             self.warm_up()?;

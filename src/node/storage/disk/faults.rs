@@ -135,6 +135,15 @@ mod planted {
             }
         }
 
+        /// Whether the operation of [`FaultPlan::fail`] has been reached.
+        #[cfg(test)]
+        pub fn has_failed(&self) -> bool {
+            let matching = self.seen.lock().unwrap().matching;
+            self.plan
+                .fail
+                .is_some_and(|(_, number, _)| matching >= number)
+        }
+
         /// Simulates the disk fault that a test has configured for this `kind` of operation on `path`: blocks for a
         /// delay, or returns an I/O error. Returns `Ok` if the operation may proceed. Call this before each disk
         /// operation.

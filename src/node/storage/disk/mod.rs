@@ -54,7 +54,7 @@ pub struct Disk {
     pub sync_delay: SyncDelay,
     sync: SyncMode,
     ledger: Option<Ledger>,
-    faults: Faults,
+    pub(super) faults: Faults,
 }
 
 /// An open file. Reads and writes take a position.

@@ -50,8 +50,12 @@ fn try_append(log: &GroupLog, entry: LogEntry) -> io::Result<()> {
 }
 
 /// Runs [`write_and_close`] with one failing operation, and checks the log after a power loss. Returns the level at which
-/// the run has left the disk.
-fn run_with_failure(operation: DiskOperation, number: u64, errno: i32) -> io::Result<SpaceLevel> {
+/// the run has left the disk. `None` if it had fewer operations: their number depends on how the threads batch their work.
+fn run_with_failure(
+    operation: DiskOperation,
+    number: u64,
+    errno: i32,
+) -> Option<io::Result<SpaceLevel>> {
     let dir = ram_dir();
     open(dir.path()).close().unwrap();
     fs::write(dir.path().join("ledger"), b"").unwrap();
@@ -68,6 +72,8 @@ fn run_with_failure(operation: DiskOperation, number: u64, errno: i32) -> io::Re
     let (storage, _) = Storage::open_with(dir.path(), options, Faults::from_plan(plan)).unwrap();
     let mut pair = Pair::new(0);
     let written = write_and_close(&storage, &mut pair).map(|()| storage.space_level());
+    let was_hit = storage.shared().disk.faults.has_failed();
+    assert!(was_hit || written.is_ok(), "{written:?}");
     drop((pair.log.take(), storage));
     simulate_power_loss(dir.path(), number).unwrap();
     assert_eq!(
@@ -75,7 +81,7 @@ fn run_with_failure(operation: DiskOperation, number: u64, errno: i32) -> io::Re
         Ok(()),
         "{operation:?} {number}"
     );
-    written
+    was_hit.then_some(written)
 }
 
 #[test]
@@ -85,8 +91,9 @@ fn each_write_is_repeated_after_a_lack_of_space() {
         (DiskOperation::Name, EDQUOT),
     ] {
         let was_hit = |number: &u64| match run_with_failure(operation, *number, errno) {
-            Ok(level) => level == SpaceLevel::Reserve,
-            Err(error) => panic!("{operation:?} {number}: {error}"),
+            None => false,
+            Some(Ok(SpaceLevel::Reserve)) => true,
+            Some(other) => panic!("{operation:?} {number}: {other:?}"),
         };
         let hits = (1..1000).take_while(was_hit).count();
         assert!(hits > 40, "{operation:?}: {hits}");
@@ -95,8 +102,12 @@ fn each_write_is_repeated_after_a_lack_of_space() {
 
 #[test]
 fn a_sync_is_never_repeated_after_a_lack_of_space() {
-    for number in 1..40 {
-        let written = run_with_failure(DiskOperation::Sync, number, ENOSPC);
+    for number in 1..1000 {
+        let Some(written) = run_with_failure(DiskOperation::Sync, number, ENOSPC) else {
+            // Each of the 15 steps waits for a sync.
+            assert!(number > 15, "the run lacks sync {number}");
+            break;
+        };
         assert!(written.is_err(), "sync {number}");
     }
 }

@@ -27,7 +27,7 @@ struct InFlightAppend<W> {
     appending: PendingAppend,
 }
 
-/// What remains of a coordinator that has stopped serving.
+/// The state that a coordinator keeps after it has stopped serving.
 struct SuspendedCoordinator<M: StateMachine> {
     epoch: i32,
     retained: M::Retained,

@@ -39,7 +39,7 @@ pub enum SpaceLevel {
     Enough,
 }
 
-/// What a write does if the disk is full and the reserve file is used up.
+/// Whether a write waits or fails if the disk is full and the reserve file is used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WhenFull {
     Wait,

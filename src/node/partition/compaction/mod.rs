@@ -29,12 +29,12 @@ use super::applier::SharedProducers;
 use crate::now_ms;
 use crate::raft::RaftGroup;
 use crate::retry::Retry;
-use crate::storage::{CompactionPlan, DirtyLog, SpaceLevel};
+use crate::storage::{CompactionPlan, DirtyLog, SpaceLevel, is_out_of_space};
 
 /// Entries stay for this long after they were compacted. A follower that was restarted in between
 /// needs only the entries that it lacks, and not all compacted segments.
 const KEEP_ENTRIES: Duration = Duration::from_secs(15);
-/// Pause after a pass has failed, for example because the disk is nearly full.
+/// Pause after a pass has failed. If it lacked disk space, the pause ends as soon as there is enough.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 
 /// Plans and runs the compaction of one replica.
@@ -49,8 +49,19 @@ pub struct Compaction {
     dirty: Option<(i64, i64)>,
     /// Compacted entries that are still kept: those before this offset, since then.
     kept: Option<(i64, Instant)>,
-    retry_at: Option<Instant>,
+    failed: Option<FailedPass>,
     retry: Retry,
+}
+
+struct FailedPass {
+    at: Instant,
+    lacked_space: bool,
+}
+
+impl FailedPass {
+    fn may_retry(&self, space: SpaceLevel) -> bool {
+        self.at.elapsed() >= RETRY_AFTER || (self.lacked_space && space == SpaceLevel::Enough)
+    }
 }
 
 impl Compaction {
@@ -69,7 +80,7 @@ impl Compaction {
             unsealed: None,
             dirty: None,
             kept: None,
-            retry_at: None,
+            failed: None,
             retry: Retry::default(),
         }
     }
@@ -102,9 +113,12 @@ impl Compaction {
         match self.running.as_ref().map(|job| job.result()) {
             None => return false,
             Some(None) => return true,
-            Some(Some(Ok(()))) => (self.retry_at, self.retry) = (None, Retry::default()),
+            Some(Some(Ok(()))) => (self.failed, self.retry) = (None, Retry::default()),
             Some(Some(Err(why))) => {
-                self.retry_at = Some(Instant::now() + RETRY_AFTER);
+                self.failed = Some(FailedPass {
+                    at: Instant::now(),
+                    lacked_space: is_out_of_space(why),
+                });
                 self.retry
                     .record_failure("compact the log", self.group.id(), why);
             }
@@ -114,8 +128,12 @@ impl Compaction {
     }
 
     fn start_pass(&mut self, segment_bytes: u64) {
-        let is_paused = self.retry_at.is_some_and(|at| Instant::now() < at);
-        if is_paused || self.group.log().is_being_copied() {
+        let space = self.group.log().space();
+        let may_start = self
+            .failed
+            .as_ref()
+            .is_none_or(|failed| failed.may_retry(space));
+        if !may_start || self.group.log().is_being_copied() {
             return;
         }
         let log = self.group.log().clone();

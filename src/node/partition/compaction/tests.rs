@@ -42,6 +42,21 @@ fn the_compaction_lag_timer_restarts_when_the_oldest_uncompacted_offset_changes(
     assert_eq!(age(&mut field, Some(6), 190), 0);
 }
 
+#[test]
+fn a_pass_that_lacked_space_is_repeated_as_soon_as_space_returns() {
+    let mut failed = FailedPass {
+        at: Instant::now(),
+        lacked_space: true,
+    };
+    assert!(!failed.may_retry(SpaceLevel::Low));
+    assert!(failed.may_retry(SpaceLevel::Enough));
+
+    failed.lacked_space = false;
+    assert!(!failed.may_retry(SpaceLevel::Enough));
+    failed.at -= RETRY_AFTER;
+    assert!(failed.may_retry(SpaceLevel::Low));
+}
+
 /// The log of one replica, and the state machine that applies its entries.
 struct Replica {
     log: GroupLog,

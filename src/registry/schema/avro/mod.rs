@@ -33,6 +33,9 @@ struct Type {
     annotations: Annotations,
     /// The attributes that the parser does not know, such as `logicalType`.
     properties: Map<String, Value>,
+    /// Set in a reference that defines its name again. Java resolves it with its own aliases, but prints only the name.
+    #[serde(skip)]
+    redefinition: Option<Box<Type>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -94,7 +97,10 @@ impl Type {
 impl AvroSchema {
     fn resolve<'a>(&'a self, schema: &'a Type) -> &'a Type {
         match schema.kind {
-            Kind::Reference => &self.definitions[&schema.name],
+            Kind::Reference => schema
+                .redefinition
+                .as_deref()
+                .unwrap_or_else(|| &self.definitions[&schema.name]),
             _ => schema,
         }
     }

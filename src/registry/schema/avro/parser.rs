@@ -188,15 +188,17 @@ impl Parser {
             definition.properties.remove("default");
         }
 
-        let first = self
-            .definitions
-            .entry(name.clone())
-            .or_insert_with(|| definition.clone());
-        require(
-            without_annotations(first.clone()) == without_annotations(definition),
-            format_args!("{name} has two different definitions"),
-        )?;
-        Ok(plain(Kind::Reference, &name))
+        let mut reference = plain(Kind::Reference, &name);
+        if let Some(first) = self.definitions.get(&name) {
+            require(
+                without_annotations(first.clone()) == without_annotations(definition.clone()),
+                format_args!("{name} has two different definitions"),
+            )?;
+            reference.redefinition = Some(Box::new(definition));
+        } else {
+            self.definitions.insert(name, definition);
+        }
+        Ok(reference)
     }
 
     fn parse_record(&mut self, json: &Value, namespace: &str) -> Result<Kind> {
@@ -312,14 +314,14 @@ fn annotations(json: &Value, namespace: &str) -> Result<Annotations> {
     })
 }
 
-fn without_annotations(mut definition: Type) -> Type {
+fn without_annotations(mut definition: Type) -> Value {
     definition.annotations = Annotations::default();
     if let Kind::Record(fields) = &mut definition.kind {
         for field in fields {
             field.annotations = Annotations::default();
         }
     }
-    definition
+    serde_json::to_value(definition).expect("all keys are strings")
 }
 
 fn properties(json: &Value, reserved: &[&str]) -> Map<String, Value> {

@@ -309,3 +309,19 @@ fn a_json_schema_may_have_the_mistakes_that_confluent_tolerates() {
             .contains(r#""examples":1"#)
     );
 }
+
+#[test]
+fn a_repeated_avro_definition_is_resolved_with_its_own_aliases() {
+    let with_second = |name: &str, aliases: &str| {
+        let second = format!("{{'type':'fixed','name':'{name}','size':1,'aliases':[{aliases}]}}");
+        let first = "{'name':'a','type':{'type':'fixed','name':'New','size':1}}";
+        parse(
+            Avro,
+            &record(&format!("{first},{{'name':'b','type':{second}}}")),
+        )
+        .unwrap()
+    };
+    let reads_old = |reader| Compatibility::Backward.check(&reader, &with_second("Old", ""));
+    assert_eq!(reads_old(with_second("New", "'Old'")), Ok(()));
+    assert!(reads_old(with_second("New", "")).is_err());
+}

@@ -94,6 +94,7 @@ def cases(binary):
     for name in ("chaos", "late-commit", "unclean-election"):
         yield f"{NEWEST} {name}", partial(scenario, binary, NEWEST, name)
     yield f"{NEWEST} unsafe settings", partial(scenario, binary, NEWEST, "unclean-election", UNSAFE, expected="fail")
+    yield f"{OLDER} unsafe settings", partial(scenario, binary, OLDER, "unclean-election", UNSAFE, expected="unknown")
     yield f"{OLD} transactions", partial(scenario, binary, OLD, "transactions")
     yield f"{OLD} late-commit", partial(scenario, binary, OLD, "late-commit", expected="fail")
     yield f"{NEWEST} Java producer", partial(newest_producer, binary)

@@ -61,11 +61,32 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     )
     .await?;
     run.wait_until_elapsed(run.now(), WITHOUT_LEADER).await?;
+    check_setting_had_effect(run, partition, follower);
 
     run.end_fault(kill).await?;
     run.wait_until_synced(&orders.name, 1).await?;
     drop(unavailable);
     run.finish().await
+}
+
+/// A broker that accepts the setting but elects no replica has not shown that the setting is safe. The built-in broker
+/// says at its start that it ignores the setting.
+fn check_setting_had_effect(run: &ScenarioRun, partition: TopicPartition, follower: NodeId) {
+    let setting = run.plan.settings.get("unclean.leader.election.enable");
+    let is_enabled = setting.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let was_elected = run.context.recorder.with_history(|history| {
+        history
+            .metadata_of(partition)
+            .any(|(_, seen)| seen.leader == Some(follower))
+    });
+    if is_enabled && !was_elected && !run.plan.engine.is_built_in() {
+        run.record_unchecked(
+            "unclean.leader.election.enable=true takes effect",
+            format!(
+                "{follower} was not elected; with KRaft, Apache Kafka needs 3.9 or later for that"
+            ),
+        );
+    }
 }
 
 /// Waits until the newest Metadata of `node` describes the scenario's only partition as expected.

@@ -3,6 +3,7 @@
 //! A produce response does not contain the epoch, so the epoch is taken from the batch in the log.
 //! When an idempotent producer retries a batch, the ack comes from the current leader, which may
 //! not be the leader that appended the batch. So acks of retries are skipped.
+//! So are acks whose records a later leader has replaced: that is a loss, which another invariant reports.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -49,7 +50,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             continue;
         };
         let epoch = log.records.epoch_at(base);
-        if let Some(epoch) = epoch.filter(|_| is_first(facts, attempt) && base < log.end) {
+        if let Some(epoch) = epoch.filter(|_| is_first(facts, attempt) && base < log.end)
+            && !(is_replaced(attempt, base, log) && led_earlier_epoch(facts, attempt, epoch))
+        {
             findings.examined += 1;
             let leader = (attempt.broker, LeaderEvidence::Acked(base));
             add_leader(&mut leaders, (attempt.partition, epoch), leader, findings);
@@ -137,6 +140,23 @@ fn is_first(facts: &HistoryIndex<'_>, attempt: &ProduceAttempt) -> bool {
     attempt.identity.is_none() || std::ptr::eq(facts.original_attempt(attempt), attempt)
 }
 
+/// Whether the log has another record at the acked offset `base`.
+fn is_replaced(attempt: &ProduceAttempt, base: i64, log: &ReplicaRead) -> bool {
+    let runs = &log.records.values;
+    let run = runs.get(runs.partition_point(|run| run.end() <= base));
+    run.is_some_and(|run| run.0 <= base && run.1.0 + run.0.abs_diff(base) != attempt.values.0.0)
+}
+
+/// Whether the broker's last Metadata before its ack named it as the leader of an epoch below `epoch`.
+fn led_earlier_epoch(facts: &HistoryIndex<'_>, attempt: &ProduceAttempt, epoch: i32) -> bool {
+    let own = facts
+        .history
+        .metadata_of(attempt.partition)
+        .filter(|(response, _)| response.node == attempt.broker && response.at <= attempt.answered);
+    own.last()
+        .is_some_and(|(_, seen)| seen.leader == Some(attempt.broker) && seen.epoch < epoch)
+}
+
 fn backwards(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
     for pair in copy.records.epochs.windows(2) {
         let (before, after) = (pair[0], pair[1]);
@@ -202,6 +222,21 @@ mod tests {
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.send(by(2, plain(2, 20, ProduceOutcome::Ok { base: 1 })));
         assert_eq!(result(history.copies(&[1, 2])), InvariantResult::Failed);
+    }
+
+    #[test]
+    fn a_record_lost_in_an_unclean_election_does_not_prove_a_second_leader() {
+        let with_first_leader = |leader| {
+            let mut before = metadata(1, leader, 0);
+            before.at.0 = 0;
+            let history = HistoryBuilder::new()
+                .event(Event::Metadata(before))
+                .acked(9, 0);
+            let history = history.send(by(2, plain(1, 200, ProduceOutcome::Ok { base: 0 })));
+            result(history.copies(&[1]))
+        };
+        assert_eq!(with_first_leader(1), InvariantResult::Passed);
+        assert_eq!(with_first_leader(3), InvariantResult::Failed);
     }
 
     #[test]

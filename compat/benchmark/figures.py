@@ -12,7 +12,7 @@ from statistics import median
 from registries import HERE
 
 PAGE = HERE.parent / "docs/performance.md"
-COLORS = ["#0072b2", "#999999", "#e69f00", "#009e73"]
+COLORS = ["#0072b2", "#999999", "#e69f00", "#009e73", "#cc79a7"]
 # In pixels.
 LINE, BAR_START, LONGEST_BAR, WIDTH = 20, 120, 440, 660
 
@@ -44,7 +44,9 @@ def bar(top, name, values, scale):
 
 
 class Figures:
-    def __init__(self):
+    def __init__(self, ratios=()):
+        # The pairs of columns that are compared. By default, the first column is compared with each other one.
+        self.ratios = ratios
         self.rows = {}
         self.notes = []
         # The rows that the plot shows.
@@ -55,11 +57,12 @@ class Figures:
 
     def table(self):
         first, *others = columns = list(next(iter(self.rows.values())))
-        head = ["", *columns, *(f"{first} / {other}" for other in others)]
+        pairs = self.ratios or [(first, other) for other in others]
+        head = ["", *columns, *map(" / ".join, pairs)]
         lines = [head, ["---"] * len(head)]
         for name, row in self.rows.items():
-            ratios = [ratio(median(row[first]), median(row[other])) for other in others]
-            lines.append([name, *(cell(row[column]) for column in columns), *ratios])
+            ratios = [ratio(median(row[one]), median(row[other])) for one, other in pairs]
+            lines.append([name, *(cell(row[column]) if column in row else "-" for column in columns), *ratios])
         return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
     def plot(self):

@@ -40,16 +40,14 @@ def sample_idle(clusters, figures, partitions):
 def idle(subjects, figures):
     """Three nodes without clients, from 20 s after the creation of their topics. CPU time is that of all nodes and the
     supervisor. Memory is resident memory. The clusters run at the same time. Kafka is not warmed up here, and its
-    memory follows the size of its heap more than the number of partitions. The supervisor asks each
-    Kafka node for its state 20 times a second, so Kafka alone would use less CPU time.
+    memory follows the size of its heap more than the number of partitions.
     """
     with running(subjects) as clusters:
         for cluster in clusters.values():
             cluster.run("topic", "create", "few", "--partitions", str(FEW))
         few = sample_idle(clusters, figures, FEW)
-        for name, cluster in clusters.items():
-            with timed(figures, f"creating {MANY - FEW} more partitions", name):
-                cluster.run("topic", "create", "many", "--partitions", str(MANY - FEW))
+        for cluster in clusters.values():
+            cluster.run("topic", "create", "many", "--partitions", str(MANY - FEW))
         for name, kib in sample_idle(clusters, figures, MANY).items():
             figures.add("each further partition: KiB/node", name, (kib - few[name]) / (MANY - FEW))
 

@@ -1,6 +1,8 @@
 """Records per second, and CPU time for each record."""
 
 import itertools
+import shutil
+import tempfile
 from contextlib import ExitStack
 from statistics import median
 
@@ -68,24 +70,42 @@ class Load:
         return f"**The rates of `{self.name}` were still rising after {MAX_WARM_UP_ROUNDS} rounds.**"
 
 
+class Floor:
+    """Sends the same bytes without a broker."""
+
+    def __init__(self, folder, ask):
+        self.folder, self.ask = folder, ask
+
+    def run_round(self, figures):
+        for workload, (command, count) in PRODUCERS.items():
+            figures.add(rate_row(workload), "floor", count / float(self.ask(command, "topic", count)))
+            if command == "large":
+                figures.add(rate_row(CONSUMER), "floor", count / float(self.ask("read", "topic", count)))
+            shutil.rmtree(f"{self.folder}/topic")
+
+
 def is_rising(rates):
     return median(rates[-LAST_ROUNDS:]) > RISE * median(rates[-2 * LAST_ROUNDS : -LAST_ROUNDS])
 
 
 def measure(subjects, figures):
     """Three nodes, three partitions, records of 1 KiB, `acks=all`, and one long-lived JVM for each cluster's clients.
-    All clusters have relays between their nodes. chronik-dev syncs before it acknowledges, and Kafka does not.
+    All clusters have relays between their nodes. Only a stored cluster syncs before it acknowledges.
     One record in flight has `linger.ms=0`. The consumer reads the large batches from the start, without a group.
     Every record is read back. CPU time is that of the nodes and the relays. Kafka runs as `--engine kafka` starts
-    it, with a heap of 512 MiB and the parallel collector.
+    it, with a heap of 512 MiB and the parallel collector. The floor sends the same bytes over loopback into three
+    files, and back from one, without a broker, relays, checksums or syncs.
     """
-    java = maven("kafka-clients")(INSTALLED / f"Java-{NEWEST}", NEWEST)("Throughput.java")
+    java = maven("kafka-clients")(INSTALLED / f"Java-{NEWEST}", NEWEST)
     with running(subjects) as clusters, ExitStack() as stack:
         loads = [
-            Load(name, cluster, stack.enter_context(client(*java, cluster.bootstrap)))
+            Load(name, cluster, stack.enter_context(client(*java("Throughput.java"), cluster.bootstrap)))
             for name, cluster in clusters.items()
         ]
         figures.notes = [f"Client: Java {NEWEST}.", *(load.warm_up() for load in loads)]
-        for load in in_turns(loads):
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="compat-"))
+        floor = Floor(folder, stack.enter_context(client(*java("Floor.java"), folder)))
+        floor.run_round(Figures())
+        for load in in_turns([*loads, floor]):
             load.run_round(figures)
     figures.plotted = [rate_row(workload) for workload in [*PRODUCERS, CONSUMER]]

@@ -142,6 +142,7 @@ impl Supervisor {
                 process: entry.process_id(),
                 ports: entry.ports,
                 nodes: self.spec.node_count(),
+                status: self.status.subscribe(),
             };
             entry.spawn_probe(poller.run(self.events.clone()));
         }

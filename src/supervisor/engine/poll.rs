@@ -7,13 +7,18 @@ use chronik_client::admin::{Admin, ClusterView};
 use chronik_client::{BrokerProfile, CallError, http};
 use chronik_model::engine::{ExternalEngine, LeaderSource};
 use chronik_model::{NodeId, NodePorts, Service};
-use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
+use crate::api::{ClusterState, ClusterStatus};
 use crate::probe::loopback;
 use crate::process::event::{NodeEvent, NodeProcessId, PolledState, ProcessEvent};
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
+/// The pause between polls while nothing waits for the cluster. Frequent polls keep an idle Kafka busy.
+const SETTLED_POLL_EVERY: Duration = Duration::from_secs(2);
+/// Polls stay frequent for this long after an event, because an election may follow the end of a fault.
+const SETTLED_AFTER: Duration = Duration::from_secs(10);
 /// A JVM that has just started needs more than a second for its first answers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -23,16 +28,23 @@ pub struct NodePoller {
     pub profile: BrokerProfile,
     pub ports: NodePorts,
     pub nodes: usize,
+    /// Changes with each event of the supervisor.
+    pub status: watch::Receiver<Arc<ClusterStatus>>,
 }
 
 impl NodePoller {
     /// Polls an external broker until the task is aborted. Sends an event whenever its readiness, its list of brokers
     /// or its metadata leader changes. A broker that does not respond is reported as not ready.
-    pub async fn run(self, events: mpsc::Sender<impl From<ProcessEvent>>) {
+    pub async fn run(mut self, events: mpsc::Sender<impl From<ProcessEvent>>) {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut broker, mut controller, mut last) = (None, None, None);
+        let mut last_event = Instant::now();
         loop {
+            let pause = extra_pause(&self.status.borrow(), last_event.elapsed());
+            if let Ok(Ok(())) = timeout(pause, self.status.changed()).await {
+                last_event = Instant::now();
+            }
             polls.tick().await;
             let view = self.metadata(&mut broker).await.ok();
             let leader = match &self.engine.file.ready.leader {
@@ -112,5 +124,34 @@ impl NodePoller {
             Some(admin) => Ok(admin),
             None => Ok(Admin::connect(&self.profile.on_loopback(port), self.timeout()).await?),
         }
+    }
+}
+
+/// How long the next poll may wait for an event.
+fn extra_pause(status: &ClusterStatus, since_event: Duration) -> Duration {
+    let is_healthy =
+        status.state == ClusterState::Ready && status.leader.is_some() && status.faults.is_empty();
+    if is_healthy && since_event >= SETTLED_AFTER {
+        SETTLED_POLL_EVERY
+    } else {
+        Duration::ZERO
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_healthy_cluster_without_recent_events_is_polled_less_often() {
+        let mut status = ClusterStatus {
+            state: ClusterState::Ready,
+            leader: Some("node-1".into()),
+            ..ClusterStatus::default()
+        };
+        assert_eq!(extra_pause(&status, SETTLED_AFTER), SETTLED_POLL_EVERY);
+        assert_eq!(extra_pause(&status, SETTLED_AFTER / 2), Duration::ZERO);
+        status.state = ClusterState::Degraded;
+        assert_eq!(extra_pause(&status, SETTLED_AFTER), Duration::ZERO);
     }
 }

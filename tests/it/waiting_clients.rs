@@ -133,3 +133,23 @@ async fn clients_that_stop_reading_their_fetch_responses_do_not_block_other_cons
     let is_whole = async || gets_all_records_at_once(&leader).await;
     until("the memory is free again", is_whole).await;
 }
+
+/// Java's consumer does this in `close()`, and waits for both responses.
+#[tokio::test]
+async fn closing_a_fetch_session_ends_its_long_poll() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic("orders", 1).await;
+    let leader = cluster.kafka(cluster.leader("orders", 0).await);
+    let connection = Connection::connect(&leader, SOON).await.unwrap();
+    let first = everything(Duration::ZERO, 0).with_session_epoch(0);
+    let id = connection.call(first, SOON).await.unwrap().session_id;
+
+    let long = everything(Duration::from_mins(5), 0).with_session_id(id);
+    let poll = connection.send(long.clone().with_session_epoch(1)).await;
+    let close = connection.send(long.with_topics(Vec::new())).await;
+
+    let polled = poll.unwrap().wait(SOON).await.unwrap();
+    assert_eq!((polled.error_code, polled.session_id), (0, id));
+    let closed = close.unwrap().wait(SOON).await.unwrap();
+    assert_eq!((closed.error_code, closed.session_id), (0, 0));
+}

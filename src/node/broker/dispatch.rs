@@ -31,6 +31,9 @@ use super::limits::MemoryPermit;
 use super::response_queue::EncodedResponse;
 use crate::consumer_groups::GroupCoordinators;
 
+/// A request that closes a fetch session is far smaller.
+const MAX_PREVIEW_BYTES: usize = 64 << 10;
+
 pub struct Dispatcher {
     transport: Transport,
     context: Arc<HandlerContext>,
@@ -89,6 +92,22 @@ impl FrameHandler for Dispatcher {
                 Pipelining::Pipelined
             }
             _ => Pipelining::Exclusive,
+        }
+    }
+
+    fn preview(&self, frame: &[u8]) {
+        let is_fetch = frame::peek(frame).is_ok_and(|head| head.api_key == ApiKey::Fetch as i16);
+        if is_fetch
+            && frame.len() <= MAX_PREVIEW_BYTES
+            && let Ok(request) = frame::decode_request(Bytes::copy_from_slice(frame))
+            && let RequestKind::Fetch(fetch) = request.body
+        {
+            let sessions = self
+                .context
+                .fetch_sessions
+                .lock()
+                .expect("no holder panics");
+            sessions.preview(&fetch);
         }
     }
 

@@ -60,6 +60,9 @@ pub trait FrameHandler: Send + Sync + 'static {
 
     fn pipelining(&self, frame: &[u8]) -> Pipelining;
 
+    /// Sees a request that has to wait for earlier ones, possibly several times.
+    fn preview(&self, _frame: &[u8]) {}
+
     /// Starts a request. Enqueues its appends before it returns the future, or in its turn in `order`. An
     /// error closes the connection.
     fn start(
@@ -270,6 +273,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
             };
             let pipelining = self.shared.service.pipelining(frame);
             if !self.may_start(pipelining) {
+                self.shared.service.preview(frame);
                 return Ok(ReadInterest::Paused);
             }
             self.start(size, pipelining)?;

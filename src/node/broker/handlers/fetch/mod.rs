@@ -26,6 +26,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use self::plan::{
     FetchBudget, FetchPartitionData, advance_past, diverging_epoch, is_complete, is_from_consumer,
@@ -67,7 +68,11 @@ pub async fn handle(
         Ok(session) => session,
         Err(error) => return (respond::error_response(version, &request, error), None),
     };
-    let (mut response, memory) = fetch(cx, version, &request).await;
+    let closing = session.map(|session| {
+        let sessions = cx.fetch_sessions.lock().expect("no holder panics");
+        sessions.closing(session.id)
+    });
+    let (mut response, memory) = fetch(cx, version, &request, &closing.unwrap_or_default()).await;
     let finished = session.map_or(Ok(()), |session| {
         let mut sessions = cx.fetch_sessions.lock().expect("no holder panics");
         sessions.finish(session, &mut response)
@@ -100,8 +105,10 @@ async fn fetch(
     cx: &HandlerContext,
     version: i16,
     request: &FetchRequest,
+    closing: &CancellationToken,
 ) -> (FetchResponse, Option<MemoryPermit>) {
     let fetch = Fetch {
+        closing,
         cx,
         version,
         request,
@@ -126,6 +133,8 @@ struct Fetch<'a> {
     version: i16,
     request: &'a FetchRequest,
     until: Instant,
+    /// Cancelled when the client closes its fetch session.
+    closing: &'a CancellationToken,
 }
 
 /// Watches one replica. Created before the replica is read, so that no change is missed.
@@ -138,7 +147,7 @@ struct ReplicaWatch {
 enum WaitResult {
     /// An offset or a role has changed: read again.
     Changed,
-    /// Timeout, closed replica or shutdown: read once more, then respond.
+    /// Timeout, closed replica or session, or shutdown: read once more, then respond.
     Last,
 }
 
@@ -329,8 +338,9 @@ impl Fetch<'_> {
             });
         }
         let mut stopped = pin!(self.cx.shutdown.cancelled());
+        let mut closing = pin!(self.closing.cancelled());
         let change = std::future::poll_fn(|cx| {
-            if stopped.as_mut().poll(cx).is_ready() {
+            if stopped.as_mut().poll(cx).is_ready() || closing.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(WaitResult::Last);
             }
             match changes.poll_next_unpin(cx) {

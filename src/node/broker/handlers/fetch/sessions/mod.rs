@@ -20,6 +20,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::super::text;
@@ -109,6 +110,22 @@ impl FetchSessions {
         Ok(())
     }
 
+    /// Ends the long poll of a session if `waiting`, a request behind it, closes that session. Otherwise each `close()` of
+    /// Java's consumer would take `fetch.max.wait.ms`, as it does with Apache Kafka.
+    pub fn preview(&self, waiting: &FetchRequest) {
+        if waiting.session_epoch == NO_SESSION {
+            self.closing(waiting.session_id).cancel();
+        }
+    }
+
+    /// A token that is cancelled when the client asks to close the session `id`.
+    pub fn closing(&self, id: i32) -> CancellationToken {
+        self.sessions
+            .get(&id)
+            .map(|session| session.closing.clone())
+            .unwrap_or_default()
+    }
+
     fn find(&mut self, wanted: SessionEpoch) -> Result<&mut FetchSession, ResponseError> {
         match self.sessions.get_mut(&wanted.id) {
             None => Err(ResponseError::FetchSessionIdNotFound),
@@ -126,6 +143,7 @@ impl FetchSessions {
             last_used: now,
             partitions: IndexMap::new(),
             bytes: 0,
+            closing: CancellationToken::new(),
         };
         self.sessions.insert(self.last_id, session);
         self.last_id
@@ -200,6 +218,7 @@ struct FetchSession {
     partitions: IndexMap<PartitionKey, SessionPartition>,
     /// The memory that `partitions` take.
     bytes: usize,
+    closing: CancellationToken,
 }
 
 #[derive(Debug, Default)]

@@ -263,6 +263,11 @@ impl Search {
     /// leader again. The indexes of partitions without a replica on this node are closed.
     fn reconcile_indexes(&self) -> Vec<(Arc<Partition>, Arc<PartitionIndex>)> {
         let topics = self.searchable_topics();
+        // This runs for each new leader, so it must not visit all replicas without need.
+        if topics.is_empty() {
+            self.indexes().clear();
+            return Vec::new();
+        }
         let hosted = self.cluster.local_replicas().into_iter();
         let hosted: BTreeMap<GroupId, Arc<Partition>> = hosted
             .filter(|partition| topics.contains(&partition.group().topic))

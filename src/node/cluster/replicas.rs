@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use chronik_model::{GroupId, MemberId, NodeId, TopicId};
+use futures::future::join_all;
 
 use super::Cluster;
 use crate::logging;
@@ -90,16 +91,12 @@ impl Cluster {
 
     /// Stops the replicas that were deleted or have moved, also if they have moved back since.
     async fn stop_unwanted(&self, wanted: &WantedReplicas) {
-        for partition in self.local_replicas() {
-            let (id, member) = (partition.group(), partition.raft().member());
-            if wanted
-                .get(&id)
-                .is_none_or(|replica| replica.member != member)
-            {
-                self.stop_replica(id).await;
-                logging::forget_partition(id);
-            }
-        }
+        let unwanted = self.local_replicas().into_iter().filter(|partition| {
+            let replica = wanted.get(&partition.group());
+            replica.is_none_or(|replica| replica.member != partition.raft().member())
+        });
+        let ids: Vec<_> = unwanted.map(|partition| partition.group()).collect();
+        join_all(ids.into_iter().map(|id| self.stop_replica(id))).await;
     }
 
     /// Whether a replica has moved to this node, and has never run here.
@@ -278,6 +275,7 @@ impl Cluster {
         if let Some(group) = self.groups.remove(id) {
             group.shutdown().await;
         }
+        logging::forget_partition(id);
     }
 }
 

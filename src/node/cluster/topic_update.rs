@@ -62,8 +62,9 @@ impl Cluster {
         let mut leaders = self.watch_leaders();
         let mut image = self.watch_image();
         let mut peers = self.context.peers.clone();
+        let mut rest = update.clone();
         let known = async {
-            while !self.knows(update) {
+            while !self.skip_known(&mut rest) {
                 let changed = tokio::select! {
                     changed = leaders.changed() => changed.is_ok(),
                     changed = image.changed() => changed.is_ok(),
@@ -78,7 +79,8 @@ impl Cluster {
         tokio::time::timeout(timeout, known).await.unwrap_or(false)
     }
 
-    fn knows(&self, update: &TopicUpdate) -> bool {
+    /// Removes the first partitions of `update` as far as they have leaders. Returns whether this node knows all of it.
+    fn skip_known(&self, update: &mut TopicUpdate) -> bool {
         let image = self.image();
         let topic = image.topic_by_id(update.topic);
         let count = topic.map_or(0, |topic| topic.partitions.len());
@@ -89,9 +91,12 @@ impl Cluster {
                 || replicas
                     .is_some_and(|replicas| replicas.iter().any(|node| self.is_behind_cut(*node)))
         };
+        while !update.partitions.is_empty() && is_led(update.partitions.start) {
+            update.partitions.start += 1;
+        }
         image.applied >= update.index
             && count >= update.partitions.end as usize
-            && update.partitions.clone().all(is_led)
+            && update.partitions.is_empty()
     }
 
     /// Whether a node runs, but has no link to this one. Then this node may never learn that it leads.

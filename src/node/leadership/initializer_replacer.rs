@@ -17,6 +17,10 @@ const FIRST_TIMEOUT: Duration = Duration::from_millis(500);
 /// metadata is not changed too often.
 const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A live initializer gets this much longer for each partition that waits for its first leader. Otherwise a large topic
+/// on a busy machine would cause a change of metadata and a second candidate for each of its partitions.
+const TIME_PER_PARTITION: Duration = Duration::from_millis(10);
+
 #[derive(Default)]
 pub struct InitializerReplacer {
     /// For each partition that has never had a leader: when another node replaces its initializer,
@@ -37,6 +41,7 @@ impl InitializerReplacer {
     ) -> Vec<Command> {
         let now = Instant::now();
         let before = std::mem::take(&mut self.leaderless);
+        let backlog = TIME_PER_PARTITION * before.len() as u32;
         let mut commands = Vec::new();
         for topic in image.topics.values() {
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -46,7 +51,8 @@ impl InitializerReplacer {
                 }
                 let first = (now + FIRST_TIMEOUT, FIRST_TIMEOUT);
                 let (deadline, timeout) = *before.get(&group).unwrap_or(&first);
-                if now < deadline {
+                let is_live = live_nodes.contains(&partition.initializer);
+                if now < deadline || (is_live && now < deadline + backlog) {
                     self.leaderless.insert(group, (deadline, timeout));
                     continue;
                 }

@@ -30,8 +30,6 @@ const PIPELINE: usize = 64;
 /// How long the leader delays an append request that carries only a new commit index. Such a
 /// request costs as much as one with a record. With few CPU cores, it would delay the next record.
 const COMMIT_LINGER: Duration = Duration::from_millis(10);
-/// The delay in the metadata group, where commands wait until every node has applied an entry.
-const METADATA_COMMIT_LINGER: Duration = Duration::from_millis(2);
 /// Timeout for the transfer and installation of a snapshot. It begins again as long as the follower
 /// copies compacted segments.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -126,11 +124,10 @@ fn last_log_id(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
 }
 
 /// Delays requests so that a new commit index is sent together with the next entries instead of
-/// alone. The next request is taken when the log has unsent entries or after `linger`.
+/// alone. The next request is taken when the log has unsent entries or after [`COMMIT_LINGER`].
 fn paced<S>(
     log_end: watch::Receiver<u64>,
     requests: S,
-    linger: Duration,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
@@ -140,7 +137,7 @@ where
         if let Some(sent) = sent {
             let more = log_end.wait_for(|end| *end > sent);
             // If no new entry arrives in time, the next request is sent anyway.
-            let _ = tokio::time::timeout(linger, more).await;
+            let _ = tokio::time::timeout(COMMIT_LINGER, more).await;
         }
         let request = requests.next().await?;
         let sent = last_log_id(&request).map_or(0, |last| last.index());
@@ -174,12 +171,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let network = self.clone();
-        let linger = if self.group.is_metadata() {
-            METADATA_COMMIT_LINGER
+        // A change of metadata waits until every node has applied it.
+        let requests = if self.group.is_metadata() {
+            input.left_stream()
         } else {
-            COMMIT_LINGER
+            paced(self.log_end.clone(), input).right_stream()
         };
-        let responses = paced(self.log_end.clone(), input, linger)
+        let responses = requests
             .map(move |request| {
                 let mut network = network.clone();
                 let option = option.clone();

@@ -40,6 +40,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a recovering replica asks the other voters again. A voter that did not respond may
 /// have started in the meantime.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// A pass visits all groups. With more than this many, it does not run for each replica of a new topic.
+const MANY_GROUPS: usize = 100;
 /// For this long after a node has found the file [`ACCEPT_LOSS`], its replicas may recover without
 /// the lost records. The partitions recover after the metadata group, so this must be long enough
 /// for both.
@@ -119,11 +121,14 @@ pub async fn run_recovery(cluster: Cluster) {
         let pause = recoverer.pass(&table).await;
         let is_idle = recoverer.cluster.links.is_idle() && pause == defaults::TICK_EVERY;
         let alive = tokio::select! {
-            changed = peers.changed() => changed.is_ok(),
-            changed = groups.changed() => changed.is_ok(),
-            changed = ticks.changed(), if is_idle => changed.is_ok(),
-            () = tokio::time::sleep(pause), if !is_idle => true,
-        };
+                    changed = peers.changed() => changed.is_ok(),
+                    changed = groups.changed() => {
+            if groups.borrow().len() > MANY_GROUPS { tokio::time::sleep(RETRY_PAUSE).await; }
+            changed.is_ok()
+        }
+                    changed = ticks.changed(), if is_idle => changed.is_ok(),
+                    () = tokio::time::sleep(pause), if !is_idle => true,
+                };
         if !alive {
             return;
         }

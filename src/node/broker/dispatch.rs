@@ -107,7 +107,7 @@ impl FrameHandler for Dispatcher {
                 .fetch_sessions
                 .lock()
                 .expect("no holder panics");
-            sessions.preview(&fetch);
+            sessions.cancel_poll_if_closing(&fetch);
         }
     }
 

@@ -79,7 +79,7 @@ impl Cluster {
         tokio::time::timeout(timeout, known).await.unwrap_or(false)
     }
 
-    /// Removes the first partitions of `update` as far as they have leaders. Returns whether this node knows all of it.
+    /// Advances `update` to its first partition without a leader. Returns whether this node knows the whole update.
     fn skip_known(&self, update: &mut TopicUpdate) -> bool {
         let image = self.image();
         let topic = image.topic_by_id(update.topic);

@@ -26,13 +26,16 @@ pub struct InitializerReplacer {
     /// For each partition that has never had a leader: when another node replaces its initializer,
     /// and the timeout that ends then. The next timeout is twice as long.
     leaderless: HashMap<GroupId, (Instant, Duration)>,
+    /// The largest size of `leaderless` since it was last empty.
+    most_leaderless: usize,
 }
 
 impl InitializerReplacer {
     /// Finds new partitions whose first leader election has timed out. For each, returns a metadata command that makes
     /// a different replica, one of `live_nodes`, initialize the partition's Raft group.
     ///
-    /// A partition's timeout starts at 500 ms and doubles each time it expires, up to `MAX_TIMEOUT`.
+    /// A partition's timeout starts at 500 ms and doubles each time it expires, up to `MAX_TIMEOUT`. A live
+    /// initializer also gets [`TIME_PER_PARTITION`].
     pub fn replacement_commands(
         &mut self,
         image: &MetadataImage,
@@ -41,7 +44,7 @@ impl InitializerReplacer {
     ) -> Vec<Command> {
         let now = Instant::now();
         let before = std::mem::take(&mut self.leaderless);
-        let backlog = TIME_PER_PARTITION * before.len() as u32;
+        let backlog = self.backlog_time(before.len());
         let mut commands = Vec::new();
         for topic in image.topics.values() {
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -70,5 +73,26 @@ impl InitializerReplacer {
             }
         }
         commands
+    }
+
+    fn backlog_time(&mut self, leaderless: usize) -> Duration {
+        self.most_leaderless = match leaderless {
+            0 => 0,
+            _ => self.most_leaderless.max(leaderless),
+        };
+        (TIME_PER_PARTITION * self.most_leaderless as u32).min(MAX_TIMEOUT)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_topic_keeps_its_extra_time_until_all_partitions_have_leaders() {
+        let mut replacer = InitializerReplacer::default();
+        let millis =
+            [1000, 400, 0, 1].map(|leaderless| replacer.backlog_time(leaderless).as_millis());
+        assert_eq!(millis, [10_000, 10_000, 0, 10]);
     }
 }

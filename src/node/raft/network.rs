@@ -161,7 +161,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 
     /// Sends the requests in order without waiting for responses, and returns the responses in
-    /// order. A request without entries waits briefly for new entries ([`paced`]).
+    /// order. In a partition, a request without entries waits briefly for new entries ([`paced`]).
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,

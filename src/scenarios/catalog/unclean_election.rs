@@ -75,9 +75,11 @@ fn check_setting_had_effect(run: &ScenarioRun, partition: TopicPartition, follow
     let setting = run.plan.settings.get("unclean.leader.election.enable");
     let is_enabled = setting.is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let was_elected = run.context.recorder.with_history(|history| {
-        history
+        let own = history
             .metadata_of(partition)
-            .any(|(_, seen)| seen.leader == Some(follower))
+            .filter(|(response, _)| response.node == follower);
+        own.last()
+            .is_some_and(|(_, seen)| seen.leader == Some(follower))
     });
     if is_enabled && !was_elected && !run.plan.engine.is_built_in() {
         run.record_unchecked(

@@ -15,7 +15,7 @@ use crate::probe::loopback;
 use crate::process::event::{NodeEvent, NodeProcessId, PolledState, ProcessEvent};
 
 const POLL_EVERY: Duration = Duration::from_millis(100);
-/// The pause between polls while nothing waits for the cluster. Frequent polls keep an idle Kafka busy.
+/// The pause between polls while the cluster is healthy and has had no recent event. Frequent polls keep an idle Kafka busy.
 const SETTLED_POLL_EVERY: Duration = Duration::from_secs(2);
 /// Polls stay frequent for this long after an event, because an election may follow the end of a fault.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);

@@ -60,7 +60,7 @@ pub trait FrameHandler: Send + Sync + 'static {
 
     fn pipelining(&self, frame: &[u8]) -> Pipelining;
 
-    /// Sees a request that has to wait for earlier ones, possibly several times.
+    /// Called for a request that waits behind earlier ones. May be called repeatedly.
     fn preview(&self, _frame: &[u8]) {}
 
     /// Starts a request. Enqueues its appends before it returns the future, or in its turn in `order`. An

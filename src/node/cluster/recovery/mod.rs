@@ -40,8 +40,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a recovering replica asks the other voters again. A voter that did not respond may
 /// have started in the meantime.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// A pass visits all groups. With more than this many, it does not run for each replica of a new topic.
+/// A pass visits all groups. With more than this many, it must not run for each replica of a new topic, so passes are
+/// at least [`MIN_PASS_INTERVAL`] apart.
 const MANY_GROUPS: usize = 100;
+const MIN_PASS_INTERVAL: Duration = Duration::from_millis(50);
 /// For this long after a node has found the file [`ACCEPT_LOSS`], its replicas may recover without
 /// the lost records. The partitions recover after the metadata group, so this must be long enough
 /// for both.
@@ -119,16 +121,16 @@ pub async fn run_recovery(cluster: Cluster) {
         let table = peers.borrow_and_update().clone();
         groups.mark_unchanged();
         let pause = recoverer.pass(&table).await;
+        if groups.borrow().len() > MANY_GROUPS {
+            tokio::time::sleep(MIN_PASS_INTERVAL).await;
+        }
         let is_idle = recoverer.cluster.links.is_idle() && pause == defaults::TICK_EVERY;
         let alive = tokio::select! {
-                    changed = peers.changed() => changed.is_ok(),
-                    changed = groups.changed() => {
-            if groups.borrow().len() > MANY_GROUPS { tokio::time::sleep(RETRY_PAUSE).await; }
-            changed.is_ok()
-        }
-                    changed = ticks.changed(), if is_idle => changed.is_ok(),
-                    () = tokio::time::sleep(pause), if !is_idle => true,
-                };
+            changed = peers.changed() => changed.is_ok(),
+            changed = groups.changed() => changed.is_ok(),
+            changed = ticks.changed(), if is_idle => changed.is_ok(),
+            () = tokio::time::sleep(pause), if !is_idle => true,
+        };
         if !alive {
             return;
         }

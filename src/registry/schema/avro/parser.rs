@@ -314,6 +314,7 @@ fn annotations(json: &Value, namespace: &str) -> Result<Annotations> {
     })
 }
 
+/// The result is JSON, because serialization also drops the redefinitions of nested types.
 fn without_annotations(mut definition: Type) -> Value {
     definition.annotations = Annotations::default();
     if let Kind::Record(fields) = &mut definition.kind {

@@ -3,7 +3,7 @@
 //! A produce response does not contain the epoch, so the epoch is taken from the batch in the log.
 //! When an idempotent producer retries a batch, the ack comes from the current leader, which may
 //! not be the leader that appended the batch. So acks of retries are skipped.
-//! So are acks whose records a later leader has replaced: that is a loss, which another invariant reports.
+//! The check also skips an earlier leader's acks whose records were replaced: another invariant reports that loss.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,7 +11,9 @@ use chronik_model::NodeId;
 
 use crate::checker::facts::{HistoryIndex, all_records};
 use crate::checker::findings::{ViolationLocation, ViolationLog};
-use crate::history::{ProduceAttempt, Records, ReplicaRead, TopicPartition};
+use crate::history::{
+    ProduceAttempt, Records, ReplicaRead, TopicPartition, ValueId, ValuesFromOffset,
+};
 
 /// The first leader that was seen in each epoch, and how it was seen.
 type Leaders = HashMap<(TopicPartition, i32), (NodeId, LeaderEvidence)>;
@@ -144,7 +146,10 @@ fn is_first(facts: &HistoryIndex<'_>, attempt: &ProduceAttempt) -> bool {
 fn is_replaced(attempt: &ProduceAttempt, base: i64, log: &ReplicaRead) -> bool {
     let runs = &log.records.values;
     let run = runs.get(runs.partition_point(|run| run.end() <= base));
-    run.is_some_and(|run| run.0 <= base && run.1.0 + run.0.abs_diff(base) != attempt.values.0.0)
+    let acked_value = attempt.values.0;
+    run.is_some_and(|&ValuesFromOffset(offset, first_value, _)| {
+        offset <= base && ValueId(first_value.0 + offset.abs_diff(base)) != acked_value
+    })
 }
 
 /// Whether the broker's last Metadata before its ack named it as the leader of an epoch below `epoch`.

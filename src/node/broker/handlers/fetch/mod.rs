@@ -70,7 +70,7 @@ pub async fn handle(
     };
     let closing = session.map(|session| {
         let sessions = cx.fetch_sessions.lock().expect("no holder panics");
-        sessions.closing(session.id)
+        sessions.close_token(session.id)
     });
     let (mut response, memory) = fetch(cx, version, &request, &closing.unwrap_or_default()).await;
     let finished = session.map_or(Ok(()), |session| {

@@ -112,14 +112,14 @@ impl FetchSessions {
 
     /// Ends the long poll of a session if `waiting`, a request behind it, closes that session. Otherwise each `close()` of
     /// Java's consumer would take `fetch.max.wait.ms`, as it does with Apache Kafka.
-    pub fn preview(&self, waiting: &FetchRequest) {
+    pub fn cancel_poll_if_closing(&self, waiting: &FetchRequest) {
         if waiting.session_epoch == NO_SESSION {
-            self.closing(waiting.session_id).cancel();
+            self.close_token(waiting.session_id).cancel();
         }
     }
 
     /// A token that is cancelled when the client asks to close the session `id`.
-    pub fn closing(&self, id: i32) -> CancellationToken {
+    pub fn close_token(&self, id: i32) -> CancellationToken {
         self.sessions
             .get(&id)
             .map(|session| session.closing.clone())

@@ -82,6 +82,15 @@ def is_sync_unanswered(step, ours, kafka):
     return step["operation"] == "leave_group" and member not in kafka and ours == {**kafka, member: response}
 
 
+def keeps_unsubscribed_partitions(step, ours, kafka):
+    member = ours.get("revoking")
+    if not (member and step["topics"] and ours["assignments"]):
+        return False
+    epochs, partitions = ours["assignments"][member]
+    subscribed = [partition for partition in partitions if partition[0] in step["topics"]]
+    return kafka == {**ours, "assignments": {**ours["assignments"], member: (epochs, subscribed)}}
+
+
 DELIBERATE = [
     Deliberate(
         "first-sequence-number",
@@ -176,6 +185,20 @@ DELIBERATE = [
         "If a member is removed while its SyncGroup waits, that request gets UNKNOWN_MEMBER_ID. "
         "Kafka never answers it.",
         is_sync_unanswered,
+    ),
+    Deliberate(
+        "unsubscribing-during-a-revocation",
+        "With KIP-848, a member that still has to release partitions keeps the rest of its assignment until it has "
+        "done so. Kafka at once revokes the partitions of a topic that the member no longer subscribes to.",
+        keeps_unsubscribed_partitions,
+    ),
+    Deliberate(
+        "aborted-commit-before-a-restart",
+        "A group that has had only an aborted commit is gone after a restart, while Kafka keeps it. Both reject a "
+        "transactional commit of an unknown member: here with ILLEGAL_GENERATION, there with UNKNOWN_MEMBER_ID.",
+        lambda step, ours, kafka: (
+            ours.get("never had a member") and errors(ours, kafka) == ("ILLEGAL_GENERATION", "UNKNOWN_MEMBER_ID")
+        ),
     ),
     Deliberate(
         "two-mistakes",

@@ -163,7 +163,8 @@ def consumer_heartbeat(client, member, epoch, topics, releases):
     state.topics = topics or state.topics
     if releases:
         state.owned = state.assigned
-    return heartbeat(client, member, epoch or state.epoch(0))
+    revoking = member if state.owned != state.assigned else None
+    return heartbeat(client, member, epoch or state.epoch(0)) | {"revoking": revoking}
 
 
 @operation()
@@ -193,7 +194,8 @@ def commit_with_member_epoch(client, member, age, topic, partitions, offset, pro
         "topics": [{"name": client.name(topic), "partitions": changes}],
     }
     if producer:
-        return send_offsets(client, producer, False, version, generation_id=epoch, **fields)
+        observed = send_offsets(client, producer, False, version, generation_id=epoch, **fields)
+        return observed | {"never had a member": not has_group(client)}
     return commit_result(client, client.call("OffsetCommit", 9, generation_id_or_member_epoch=epoch, **fields))
 
 

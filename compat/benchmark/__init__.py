@@ -21,8 +21,8 @@ from .subject import Subject
 
 QUICK = None
 OUR_SETTINGS = ["max.partitions=5000"]
-# Otherwise Kafka keeps the files of each round's topic for a minute.
-KAFKA_SETTINGS = ["log.segment.delete.delay.ms=0"]
+# Otherwise Kafka keeps the files of each round's topic for a minute. With 0, an idle Kafka stays busy.
+KAFKA_SETTINGS = ["log.segment.delete.delay.ms=500"]
 
 
 def run_section(title, measure, subjects, ratios):

@@ -16,7 +16,8 @@ ROUNDS = int(os.environ.get("ROUNDS", "5"))
 # Longer than the request timeout of any client, in seconds.
 ANSWER_TIMEOUT = 300
 # A cluster is idle if it takes less than this share of a core for this many seconds.
-IDLE_SHARE, IDLE_SAMPLE = 0.2, 0.25
+# Three idle Kafka nodes take about half of it.
+IDLE_SHARE, IDLE_SAMPLE = 0.3, 0.25
 
 
 @dataclass

@@ -101,7 +101,7 @@ const COMMANDS: &[(&str, &str, Refusal)] = &[
     ("stop 1", "node-1", Never),
     ("start 1", "node-1", Never),
     ("kill 2", "node-2", NO_PEER),
-    ("disk damage 2 --accept-loss --file checkpoint", "node-2", NO_PEER),
+    ("disk damage 2 --accept-loss", "node-2", NO_PEER),
     ("disk lose 2 --accept-loss", "node-2", NO_PEER),
     ("up -d", "READY", Never),
     ("repair", "", Never),

@@ -10,7 +10,7 @@ use std::io::{self, IoSlice};
 use std::sync::{Arc, Mutex};
 
 use super::checkpoint::{self, Checkpoint};
-use super::disk::{Disk, DiskFile};
+use super::disk::{Disk, DiskFile, UnsyncedPaths};
 use super::group::{LogInner, directory};
 use super::index_row::{IndexRow, ROW};
 use super::record::{LogChange, StoredEntry, WalRecord};
@@ -37,8 +37,8 @@ pub struct FlushedLog {
     pub group_seq: u64,
     /// The log that callers of the storage use. A checkpoint gets the commit position from it.
     pub log: Option<Arc<LogInner>>,
-    /// Segments with unsynced bytes, by number.
-    dirty: BTreeMap<u64, Segment>,
+    /// The numbers of the segments with unsynced bytes. `view` may have lost some of them since.
+    dirty: BTreeSet<u64>,
     /// Whether the group's directory has unsynced file names.
     names_dirty: bool,
 }
@@ -143,7 +143,6 @@ impl SegmentWriter {
         let group = record.group;
         let written = self.groups.entry(group).or_default();
         for segment in written.view.apply(&record.change).map_err(damaged)? {
-            written.dirty.remove(&segment.number);
             let names = [segment.data_file(), segment.index_file_name()];
             self.obsolete_files.extend(names.map(|name| (group, name)));
         }
@@ -173,7 +172,7 @@ impl SegmentWriter {
         let Some(segment) = written.view.segments.last().copied() else {
             return Ok(());
         };
-        written.dirty.insert(segment.number, segment);
+        written.dirty.insert(segment.number);
         let row_at = (first.at.index - segment.first) * ROW as u64;
         let opens = first.opens.is_some();
         written.names_dirty |= opens;
@@ -210,12 +209,15 @@ impl SegmentWriter {
         wal_position: WalPosition,
         open_logs: &LiveLogs,
     ) -> io::Result<()> {
+        let mut unsynced = UnsyncedPaths::default();
         for (id, written) in &mut self.groups {
-            written.sync(&self.disk, &self.file_cache, &directory(*id))?;
+            written.take_unsynced(directory(*id), &mut unsynced);
+            written.update_committed();
         }
         if std::mem::take(&mut self.directories_dirty) {
-            self.disk.sync_dir("groups")?;
+            unsynced.directories.push("groups".to_owned());
         }
+        self.disk.sync_together(unsynced)?;
         let groups = self.groups.iter();
         let groups = groups.map(|(id, written)| (*id, &written.view, written.group_seq));
         let bytes = Checkpoint::encode(wal_position, groups);
@@ -277,27 +279,25 @@ impl FlushedLog {
         }
     }
 
-    fn sync(
-        &mut self,
-        disk: &Disk,
-        file_cache: &SegmentFileCache,
-        directory: &str,
-    ) -> io::Result<()> {
-        for segment in std::mem::take(&mut self.dirty).values() {
-            for (data, rows) in self.view.files(directory, segment) {
-                file_cache.get(&data)?.sync()?;
-                file_cache.get(&rows)?.sync()?;
+    fn take_unsynced(&mut self, directory: String, unsynced: &mut UnsyncedPaths) {
+        let dirty = std::mem::take(&mut self.dirty);
+        let is_dirty = |segment: &&Segment| dirty.contains(&segment.number);
+        for segment in self.view.segments.iter().filter(is_dirty) {
+            for (data, rows) in self.view.files(&directory, segment) {
+                unsynced.files.extend([data, rows]);
             }
         }
         if std::mem::take(&mut self.names_dirty) {
-            disk.sync_dir(directory)?;
+            unsynced.directories.push(directory);
         }
+    }
+
+    fn update_committed(&mut self) {
         let committed = self
             .log
             .as_ref()
             .map(|log| log.commit_for_checkpoint(self.group_seq));
         self.view.committed = committed.flatten().or(self.view.committed);
-        Ok(())
     }
 }
 

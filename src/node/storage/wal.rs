@@ -37,8 +37,9 @@ const VERSION: u32 = 1;
 const COPIED: usize = 4096;
 /// Zeros are written in pieces of this size. On a full disk, a file has one piece.
 const ZEROS: usize = 256 << 10;
-/// Maximum number of files kept for recycling.
-const MAX_SPARES: usize = 2;
+/// Maximum number of files kept for recycling. The number of files in use varies with the flusher's backlog. With two
+/// spares, a heavy load spent 4 % of its CPU time on filling new files with zeros.
+const MAX_SPARES: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WalPosition {

@@ -7,10 +7,12 @@ mod splice;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub use listener::listening_pid;
 use nix::sys::signal::Signal;
+use nix::sys::statfs::fstatfs;
+use nix::sys::utsname::uname;
 pub use scheduler::{process_tree, thread_times, throttled_time};
 pub use splice::Pipe;
 
@@ -27,6 +29,13 @@ pub const MAX_SOCKET_PATH: usize = 107;
 
 /// The `nice` value of background threads. 0 is the normal priority, 19 the lowest.
 const NICENESS: i32 = 10;
+/// Up to this many files are synced one by one, because `syncfs` also waits for the files of other programs.
+const MAX_SINGLE_SYNCS: usize = 128;
+/// Earlier kernels report no write errors from `syncfs`.
+const MIN_SYNCFS_KERNEL: [u32; 2] = [5, 8];
+/// The types of ext4, XFS and Btrfs in statfs(2); nix lacks that of XFS for musl. On FUSE or 9p, `syncfs` may not reach
+/// the disk.
+const SYNCFS_TYPES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
 /// Makes the kernel kill this process when the thread that spawned it ends, even if this process is paused.
 /// `exec` keeps this setting. Fails if the kernel rejects the `prctl` call.
@@ -43,6 +52,33 @@ pub fn open_direct(path: &Path) -> Option<File> {
         .custom_flags(flags)
         .open(path)
         .ok()
+}
+
+/// Makes the files and directories at `paths` durable. Fails on an I/O error.
+///
+/// `root` is a directory of their file system. Open it before writing the files, because `syncfs` reports the write
+/// errors since then, also those of other files.
+pub fn sync_together(root: &File, paths: &[PathBuf]) -> io::Result<()> {
+    let file_system = fstatfs(root)?.filesystem_type().0 as u32;
+    if !uses_syncfs(
+        paths.len(),
+        file_system,
+        &uname()?.release().to_string_lossy(),
+    ) {
+        return paths
+            .iter()
+            .try_for_each(|path| File::open(path)?.sync_all());
+    }
+    rustix::fs::syncfs(root)?;
+    // Without a journal, `syncfs` writes metadata after it has flushed the disk's cache.
+    root.sync_all()
+}
+
+fn uses_syncfs(files: usize, file_system: u32, kernel_release: &str) -> bool {
+    let version = kernel_release
+        .split('.')
+        .map_while(|part| part.parse::<u32>().ok());
+    files > MAX_SINGLE_SYNCS && SYNCFS_TYPES.contains(&file_system) && version.ge(MIN_SYNCFS_KERNEL)
 }
 
 /// Lowers the CPU priority of the current thread, so that its background work does not delay acks to producers. A
@@ -69,6 +105,16 @@ mod tests {
     use rustix::process::getpriority_process;
 
     use super::*;
+
+    #[test]
+    fn syncfs_is_used_only_for_many_files_and_where_it_is_reliable() {
+        const EXT4: u32 = 0xef53;
+        const FUSE: u32 = 0x6573_5546;
+        assert!(uses_syncfs(1000, EXT4, "5.15.0-91-generic"));
+        assert!(!uses_syncfs(10, EXT4, "5.15.0-91-generic"));
+        assert!(!uses_syncfs(1000, FUSE, "5.15.0-91-generic"));
+        assert!(!uses_syncfs(1000, EXT4, "5.4.0-91-generic"));
+    }
 
     #[test]
     fn lowering_the_priority_of_one_thread_does_not_affect_other_threads() {

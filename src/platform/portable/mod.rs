@@ -4,7 +4,7 @@ mod splice;
 
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use listeners::{Listener, SocketState};
 pub use splice::Pipe;
@@ -29,6 +29,16 @@ pub fn die_with_parent() -> io::Result<()> {
 /// sync after writing. On macOS, Rust syncs with `F_FULLFSYNC`, so the data survives a power loss.
 pub fn open_direct(_path: &Path) -> Option<File> {
     None
+}
+
+/// Makes the files and directories at `paths` durable. Fails on an I/O error.
+///
+/// On macOS, `fsync` only sends a file to the disk. The slow `F_FULLFSYNC` then flushes the disk's cache once for all.
+pub fn sync_together(root: &File, paths: &[PathBuf]) -> io::Result<()> {
+    for path in paths {
+        rustix::fs::fsync(File::open(path)?)?;
+    }
+    root.sync_all()
 }
 
 /// Would lower the calling thread's priority, but does nothing on this platform: `setpriority` would slow down the

@@ -50,11 +50,19 @@ use super::StorageOptions;
 /// Methods fail on an error of the file system or an injected fault.
 pub struct Disk {
     root: PathBuf,
+    root_handle: File,
     pub capacity: Capacity,
     pub sync_delay: SyncDelay,
     sync: SyncMode,
     ledger: Option<Ledger>,
     pub(super) faults: Faults,
+}
+
+/// The paths for [`Disk::sync_together`].
+#[derive(Default)]
+pub struct UnsyncedPaths {
+    pub files: Vec<String>,
+    pub directories: Vec<String>,
 }
 
 /// An open file. Reads and writes take a position.
@@ -72,6 +80,7 @@ impl Disk {
     pub fn open(root: &Path, options: StorageOptions, faults: Faults) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),
+            root_handle: File::open(root)?,
             capacity: Capacity::of(root, options.wal_bytes)?,
             sync_delay: SyncDelay::of(root),
             sync: options.sync,
@@ -219,6 +228,37 @@ impl Disk {
             self.sync.perform(|| directory.sync_all())
         })?;
         self.update_ledger(|ledger| ledger.record_directory_sync(path))
+    }
+
+    /// Has the effect of [`DiskFile::sync`] and [`Self::sync_dir`] on all `paths`, with fewer system calls where
+    /// the system allows that. An error is final. For injected faults, it counts as one sync.
+    pub fn sync_together(&self, paths: UnsyncedPaths) -> io::Result<()> {
+        self.sync_paths(paths).map_err(failed_sync)
+    }
+
+    fn sync_paths(&self, mut paths: UnsyncedPaths) -> io::Result<()> {
+        paths.files.retain(|path| !self.faults.skips_sync(path));
+        if self.faults.skips_directory_syncs() {
+            paths.directories.clear();
+        }
+        let all = || paths.files.iter().chain(&paths.directories);
+        let Some(first) = all().next() else {
+            return Ok(());
+        };
+        self.faults.inject_before(DiskOperation::Sync, first)?;
+        self.sync_delay.wait();
+        let full: Vec<_> = all().map(|path| self.full(path)).collect();
+        let synced = self
+            .sync
+            .perform(|| chronik_platform::sync_together(&self.root_handle, &full));
+        synced.map_err(|error| describe("sync files such as", first, &error))?;
+        self.update_ledger(|ledger| {
+            for path in &paths.files {
+                ledger.record_sync(path, fs::metadata(self.full(path))?.len())?;
+            }
+            let mut directories = paths.directories.iter();
+            directories.try_for_each(|path| ledger.record_directory_sync(path))
+        })
     }
 
     fn full(&self, path: &str) -> PathBuf {

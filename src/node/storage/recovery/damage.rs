@@ -68,15 +68,9 @@ impl Recovery {
     /// remaining WAL records of that log.
     pub fn mark_damaged(&mut self, id: GroupId, description: String) {
         let written = self.segment_writer.groups.remove(&id);
-        self.failed.entry(id).or_insert_with(|| {
-            let FlushedLog {
-                view, group_seq, ..
-            } = written.unwrap_or_default();
-            FailedLog {
-                what: description,
-                view,
-                group_seq,
-            }
+        self.failed.entry(id).or_insert_with(|| FailedLog {
+            what: description,
+            written: written.unwrap_or_default(),
         });
     }
 
@@ -84,13 +78,13 @@ impl Recovery {
     /// of a log, because these do not depend on the lost entries. Ignores the records of undamaged logs.
     pub fn salvage_state(&mut self, records: &[WalRecord]) {
         for record in records {
-            let Some(failed) = self.failed.get_mut(&record.group) else {
+            let Some(FailedLog { written, .. }) = self.failed.get_mut(&record.group) else {
                 continue;
             };
-            failed.group_seq = failed.group_seq.max(record.group_seq);
+            written.group_seq = written.group_seq.max(record.group_seq);
             match &record.change {
-                LogChange::Create(kind) => failed.view.kind = Some(*kind),
-                LogChange::Vote(vote) => failed.view.vote = Some(*vote),
+                LogChange::Create(kind) => written.view.kind = Some(*kind),
+                LogChange::Vote(vote) => written.view.vote = Some(*vote),
                 LogChange::Remove => {
                     self.failed.remove(&record.group);
                 }
@@ -105,18 +99,13 @@ impl Recovery {
     /// If no entry is valid, moves the log's directory aside and starts with an empty log. Fails if the directory
     /// cannot be moved.
     pub fn keep_valid_part(&mut self, id: GroupId, damaged_log: FailedLog) -> io::Result<()> {
-        let FailedLog {
-            what,
-            mut view,
-            group_seq,
-        } = damaged_log;
+        let FailedLog { what, mut written } = damaged_log;
+        let view = &mut written.view;
         view.lost = Some(Lost::Unknown);
         view.must_open = true;
         let is_empty = view.last.is_none();
         let kept_up_to = view.next_offset;
-        self.segment_writer
-            .groups
-            .insert(id, FlushedLog::from_recovery(view, group_seq));
+        self.segment_writer.groups.insert(id, written);
         if is_empty && self.disk.exists(&directory(id)) {
             return self.reset_damaged(id, &what);
         }

@@ -56,11 +56,9 @@ pub struct Recovered {
 }
 
 /// A log that may have lost entries: the reason, and its valid part.
-#[derive(Debug, Default)]
 struct FailedLog {
     what: String,
-    view: LogView,
-    group_seq: u64,
+    written: FlushedLog,
 }
 
 /// Methods fail on an I/O error of the disk. Damaged data is repaired or reported in `damage`.

@@ -113,14 +113,14 @@ fn is_front_of(log: &GroupLog, model: &Model) {
     assert_eq!(log.state().last, kept.last().map(|entry| entry.at));
 }
 
-fn flip(path: &Path, byte: usize) {
+pub fn flip(path: &Path, byte: usize) {
     let mut bytes = fs::read(path).unwrap();
     bytes[byte] ^= 0x10;
     fs::write(path, bytes).unwrap();
 }
 
 /// Position of a payload in a file of the write-ahead log.
-fn position_of(path: &Path, payload: &[u8]) -> usize {
+pub fn position_of(path: &Path, payload: &[u8]) -> usize {
     let bytes = fs::read(path).unwrap();
     bytes
         .windows(payload.len())

@@ -8,9 +8,10 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use super::damage::{flip, position_of};
 use super::model::{Pair, Step, steps};
 use super::*;
-use crate::storage::disk::{FaultPlan, SyncKind, simulate_power_loss};
+use crate::storage::disk::{DiskOperation, FaultPlan, SyncKind, simulate_power_loss};
 
 /// Number of runs per storage. Each ends with a power loss.
 const LIVES: u64 = 3;
@@ -181,5 +182,51 @@ fn storage_without_fsync_reopens_undamaged_after_a_power_loss() {
             drop(storage);
             simulate_power_loss(dir.path(), seed).unwrap();
         }
+    }
+}
+
+#[test]
+fn a_checkpoint_syncs_many_logs_together() {
+    const LOGS: u32 = 200;
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("ledger"), b"").unwrap();
+    let plan = FaultPlan {
+        // Each append takes one sync.
+        fail: Some((DiskOperation::Sync, 2 * u64::from(LOGS), nix::libc::EIO)),
+        ..FaultPlan::default()
+    };
+    let storage = open_faulty(dir.path(), Faults::from_plan(plan)).unwrap();
+    for number in 0..LOGS {
+        append(&records(&storage, number), vec![data(1, 0, 5)]);
+    }
+    storage.close().unwrap();
+    assert!(!storage.shared().disk.faults.has_failed());
+    drop(storage);
+    simulate_power_loss(dir.path(), 1).unwrap();
+    let storage = open(dir.path());
+    for number in 0..LOGS {
+        assert_eq!(all(&records(&storage, number)).len(), 1, "log {number}");
+    }
+}
+
+#[test]
+fn the_valid_part_of_a_damaged_log_survives_a_power_loss_after_recovery() {
+    for seed in 0..10 {
+        let dir = ram_dir();
+        fs::write(dir.path().join("ledger"), b"").unwrap();
+        let storage = open(dir.path());
+        let log = records(&storage, 0);
+        (0..5).for_each(|index| append(&log, vec![data(1, index, 5)]));
+        let entries = all(&log);
+        drop((log, storage));
+        let Payload::Data(payload) = &entries[3].payload else {
+            panic!("an entry of data");
+        };
+        let wal = dir.path().join(wal::path(1));
+        flip(&wal, position_of(&wal, payload));
+        assert_eq!(Storage::open(dir.path(), OPTIONS).unwrap().1.len(), 1);
+        simulate_power_loss(dir.path(), seed).unwrap();
+        let kept = all(&records(&open(dir.path()), 0));
+        assert_eq!(kept, entries[..3], "seed {seed}");
     }
 }

@@ -25,12 +25,9 @@ OUR_SETTINGS = ["max.partitions=5000"]
 KAFKA_SETTINGS = ["log.segment.delete.delay.ms=500"]
 
 
-def run_section(title, measure, subjects, ratios):
+def run_section(title, measure, subjects, figures):
     """The docstring of `measure` becomes the text of the section."""
-    figures = Figures(ratios)
     measure(subjects, figures)
-    if measure != launcher.first_build:
-        figures.notes.append(f"Build: {os.environ['BUILD']}.")
     figures.publish(title, measure.__doc__)
 
 
@@ -46,16 +43,19 @@ def cases(binary):
     both_kinds = [temporary, Subject("stored", binary, OUR_SETTINGS), *stored_others, kafka]
     ratios = [("temporary", kafka.name), *(("stored", name) for name in others)]
     sections = [
-        ("Throughput", throughput.measure, both_kinds),
-        ("Test suite", suite_loads.measure, both_kinds),
-        ("Many partitions", suite_loads.many_partitions, both_kinds),
-        ("Killed leader", failover.killed, with_kafka),
-        ("Isolated leader", failover.isolated, with_kafka),
-        ("Paused leader", failover.paused, with_kafka),
-        ("Idle cluster", launcher.idle, with_kafka),
-        ("Commands", launcher.commands, ours),
-        ("First build", launcher.first_build, os.environ.get("REVISIONS", "").split()),
+        ("Throughput", throughput.measure, both_kinds, ratios),
+        ("Test suite", suite_loads.measure, both_kinds, ratios),
+        ("Many partitions", suite_loads.many_partitions, both_kinds, ratios),
+        ("Killed leader", failover.killed, with_kafka, ()),
+        ("Isolated leader", failover.isolated, with_kafka, ()),
+        ("Paused leader", failover.paused, with_kafka, ()),
+        ("Idle cluster", launcher.idle, with_kafka, ()),
+        ("Commands", launcher.commands, ours, ()),
+        ("Many starts", launcher.many_starts, ours[:1], ()),
     ]
-    for title, measure, subjects in sections:
-        if subjects:
-            yield title, partial(run_section, title, measure, subjects, ratios if subjects is both_kinds else ())
+    for title, measure, subjects, compared in sections:
+        figures = Figures(compared)
+        figures.notes.append(f"Build: {os.environ['BUILD']}.")
+        yield title, partial(run_section, title, measure, subjects, figures)
+    if revisions := os.environ.get("REVISIONS", "").split():
+        yield "First build", partial(run_section, "First build", launcher.first_build, revisions, Figures())

@@ -3,7 +3,10 @@
 import os
 import tempfile
 import time
-from contextlib import contextmanager
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from multiprocessing import get_context
+from pathlib import Path
 
 from registries import HERE, run
 
@@ -12,7 +15,11 @@ from .subject import ROUNDS, Usage, election_ms, in_turns, running
 FEW, MANY = 10, 1000
 # The seconds after a topic's creation that do not count as idle, and the seconds of one sample.
 SETTLING, SAMPLE = 20, 5
-# In seconds. A build with link-time optimization needs most of an hour on one core.
+STARTS = 2000
+STARTS_AT_ONCE = 8
+# All clusters of a user share these, so they stay.
+SHARED_DIRECTORIES = {"chronik-dev", "chronik-dev/clusters", "chronik-dev/supervisors"}
+# In seconds.
 BUILD_TIMEOUT = 3 * 3600
 
 
@@ -72,20 +79,50 @@ def commands(subjects, figures):
             run(subject.binary, "scenario", "all")
 
 
-def cpu_seconds_of_children():
-    times = os.times()
-    return times.children_user + times.children_system
+def processes_with(variable):
+    """The ids of the processes that have this `NAME=VALUE` in their environment."""
+    for path in Path("/proc").glob("[0-9]*/environ"):
+        with suppress(OSError):
+            if variable.encode() in path.read_bytes().split(b"\0"):
+                yield path.parent.name
+
+
+def many_starts(subjects, figures):
+    """2,000 starts of `run -- true`, eight at a time, with a home and a temporary directory of their own. A failed
+    start fails the benchmark, and so does a process or a file that is left there.
+    """
+
+    def start(subject, folder):
+        variables = dict.fromkeys(["HOME", "TMPDIR", "XDG_DATA_HOME", "XDG_RUNTIME_DIR"], folder)
+        with timed(figures, "one start", subject.name):
+            run(subject.binary, "run", "--", "true", env=os.environ | variables, cwd=folder)
+
+    for subject in subjects:
+        with tempfile.TemporaryDirectory(prefix="compat-") as folder:
+            with timed(figures, "all starts", subject.name), ThreadPoolExecutor(STARTS_AT_ONCE) as pool:
+                list(pool.map(start, [subject] * STARTS, [folder] * STARTS))
+            left = list(processes_with(f"TMPDIR={folder}"))
+            left += {str(path.relative_to(folder)) for path in Path(folder).rglob("*")} - SHARED_DIRECTORIES
+            assert not left, f"left behind: {left[:20]}"
+
+
+def build_cpu_seconds(commit):
+    """Must run in a process of its own, because it counts the time of all children."""
+    with tempfile.TemporaryDirectory(prefix="compat-") as folder:
+        run("git", "clone", "--quiet", HERE.parent, folder)
+        run("git", "checkout", "--quiet", commit, cwd=folder)
+        run("cargo", "fetch", "--locked", cwd=folder)
+        before = os.times()
+        run("cargo", "build", "--locked", "--target-dir", "target", cwd=folder, timeout=BUILD_TIMEOUT)
+        after = os.times()
+    return after.children_user + after.children_system - before.children_user - before.children_system
 
 
 def first_build(revisions, figures):
-    """`cargo build --release`, the build of `cargo install`, in a fresh clone. CPU time is the sum over all cores."""
-    for revision in revisions:
-        commit = run("git", "rev-parse", "--short", revision, cwd=HERE).strip()
-        with tempfile.TemporaryDirectory(prefix="compat-") as folder:
-            run("git", "clone", "--quiet", HERE.parent, folder)
-            run("git", "checkout", "--quiet", commit, cwd=folder)
-            run("cargo", "fetch", "--locked", cwd=folder)
-            before = cpu_seconds_of_children()
-            run("cargo", "build", "--release", "--locked", "--target-dir", "target", cwd=folder, timeout=BUILD_TIMEOUT)
-            figures.add("CPU time: s", commit, cpu_seconds_of_children() - before)
-            figures.add("binary: MB", commit, os.path.getsize(f"{folder}/target/release/chronik-dev") / 1e6)
+    """`cargo build`, the build of the README's first command, in a fresh clone. The builds run at the same time. CPU
+    time is the sum over all cores.
+    """
+    commits = [run("git", "rev-parse", "--short", revision, cwd=HERE).strip() for revision in revisions]
+    with ProcessPoolExecutor(len(commits), get_context("fork")) as pool:
+        for commit, seconds in zip(commits, pool.map(build_cpu_seconds, commits), strict=True):
+            figures.add("CPU time: s", commit, seconds)

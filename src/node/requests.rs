@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::broker::Broker;
 use super::cluster::{self, Cluster};
 use super::leadership::GossipReceiver;
-use super::link::{PeerError, PeerHandler, PeerMethod};
+use super::link::{PeerError, PeerHandler, PeerMethod, RequestBody};
 use super::raft::{self, RaftGroups};
 use super::search::SearchService;
 
@@ -36,15 +36,15 @@ impl PeerHandler for PeerRequestRouter {
         from: NodeId,
         method: PeerMethod,
         group: GroupId,
-        payload: Bytes,
+        body: RequestBody,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         match method {
             PeerMethod::Search => match self.search.borrow().clone() {
-                Some(search) => search.handle_peer_request(payload),
+                Some(search) => search.handle_peer_request(body.payload),
                 None => async { Err(PeerError::NoSearch) }.boxed(),
             },
             PeerMethod::Broker => match self.broker.borrow().clone() {
-                Some(broker) => broker.handle_peer_request(payload).boxed(),
+                Some(broker) => broker.handle_peer_request(body.payload).boxed(),
                 None => async { Err(PeerError::Starting) }.boxed(),
             },
             PeerMethod::Propose
@@ -62,11 +62,11 @@ impl PeerHandler for PeerRequestRouter {
                     let started = started.wait_for(Option::is_some);
                     let started = tokio::time::timeout(START_WAIT, started).await;
                     let cluster = started.ok().and_then(|cluster| cluster.ok()?.clone());
-                    cluster::handle_request(cluster, from, method, payload).await
+                    cluster::handle_request(cluster, from, method, body.payload).await
                 }
                 .boxed()
             }
-            _ => raft::handle_request(self.groups.clone(), method, group, payload).boxed(),
+            _ => raft::handle_request(self.groups.clone(), method, group, body).boxed(),
         }
     }
 

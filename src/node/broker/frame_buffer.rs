@@ -1,6 +1,6 @@
 //! Splits a byte stream into frames: a 4-byte length, then the frame.
 //!
-//! The buffer grows as bytes arrive, so a large length prefix alone does not allocate much memory.
+//! The buffer grows as bytes arrive, so a length prefix alone allocates no more than the client has sent before.
 //! A frame is a slice of the buffer, without a copy.
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -10,8 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 const PREFIX: usize = 4;
 /// Minimum growth of the buffer. Half of the frames that clients send are no larger than this.
 const FIRST_READ: usize = 8 << 10;
-/// For a larger frame, the buffer first grows by up to this much, then doubles as bytes arrive. The
-/// length prefix alone must not allocate memory for the whole frame.
+/// For a larger frame, the buffer first grows by up to this much, then doubles as bytes arrive.
 const LARGE_READ: usize = 64 << 10;
 
 /// A length prefix above the limit.
@@ -39,6 +38,8 @@ impl FrameTooLarge {
 pub struct FrameBuffer {
     buffer: BytesMut,
     limit: usize,
+    /// The size of the largest frame that has arrived completely.
+    largest: usize,
 }
 
 impl FrameBuffer {
@@ -47,6 +48,7 @@ impl FrameBuffer {
         Self {
             buffer: BytesMut::new(),
             limit,
+            largest: 0,
         }
     }
 
@@ -84,6 +86,7 @@ impl FrameBuffer {
     /// Removes the next frame from the buffer and returns its body. `size` is the body's length in bytes, which
     /// excludes the length prefix. Panics unless the whole frame is buffered.
     pub fn take(&mut self, size: usize) -> Bytes {
+        self.largest = self.largest.max(size);
         self.buffer.advance(PREFIX);
         let frame = self.buffer.split_to(size).freeze();
         if size > LARGE_READ && self.buffer.is_empty() {
@@ -104,7 +107,8 @@ impl FrameBuffer {
         }
     }
 
-    /// If the buffer is full, doubles it, but not far beyond the end of the current frame.
+    /// If the buffer is full, doubles it, but not far beyond the end of the current frame. Each step copies the buffer,
+    /// so a client that has sent large frames before gets the room at once.
     fn make_room(&mut self) {
         if self.buffer.len() < self.buffer.capacity() {
             return;
@@ -112,8 +116,8 @@ impl FrameBuffer {
         let room = match self.frame_size() {
             Ok(Some(size)) => {
                 let missing = (PREFIX + size).saturating_sub(self.buffer.len());
-                let doubled = self.buffer.len().max(LARGE_READ);
-                missing.min(doubled).max(FIRST_READ)
+                let step = self.buffer.len().max(self.largest).max(LARGE_READ);
+                missing.min(step).max(FIRST_READ)
             }
             _ => FIRST_READ,
         };
@@ -175,6 +179,22 @@ mod tests {
         let mut input = &some[..];
         while buffer.fill(&mut input).await.unwrap() > 0 {}
         assert!(buffer.buffer.capacity() <= 2 * LARGE_READ);
+    }
+
+    #[tokio::test]
+    async fn the_buffer_grows_in_one_step_for_the_second_large_frame() {
+        let large = vec![7; 1 << 20];
+        let mut buffer = FrameBuffer::new(large.len());
+        let mut reads = [0, 0];
+        for count in &mut reads {
+            let mut input = &framed(&[&large])[..];
+            while buffer.peek(large.len()).is_none() {
+                buffer.fill(&mut input).await.unwrap();
+                *count += 1;
+            }
+            assert_eq!(buffer.take(large.len()), large);
+        }
+        assert!(reads[0] > 2 && reads[1] == 2, "{reads:?}");
     }
 
     #[tokio::test]

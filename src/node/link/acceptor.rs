@@ -8,8 +8,11 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use futures::StreamExt;
-use futures::stream::Map;
+use bytes::Bytes;
+use futures::stream::{self, Map};
+use futures::{StreamExt, TryStreamExt};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Body, Frame, Incoming};
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -87,7 +90,9 @@ impl IncomingConnection {
         }
         let service = PeerServer::new(self.clone());
         let service = service.max_decoding_message_size(frame::MAX_MESSAGE_BYTES);
-        let service = hyper::service::service_fn(move |request| service.clone().call(request));
+        let service = hyper::service::service_fn(move |request: hyper::Request<_>| {
+            service.clone().call(request.map(with_separate_prefixes))
+        });
         let http = tuning::server(self.tasks.clone());
         tokio::select! {
             ended = http.serve_connection(TokioIo::new(stream), service) => {
@@ -151,6 +156,17 @@ impl IncomingConnection {
     fn auth(&self) -> MutexGuard<'_, AuthState> {
         self.auth.lock().expect("no holder of this lock panics")
     }
+}
+
+/// Passes on the length prefix of a gRPC message before the rest. After the prefix, tonic enlarges its buffer by the
+/// message's length, and would copy a message that is already there.
+fn with_separate_prefixes(body: Incoming) -> impl Body<Data = Bytes, Error = hyper::Error> {
+    const PREFIX_BYTES: usize = 5;
+    let split = |mut chunk: Bytes| {
+        let prefix = (chunk.len() > PREFIX_BYTES).then(|| chunk.split_to(PREFIX_BYTES));
+        stream::iter(prefix.into_iter().chain([chunk]).map(Frame::data).map(Ok))
+    };
+    StreamBody::new(body.into_data_stream().map_ok(split).try_flatten())
 }
 
 #[tonic::async_trait]

@@ -45,6 +45,9 @@ pub struct Frame {
     pub partition: u32,
     #[prost(bytes = "bytes", tag = "7")]
     pub payload: ::prost::bytes::Bytes,
+    /// The data of the entries of an APPEND request. Within `payload`, it would be copied once more.
+    #[prost(bytes = "bytes", repeated, tag = "8")]
+    pub attachments: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Sent on a connection of its own, after a Hello. Each message follows its length (4 bytes,
 /// big-endian).

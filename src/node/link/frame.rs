@@ -13,9 +13,9 @@ use super::{PeerError, PeerMethod};
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 /// The largest payload of one frame. The rest of the message is for the frame's other fields.
 pub const MAX_PAYLOAD_BYTES: usize = MAX_MESSAGE_BYTES - (64 << 10);
-/// Size limit for a batch of frames, so that decoding a batch takes little time. A larger frame is
-/// sent in its own batch.
-pub const BATCH_BYTES: usize = 1 << 20;
+/// Size limit for a batch of frames, because tonic copies the earlier frames whenever its buffer grows. A larger frame
+/// is sent in its own batch.
+pub const BATCH_BYTES: usize = 64 << 10;
 /// The approximate size of a frame without its payload: tags, ids and its entry in a queue.
 const FRAME_OVERHEAD: usize = 64;
 
@@ -48,6 +48,7 @@ pub fn message(
         topic_low,
         partition: group.partition,
         payload,
+        attachments: Vec::new(),
     }
 }
 
@@ -70,14 +71,31 @@ fn bare(kind: Kind, call: u64, payload: Bytes) -> Frame {
     }
 }
 
+/// The bytes of a frame's payload and attachments.
+pub fn content_size(frame: &Frame) -> usize {
+    frame.payload.len() + frame.attachments.iter().map(Bytes::len).sum::<usize>()
+}
+
 /// The size of a frame in bytes, with overhead, as counted for the limits of queues, batches and concurrent requests.
 pub fn size_with_overhead(frame: &Frame) -> usize {
-    frame.payload.len() + FRAME_OVERHEAD
+    content_size(frame) + size_of_val(&frame.attachments[..]) + FRAME_OVERHEAD
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn attachments_count_towards_the_size_of_a_frame_even_if_they_are_empty() {
+        let size = |attachments| {
+            size_with_overhead(&Frame {
+                attachments,
+                ..Frame::default()
+            })
+        };
+        assert!(size(vec![Bytes::new()]) > size(Vec::new()));
+        assert!(size(vec![Bytes::from(vec![0; 1000])]) > 1000);
+    }
 
     #[test]
     fn the_rpc_method_and_raft_group_id_round_trip_through_a_frame() {

@@ -66,10 +66,27 @@ pub enum LinkError {
     Refused(NodeId, PeerError),
 }
 
+/// The content of a request.
+#[derive(Debug, Clone)]
+pub struct RequestBody {
+    pub payload: Bytes,
+    /// Buffers that are sent without first being copied into `payload`.
+    pub attachments: Vec<Bytes>,
+}
+
+impl From<Bytes> for RequestBody {
+    fn from(payload: Bytes) -> Self {
+        Self {
+            payload,
+            attachments: Vec::new(),
+        }
+    }
+}
+
 /// Handles the messages that this node receives from its peers.
 ///
 /// A payload is a slice of the batch in which it arrived, and keeps the whole batch in memory (up
-/// to 1 MiB, or one larger payload). Copy a payload that is kept for long.
+/// to 64 KiB, or one larger payload). Copy a payload that is kept for long.
 pub trait PeerHandler: Send + Sync + 'static {
     /// Handles a request. Called in arrival order per connection; must not block. The returned
     /// future runs concurrently with later requests. If it fails, the peer's call returns
@@ -79,7 +96,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         from: NodeId,
         method: PeerMethod,
         group: GroupId,
-        payload: Bytes,
+        body: RequestBody,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>>;
 
     /// Handles a one-way message. Called in arrival order; must not block.
@@ -142,7 +159,7 @@ impl Links {
         channel: Channel,
         method: PeerMethod,
         group: GroupId,
-        payload: Bytes,
+        body: impl Into<RequestBody>,
         timeout: Duration,
     ) -> Result<Bytes, LinkError> {
         // Clients that only refresh their metadata leave the cluster idle.
@@ -153,7 +170,7 @@ impl Links {
         let link = link.ok_or(LinkError::Down(peer_id))?;
         let response = async {
             let stream = link.stream(channel).await?;
-            stream.call(method, group, payload).await
+            stream.call(method, group, body.into()).await
         };
         tokio::time::timeout(timeout, response)
             .await

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::generated::{Batch, Frame, Kind};
 use super::send_queue::SendQueue;
-use super::{LinkError, PeerError, PeerMethod, frame};
+use super::{LinkError, PeerError, PeerMethod, RequestBody, frame};
 
 type Response = Result<Bytes, LinkError>;
 
@@ -57,11 +57,13 @@ impl RpcStream {
 
     /// Sends a request and waits for its response, or for the end of the stream. Fails if the request
     /// cannot be queued, the stream closes, or the peer returns an error.
-    pub async fn call(&self, method: PeerMethod, group: GroupId, payload: Bytes) -> Response {
+    pub async fn call(&self, method: PeerMethod, group: GroupId, body: RequestBody) -> Response {
         let (sender, response) = oneshot::channel();
         let call = self.begin(sender)?;
-        let request = frame::message(Kind::Request, call.id, method, group, payload);
-        self.push(request)?;
+        self.push(Frame {
+            attachments: body.attachments,
+            ..frame::message(Kind::Request, call.id, method, group, body.payload)
+        })?;
         response.await.unwrap_or(Err(LinkError::Broken(self.to)))
     }
 
@@ -122,7 +124,7 @@ impl RpcStream {
     }
 
     fn push(&self, frame: Frame) -> Result<(), LinkError> {
-        let size = frame.payload.len();
+        let size = frame::content_size(&frame);
         if size > frame::MAX_PAYLOAD_BYTES {
             return Err(LinkError::Refused(self.to, PeerError::TooLarge(size)));
         }
@@ -153,7 +155,7 @@ mod tests {
         stream.call(
             PeerMethod::Vote,
             GroupId::METADATA,
-            Bytes::from_static(b"?"),
+            Bytes::from_static(b"?").into(),
         )
     }
 
@@ -206,7 +208,7 @@ mod tests {
     fn a_call_to_a_peer_fails_immediately_if_its_payload_exceeds_the_frame_size_limit() {
         let (stream, _sent) = stream();
         let payload = Bytes::from(vec![0; frame::MAX_PAYLOAD_BYTES + 1]);
-        let response = stream.call(PeerMethod::Snapshot, GroupId::METADATA, payload);
+        let response = stream.call(PeerMethod::Snapshot, GroupId::METADATA, payload.into());
         let response = response.now_or_never().unwrap();
         assert!(matches!(response, Err(LinkError::Refused(TO, _))));
     }

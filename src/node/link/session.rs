@@ -17,7 +17,7 @@ use tonic::Streaming;
 use super::generated::{Batch, Frame, Kind};
 use super::hello::PeerHello;
 use super::send_queue::SendQueue;
-use super::{PeerError, PeerHandler, dialer, frame, tuning};
+use super::{PeerError, PeerHandler, RequestBody, dialer, frame, tuning};
 
 pub struct Session {
     handler: Arc<dyn PeerHandler>,
@@ -97,7 +97,11 @@ impl Session {
             return self.send(frame::error_frame(call, &PeerError::Busy));
         }
         let from = self.peer.node;
-        let response = self.handler.request(from, method, group, frame.payload);
+        let body = RequestBody {
+            payload: frame.payload,
+            attachments: frame.attachments,
+        };
+        let response = self.handler.request(from, method, group, body);
         self.running_bytes += bytes;
         let handled = response.map(move |result| FinishedRequest {
             call,

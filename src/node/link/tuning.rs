@@ -45,7 +45,7 @@ const STREAM_WINDOW: u32 = 8 << 20;
 /// never limits that stream.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Larger HTTP/2 frames mean fewer headers and wake-ups for a large batch.
-const FRAME_BYTES: u32 = 256 << 10;
+const FRAME_BYTES: u32 = 1 << 20;
 /// Bytes buffered for one stream before they go to the socket.
 const SEND_BYTES: usize = 1 << 20;
 /// Limit for the request headers. They carry the HELLO, which needs a few hundred bytes.

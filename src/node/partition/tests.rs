@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::proposer::{AppendPermission, ProposerEvent};
 use super::*;
 use crate::leadership::GossipSender;
-use crate::link::{Links, PeerError, PeerHandler, PeerMethod};
+use crate::link::{Links, PeerError, PeerHandler, PeerMethod, RequestBody};
 use crate::raft::{
     GroupDeps, GroupEvents, GroupMembership, LogLoss, MembershipChange, ReplicaNodes,
 };
@@ -39,7 +39,7 @@ impl PeerHandler for NoPeers {
         _from: NodeId,
         _method: PeerMethod,
         _group: GroupId,
-        _payload: Bytes,
+        _body: RequestBody,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         async { Err(PeerError::Starting) }.boxed()
     }

@@ -21,14 +21,14 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::codec;
-use super::types::{LogId, RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
-use crate::link::{Channel, LinkError, Links, PeerMethod};
+use super::types::{RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
+use crate::link::{Channel, LinkError, Links, PeerMethod, RequestBody};
 use crate::storage::GroupLog;
 
 /// Limit for the unanswered append requests of one group to one follower.
 const PIPELINE: usize = 64;
-/// How long the leader delays an append request that carries only a new commit index. Such a
-/// request costs as much as one with a record. With few CPU cores, it would delay the next record.
+/// How long after new entries the leader delays an append request that carries only a new commit index. Such a request
+/// costs as much as one with a record. With few CPU cores, it would delay the next record.
 const COMMIT_LINGER: Duration = Duration::from_millis(10);
 /// Timeout for the transfer and installation of a snapshot. It begins again as long as the follower
 /// copies compacted segments.
@@ -89,8 +89,12 @@ type Response<T> = Result<T, RPCError<TypeConfig>>;
 
 impl PeerNetwork {
     /// Sends a request on the control channel.
-    async fn call<T: DeserializeOwned>(&self, method: PeerMethod, payload: Bytes) -> Response<T> {
-        self.call_on(Channel::Control, method, payload, RPC_TIMEOUT)
+    async fn call<T: DeserializeOwned>(
+        &self,
+        method: PeerMethod,
+        body: impl Into<RequestBody>,
+    ) -> Response<T> {
+        self.call_on(Channel::Control, method, body.into(), RPC_TIMEOUT)
             .await
     }
 
@@ -98,7 +102,7 @@ impl PeerNetwork {
         &self,
         channel: Channel,
         method: PeerMethod,
-        payload: Bytes,
+        body: RequestBody,
         timeout: Duration,
     ) -> Response<T> {
         let response = self
@@ -108,7 +112,7 @@ impl PeerNetwork {
                 channel,
                 method,
                 self.group,
-                payload,
+                body,
                 timeout,
             )
             .await
@@ -117,14 +121,12 @@ impl PeerNetwork {
     }
 }
 
-/// The last entry of the follower's log after it has accepted this request.
-fn last_log_id(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
-    let last = request.entries.last().map(|entry| entry.log_id);
-    last.or(request.prev_log_id)
-}
-
 /// Delays requests so that a new commit index is sent together with the next entries instead of
-/// alone. The next request is taken when the log has unsent entries or after [`COMMIT_LINGER`].
+/// alone. After a request with entries, the next one is taken when the log has unsent entries or after
+/// [`COMMIT_LINGER`].
+///
+/// No delay follows a request without entries: openraft reads the stream of a heartbeat to its end, so every read index
+/// would wait.
 fn paced<S>(
     log_end: watch::Receiver<u64>,
     requests: S,
@@ -140,8 +142,8 @@ where
             let _ = tokio::time::timeout(COMMIT_LINGER, more).await;
         }
         let request = requests.next().await?;
-        let sent = last_log_id(&request).map_or(0, |last| last.index());
-        Some((request, (log_end, requests, Some(sent))))
+        let sent = request.entries.last().map(|entry| entry.log_id.index());
+        Some((request, (log_end, requests, sent)))
     })
 }
 
@@ -153,15 +155,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Response<AppendResult<TypeConfig>> {
-        let payload = codec::encode_append(self.target, &request);
+        let body = codec::encode_append(self.target, &request);
         let mut append = PendingAppend(Some(&*self));
-        let response: codec::AppendResponse = self.call(PeerMethod::Append, payload).await?;
+        let response: codec::AppendResponse = self.call(PeerMethod::Append, body).await?;
         append.0.take();
         Ok(response.into())
     }
 
     /// Sends the requests in order without waiting for responses, and returns the responses in
-    /// order. In a partition, a request without entries waits briefly for new entries ([`paced`]).
+    /// order. In a partition, a new commit index may wait briefly for new entries ([`paced`]).
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -215,7 +217,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            response = self.call_on(channel, method, payload, Duration::MAX) => Ok(response?),
+            response = self.call_on(channel, method, payload.into(), Duration::MAX) => Ok(response?),
             () = stalled => Err(rpc_error(&LinkError::Timeout(self.target.node())).into()),
         }
     }
@@ -241,5 +243,37 @@ fn rpc_error(error: &LinkError) -> RPCError<TypeConfig> {
         LinkError::Timeout(_) | LinkError::Refused(..) => {
             RPCError::Network(NetworkError::new(error))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::raft::types::{Entry, raft_entry};
+    use crate::storage::{LogEntry, LogPosition, Payload};
+
+    /// Whether a stream of one request waits after it.
+    fn waits_after(entries: Vec<Entry>) -> bool {
+        let log_end = watch::Sender::new(0);
+        let request = AppendEntriesRequest {
+            vote: Vote::new(1, 1),
+            prev_log_id: None,
+            entries,
+            leader_commit: None,
+        };
+        let requests = paced(log_end.subscribe(), stream::iter([request]));
+        requests.count().now_or_never().is_none()
+    }
+
+    #[tokio::test]
+    async fn a_delay_follows_a_request_with_entries_but_not_a_heartbeat() {
+        let entry = raft_entry(LogEntry {
+            at: LogPosition { term: 1, index: 0 },
+            payload: Payload::Blank,
+        });
+        assert!(waits_after(vec![entry.unwrap()]));
+        assert!(!waits_after(Vec::new()));
     }
 }

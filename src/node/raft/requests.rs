@@ -13,7 +13,7 @@ use super::codec;
 use super::group::{CallGuard, RaftGroup, RecoveryState};
 use super::groups::RaftGroups;
 use super::types::{self, Entry, EntryData, Snapshot, TypeConfig, Vote};
-use crate::link::{PeerError, PeerMethod};
+use crate::link::{PeerError, PeerMethod, RequestBody};
 use crate::storage::{CompactionPlan, SpaceLevel, decode_clock, decode_log_start};
 
 /// How long a request waits for a group that this node is about to start.
@@ -25,31 +25,31 @@ pub async fn handle_request(
     groups: RaftGroups,
     method: PeerMethod,
     id: GroupId,
-    mut payload: Bytes,
+    mut body: RequestBody,
 ) -> Result<Bytes, PeerError> {
     let to = match method {
         PeerMethod::Compacted | PeerMethod::ReadIndex => None,
-        _ => Some(codec::take_member(&mut payload)?),
+        _ => Some(codec::take_member(&mut body.payload)?),
     };
     let group = groups.wait_for_group(id, to, GROUP_WAIT).await;
     let group = group.ok_or(PeerError::NoReplica(id))?;
     if method == PeerMethod::Snapshot {
-        return install_snapshot(&group, payload).await;
+        return install_snapshot(&group, body.payload).await;
     }
     let guard = group.begin_call().await;
     let guard = guard.ok_or(PeerError::NoReplica(id))?;
     if method == PeerMethod::Append {
-        return append(&groups, &group, payload).await;
+        return append(&groups, &group, body).await;
     }
-    handle(&group, &guard, method, payload).await
+    handle(&group, &guard, method, body.payload).await
 }
 
 async fn append(
     groups: &RaftGroups,
     group: &RaftGroup,
-    payload: Bytes,
+    body: RequestBody,
 ) -> Result<Bytes, PeerError> {
-    let request = codec::decode_append(payload)?;
+    let request = codec::decode_append(body)?;
     if !accepts_backlog(groups, group) {
         check_space(group, &request)?;
     }

@@ -17,8 +17,7 @@ use crate::storage::{LogEntry, LogPosition, Payload, SavedVote};
 /// The data of one entry: concatenated record batches, or a metadata command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryData {
-    /// Not part of the MessagePack message: `codec` appends these bytes after it, so that the
-    /// receiver copies nothing.
+    /// Not part of the MessagePack message: `codec` sends these bytes as an attachment, which saves copies.
     #[serde(skip)]
     pub bytes: Bytes,
 }

@@ -177,7 +177,7 @@ impl PeerHandler for RecordingHandler {
         from: NodeId,
         method: PeerMethod,
         group: GroupId,
-        payload: Bytes,
+        RequestBody { payload, .. }: RequestBody,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         let note = (from, method, group, payload.clone());
         self.requests.lock().unwrap().push(note);

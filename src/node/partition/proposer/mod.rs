@@ -76,9 +76,24 @@ struct PendingBatch {
 #[derive(Default)]
 struct PendingEntry {
     batches: Vec<PendingBatch>,
-    bytes: BytesMut,
+    /// The bytes of each of `batches`.
+    payloads: Vec<Bytes>,
+    size_bytes: usize,
     /// Number of offsets that the batches use.
     records: i64,
+}
+
+impl PendingEntry {
+    /// Moves the batches into one buffer, with offsets that count from the start of the entry.
+    fn take_bytes(&mut self) -> Bytes {
+        let mut bytes = BytesMut::with_capacity(self.size_bytes);
+        for (batch, payload) in self.batches.iter().zip(self.payloads.drain(..)) {
+            let start = bytes.len();
+            bytes.extend_from_slice(&payload);
+            records::patch(&mut bytes[start..], batch.offset_in_entry, UNPATCHED);
+        }
+        bytes.freeze()
+    }
 }
 
 type CommitFuture = Pin<Box<dyn Future<Output = Result<AppliedEntry, WriteError>> + Send>>;
@@ -214,7 +229,7 @@ impl Proposer {
                 }
                 None => reject(append, ResponseError::NotLeaderOrFollower),
             }
-            if entry.bytes.len() + size <= ENTRY_BYTES && entry.records < ENTRY_RECORDS {
+            if entry.size_bytes + size <= ENTRY_BYTES && entry.records < ENTRY_RECORDS {
                 next = self.queue.try_recv().ok().map(|append| *append);
             }
         }
@@ -282,9 +297,8 @@ impl Proposer {
                 return reject(append, code);
             }
         }
-        let at = entry.bytes.len();
-        entry.bytes.extend_from_slice(&append.batch);
-        records::patch(&mut entry.bytes[at..], entry.records, UNPATCHED);
+        entry.size_bytes += append.batch.len();
+        entry.payloads.push(append.batch);
         entry.batches.push(PendingBatch {
             key,
             marker,
@@ -323,7 +337,7 @@ impl Proposer {
 
     async fn propose(&mut self, mut entry: PendingEntry, term: u64) {
         let log_end = self.log_end();
-        let Ok(commit) = self.group.propose(entry.bytes.freeze(), term).await else {
+        let Ok(commit) = self.group.propose(entry.take_bytes(), term).await else {
             self.last_rejection.record();
             return fail(&mut entry.batches);
         };

@@ -1,6 +1,6 @@
 //! Encodes and decodes the Raft messages that nodes exchange.
 //!
-//! Messages are MessagePack. The data of entries and snapshots is sent after the message instead of
+//! Messages are MessagePack. The data of entries and snapshots is sent beside the message instead of
 //! inside it, so that the receiver can slice the received frame and copies nothing. A malformed
 //! message causes an error and cannot make this node allocate much memory.
 //!
@@ -16,12 +16,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::types::{EntryData, LogId, SnapshotMeta, TypeConfig, Vote};
+use crate::link::RequestBody;
 pub use crate::link::encode;
 
 /// Initial buffer size: enough for a message without entries.
 const MESSAGE_BYTES: usize = 128;
-/// Buffer size per entry, without the entry's data.
-const ENTRY_BYTES: usize = 64;
 
 /// openraft's [`AppendResult`] in a form that can be serialized. It has no conflict hint, so a leader finds the last
 /// common entry by a binary search.
@@ -56,7 +55,7 @@ impl From<AppendResponse> for AppendResult<TypeConfig> {
 
 /// Encodes a Raft request, prefixed with the id of its `recipient`.
 pub fn encode_for(recipient: MemberId, request: &impl Serialize) -> Bytes {
-    encode_with_data(recipient, request, &[])
+    begin_request(recipient, request).freeze()
 }
 
 /// Removes the recipient's member id from the front of an encoded Raft request, and returns it. Call this before
@@ -65,16 +64,11 @@ pub fn take_member(request: &mut Bytes) -> io::Result<MemberId> {
     Ok(MemberId(request.try_get_u64()?))
 }
 
-fn encode_with_data(to: MemberId, message: &impl Serialize, data: &[&Bytes]) -> Bytes {
-    let data_bytes: usize = data.iter().map(|data| ENTRY_BYTES + data.len()).sum();
-    let mut out = BytesMut::with_capacity(MESSAGE_BYTES + data_bytes).writer();
+fn begin_request(to: MemberId, message: &impl Serialize) -> BytesMut {
+    let mut out = BytesMut::with_capacity(MESSAGE_BYTES).writer();
     out.get_mut().put_u64(to.0);
     rmp_serde::encode::write(&mut out, message).expect("a message is plain data");
-    let mut out = out.into_inner();
-    for data in data {
-        put_bytes(&mut out, data);
-    }
-    out.freeze()
+    out.into_inner()
 }
 
 /// Decodes a message that carries no entry or snapshot data. Fails if it is malformed, truncated or followed by extra
@@ -117,26 +111,36 @@ pub fn malformed(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-/// Encodes an AppendEntries request for the Raft member `recipient`. The result holds the request's fields, followed by
-/// the raw payloads of its entries.
-pub fn encode_append(recipient: MemberId, request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
+/// Encodes an AppendEntries request for the Raft member `recipient`. The data of each entry becomes an attachment.
+pub fn encode_append(
+    recipient: MemberId,
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> RequestBody {
     let entries = request.entries.iter();
     let data = entries.filter_map(|entry| match &entry.payload {
         EntryPayload::Normal(EntryData { bytes }) => Some(bytes),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     });
-    encode_with_data(recipient, request, &data.collect::<Vec<_>>())
+    RequestBody {
+        payload: encode_for(recipient, request),
+        attachments: data.cloned().collect(),
+    }
 }
 
-/// Decodes an AppendEntries request. Fails if it is malformed, truncated or followed by extra bytes.
-pub fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest<TypeConfig>> {
-    let mut request: AppendEntriesRequest<TypeConfig> = take_message(&mut bytes)?;
+/// Decodes an AppendEntries request. Fails if it is malformed, or if its attachments do not match its entries.
+pub fn decode_append(body: RequestBody) -> io::Result<AppendEntriesRequest<TypeConfig>> {
+    let mut request: AppendEntriesRequest<TypeConfig> = decode(body.payload)?;
+    let mut attachments = body.attachments.into_iter();
     for entry in &mut request.entries {
         if let EntryPayload::Normal(data) = &mut entry.payload {
-            data.bytes = take_bytes(&mut bytes)?;
+            data.bytes = attachments
+                .next()
+                .ok_or_else(|| malformed("an entry without data"))?;
         }
     }
-    check_end(&bytes)?;
+    if attachments.next().is_some() {
+        return Err(malformed("data without an entry"));
+    }
     Ok(request)
 }
 
@@ -148,7 +152,9 @@ pub fn encode_snapshot(
     meta: &SnapshotMeta,
     data: &Bytes,
 ) -> Bytes {
-    encode_with_data(recipient, &(vote, meta), &[data])
+    let mut out = begin_request(recipient, &(vote, meta));
+    put_bytes(&mut out, data);
+    out.freeze()
 }
 
 /// Decodes a snapshot request into the leader's vote, the snapshot's metadata and its data. Fails if the message is

@@ -88,7 +88,7 @@ fn random_bytes() -> impl Strategy<Value = Bytes> {
 /// An append request or a snapshot with one replaced byte.
 fn damaged_bytes() -> impl Strategy<Value = Bytes> {
     let message = prop_oneof![
-        append().prop_map(|request| append_body(&request)),
+        append().prop_map(|request| append_body(&request).payload),
         (vote(), snapshot_meta(), data())
             .prop_map(|(vote, meta, data)| snapshot_body(&vote, &meta, &data)),
     ];
@@ -101,7 +101,7 @@ fn damaged_bytes() -> impl Strategy<Value = Bytes> {
 }
 
 /// Decodes `bytes`. The result must be an error or a message that survives its own bytes.
-fn read<T: Debug>(bytes: &Bytes, decode: fn(Bytes) -> io::Result<T>, encode: fn(&T) -> Bytes) {
+fn read<T: Debug>(bytes: &Bytes, decode: impl Fn(Bytes) -> io::Result<T>, encode: fn(&T) -> Bytes) {
     if let Ok(message) = decode(bytes.clone()) {
         let again = decode(encode(&message)).unwrap();
         assert_eq!(format!("{again:?}"), format!("{message:?}"));
@@ -139,7 +139,10 @@ proptest! {
 
     #[test]
     fn random_or_damaged_raft_messages_either_fail_to_decode_or_round_trip(bytes in prop_oneof![random_bytes(), damaged_bytes()]) {
-        read(&bytes, decode_append, append_body);
+        for count in 0..6 {
+            let decode = |payload| decode_append(RequestBody { payload, attachments: vec![Bytes::new(); count] });
+            read(&bytes, decode, |request| append_body(request).payload);
+        }
         read(&bytes, decode_snapshot, |(vote, meta, data)| snapshot_body(vote, meta, data));
         read::<AppendResponse>(&bytes, decode, encode);
         read::<VoteRequest<TypeConfig>>(&bytes, decode, encode);
@@ -149,27 +152,31 @@ proptest! {
     }
 
     #[test]
-    fn decoding_rejects_a_raft_append_request_with_a_missing_or_extra_byte(request in append(), more: u8) {
-        let bytes = append_body(&request);
-        prop_assert!(decode_append(bytes.slice(..bytes.len() - 1)).is_err());
-        prop_assert!(decode_append([&bytes[..], &[more]].concat().into()).is_err());
+    fn decoding_rejects_a_raft_append_request_with_a_missing_or_extra_byte_or_attachment(request in append(), more: u8) {
+        let RequestBody { payload, attachments } = append_body(&request);
+        let is_rejected = |payload, attachments: &[Bytes]| {
+            decode_append(RequestBody { payload, attachments: attachments.to_vec() }).is_err()
+        };
+        prop_assert!(is_rejected(payload.slice(..payload.len() - 1), &attachments));
+        prop_assert!(is_rejected([&payload[..], &[more]].concat().into(), &attachments));
+        prop_assert!(is_rejected(payload.clone(), &[&attachments[..], &[Bytes::new()]].concat()));
+        prop_assert!(attachments.is_empty() || is_rejected(payload, &attachments[1..]));
     }
 
     #[test]
     fn memory_for_decoded_entries_is_bounded_by_the_input_size(request in append()) {
-        let bytes = append_body(&request);
-        let entries = decode_append(bytes.clone()).unwrap().entries;
+        let body = append_body(&request);
+        let entries = decode_append(body.clone()).unwrap().entries;
         // A vector starts with four places and doubles; an entry has at least 17 bytes.
-        prop_assert!(entries.capacity() <= 4.max(2 * bytes.len() / 17));
+        prop_assert!(entries.capacity() <= 4.max(2 * body.payload.len() / 17));
     }
 
     #[test]
-    fn decoding_an_append_entries_request_does_not_copy_the_entry_payloads(request in append()) {
-        let bytes = append_body(&request);
-        let message = bytes.as_ptr_range();
-        for entry in decode_append(bytes.clone()).unwrap().entries {
-            if let EntryPayload::Normal(EntryData { bytes }) = entry.payload && !bytes.is_empty() {
-                prop_assert!(message.contains(&bytes.as_ptr()));
+    fn encoding_and_decoding_an_append_entries_request_does_not_copy_the_entry_payloads(request in append()) {
+        let read = decode_append(append_body(&request)).unwrap();
+        for (sent, read) in request.entries.iter().zip(&read.entries) {
+            if let (EntryPayload::Normal(sent), EntryPayload::Normal(read)) = (&sent.payload, &read.payload) {
+                prop_assert_eq!(sent.bytes.as_ptr(), read.bytes.as_ptr());
             }
         }
     }
@@ -181,7 +188,7 @@ fn decoding_rejects_a_count_or_length_that_exceeds_the_message_size() {
     let mut request = encode(&(Vote::new(1, 1), None::<LogId>)).to_vec();
     request[0] = 0x94;
     request.extend([0xdd, 0xff, 0xff, 0xff, 0xff]);
-    assert!(decode_append(request.into()).is_err());
+    assert!(decode_append(Bytes::from(request).into()).is_err());
 
     let (vote, meta) = (Vote::new(1, 1), SnapshotMeta::default());
     let mut snapshot = encode(&(vote, meta)).to_vec();
@@ -197,8 +204,10 @@ fn body(mut request: Bytes) -> Bytes {
     request
 }
 
-fn append_body(request: &AppendEntriesRequest<TypeConfig>) -> Bytes {
-    body(encode_append(TO, request))
+fn append_body(request: &AppendEntriesRequest<TypeConfig>) -> RequestBody {
+    let mut encoded = encode_append(TO, request);
+    encoded.payload = body(encoded.payload);
+    encoded
 }
 
 fn snapshot_body(vote: &Vote, meta: &SnapshotMeta, data: &Bytes) -> Bytes {

@@ -8,8 +8,6 @@ use chronik_protocol::records::{
 };
 use kafka_protocol::ResponseError;
 
-use super::detached;
-
 /// The first version whose clients support zstd (KIP-110).
 const ZSTD: i16 = 7;
 /// The most invalid records of a batch that a response names. A small compressed batch can have a million.
@@ -170,7 +168,7 @@ fn compressed(
 /// The batch with the largest timestamp of its records in the header. Some clients do not set it.
 fn with_max_timestamp(batch: Bytes, header: &BatchHeader, max: i64) -> Bytes {
     if header.max_timestamp == max {
-        return detached(batch);
+        return batch;
     }
     let mut copy = BytesMut::from(&batch[..]);
     set_max_timestamp(&mut copy, max);

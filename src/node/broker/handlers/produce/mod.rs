@@ -391,15 +391,5 @@ fn record_error(index: i32) -> BatchIndexAndErrorMessage {
     BatchIndexAndErrorMessage::default().with_batch_index(index)
 }
 
-/// Copies a small batch. A slice would keep the whole read buffer of the connection in memory as
-/// long as the log keeps the batch.
-fn detached(batch: Bytes) -> Bytes {
-    const WORTH_A_COPY: usize = 16 << 10;
-    match batch.len() {
-        ..WORTH_A_COPY => Bytes::copy_from_slice(&batch),
-        _ => batch,
-    }
-}
-
 #[cfg(test)]
 mod tests;

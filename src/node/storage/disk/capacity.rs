@@ -63,6 +63,9 @@ struct SpaceState {
     failed_at: Option<Instant>,
     /// The size of the directory when the quota was found used up. It cannot grow beyond that.
     max_stored: Option<i64>,
+    /// Bytes that are known to be left below `max_stored`. A scan of the directory for each write would make the start
+    /// of a node with some hundred partitions take many seconds.
+    known_room: i64,
 }
 
 /// Whether the error is ENOSPC or EDQUOT.
@@ -86,6 +89,7 @@ impl Capacity {
                 when_full: WhenFull::Fail,
                 failed_at: None,
                 max_stored: None,
+                known_room: 0,
             }),
         };
         capacity.measure()?;
@@ -115,18 +119,28 @@ impl Capacity {
         self.quota_left.store(left, Ordering::Relaxed);
         let mut state = self.state();
         state.max_stored = (left <= 0).then(|| state.max_stored.unwrap_or(stored));
+        state.known_room = 0;
         Ok(())
     }
 
-    /// Fails with ENOSPC if the quota is used up and the directory cannot grow by `growth` bytes.
-    pub fn check_quota(&self, growth: impl FnOnce() -> io::Result<u64>) -> io::Result<()> {
+    /// Fails with ENOSPC if the quota is used up and the directory cannot grow by `growth` bytes, which are negative
+    /// if a file shrinks.
+    pub fn check_quota(&self, growth: impl FnOnce() -> io::Result<i64>) -> io::Result<()> {
         let Some(max_stored) = self.state().max_stored else {
             return Ok(());
         };
-        let growth = growth()? as i64;
-        if growth > 0 && stored(&self.root) + growth > max_stored {
+        let growth = growth()?;
+        let mut state = self.state();
+        if growth <= state.known_room {
+            state.known_room -= growth;
+            return Ok(());
+        }
+        drop(state);
+        let room = max_stored - stored(&self.root);
+        if growth > room {
             return Err(Errno::ENOSPC.into());
         }
+        self.state().known_room = room - growth;
         Ok(())
     }
 
@@ -256,6 +270,23 @@ mod tests {
         fs::remove_file(dir.path().join(QUOTA)).unwrap();
         capacity.measure().unwrap();
         assert_eq!(space(), SpaceLevel::Enough);
+    }
+
+    #[test]
+    fn a_used_up_quota_allows_only_as_many_bytes_as_were_freed() {
+        let dir = tempfile::tempdir().unwrap();
+        let resize = |length| fs::write(dir.path().join("records"), vec![0; length]).unwrap();
+        resize(100);
+        fs::write(dir.path().join(QUOTA), "1").unwrap();
+        let capacity = Capacity::of(dir.path(), 0).unwrap();
+        let allows = |growth| capacity.check_quota(|| Ok(growth)).is_ok();
+        assert!(!allows(1));
+        assert!(allows(-100));
+        resize(0);
+        assert!(allows(60));
+        resize(60);
+        assert!(!allows(41));
+        assert!(allows(40));
     }
 
     #[test]

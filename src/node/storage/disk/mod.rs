@@ -103,7 +103,12 @@ impl Disk {
     pub fn create(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
         self.faults.inject_before(DiskOperation::Name, path)?;
         let file = self.named("create", path, |full| {
-            self.capacity.check_quota(|| Ok(NAME_BYTES))?;
+            let growth = || {
+                Ok(full
+                    .metadata()
+                    .map_or(NAME_BYTES, |old| -(old.len() as i64)))
+            };
+            self.capacity.check_quota(growth)?;
             OpenOptions::new()
                 .read(true)
                 .write(true)
@@ -345,7 +350,7 @@ impl DiskFile {
         self.disk
             .faults
             .inject_before(DiskOperation::Write, &self.path)?;
-        let growth = || Ok((position + length as u64).saturating_sub(self.len()?));
+        let growth = || Ok((position + length as u64).saturating_sub(self.len()?) as i64);
         self.failed("write", self.capacity().check_quota(growth))?;
         self.disk.update_ledger(|ledger| {
             ledger.record_write(&self.path, position..position + length as u64)
@@ -411,7 +416,7 @@ impl DiskFile {
 /// A disk writes a sector of this many bytes completely or not at all.
 pub const SECTOR: u64 = 512;
 /// A new name needs this much room under a quota.
-const NAME_BYTES: u64 = 1;
+const NAME_BYTES: i64 = 1;
 /// Maximum number of slices per system call; Linux accepts 1,024.
 const MAX_SLICES: usize = 1024;
 

@@ -225,6 +225,22 @@ fn repeating_the_up_command_reuses_the_running_cluster() {
 }
 
 #[test]
+fn a_waiting_up_command_does_not_undo_a_later_down() {
+    let user = User::new();
+    user.up(&[]);
+    user.ok(&["net", "partition", "1", "2,3"]);
+    user.ok(&["kill", "1"]);
+    let mut up = user.spawn(&["up", "-d", "--timeout", "60s"]);
+    assert!(
+        up.stderr
+            .any(|line| line.unwrap().contains("starting node-1"))
+    );
+    user.ok(&["down", "--wipe"]);
+    assert!(!up.child.wait().unwrap().success());
+    assert_eq!(user.data(&["ls"]), Value::from(Vec::<Value>::new()));
+}
+
+#[test]
 fn the_error_for_a_port_in_use_names_the_process_that_listens_on_it() {
     let user = User::new();
     let holder = TcpListener::bind("127.0.0.1:0").unwrap();

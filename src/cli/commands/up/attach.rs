@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Args, LOOK_AGAIN};
 use crate::cli::context::cluster::user_dirs;
+use crate::cli::context::duration::millis;
 use crate::cli::context::launch::ReadyCluster;
 use crate::cli::output::advice::{command, with_advice};
 use crate::cli::output::outcome::{CommandResult, Failure};
@@ -32,7 +33,8 @@ pub async fn attach(
     request: &LaunchRequest,
     project: &Project,
 ) -> CommandResult {
-    let deadline = Instant::now() + request.timeout;
+    let began = Instant::now();
+    let deadline = began + request.timeout;
     let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
     check_option_conflicts(&user_dirs(), request)
         .map_err(|error| with_advice(&error, &request.cluster))?;
@@ -55,14 +57,30 @@ pub async fn attach(
         }
     }
     let loss = handle.dir().data_loss_warning();
-    handle.start_all().await?;
-    let status = until_ready(&handle, args, deadline).await?;
+    let started = async {
+        handle.start_all().await?;
+        until_ready(&handle, args, deadline).await
+    };
+    let mut status = started
+        .await
+        .map_err(|failure| as_interruption(failure, &before))?;
+    status.took_ms = status.took_ms.and(Some(millis(began.elapsed())));
     let warnings = not_ready(&status)
         .chain(unmet(request, &status))
         .chain(loss);
     let mut ready = ReadyCluster::set_up(status.clone(), project).await?;
     ready.warnings.extend(warnings);
     Ok(ready.announce(printer))
+}
+
+/// After NOT_RUNNING, `up` starts the cluster again. That must not undo a `down` that came after this `up`.
+fn as_interruption(failure: Failure, before: &ClusterStatus) -> Failure {
+    let was_running = before.took_ms.is_some() && before.state != ClusterState::Stopping;
+    if !was_running || failure.code != ControlErrorCode::NotRunning.as_str() {
+        return failure;
+    }
+    let message = format!("cluster {} was stopped before it was ready", before.cluster);
+    ControlError::new(ControlErrorCode::Interrupted, message).into()
 }
 
 /// A node that is stopping can be started only after it has exited.

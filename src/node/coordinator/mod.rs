@@ -91,6 +91,9 @@ pub trait StateMachine: Send + 'static {
     /// When [`StateMachine::expire`] has to be called next.
     fn deadline(&self) -> Option<Instant>;
 
+    /// Whether a replaced coordinator may send this response, because the client only continues or tries again.
+    fn is_harmless_if_stale(response: &Self::Response) -> bool;
+
     /// Fires every timer that is due.
     fn expire(&mut self, effects: &mut Effects<Self::Response, Self::Write>);
 

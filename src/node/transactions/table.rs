@@ -323,6 +323,10 @@ impl StateMachine for TransactionTable {
         self.epoch = epoch;
     }
 
+    fn is_harmless_if_stale(response: &Self::Response) -> bool {
+        *response == Err(ResponseError::ConcurrentTransactions)
+    }
+
     fn deadline(&self) -> Option<Instant> {
         self.timers.next_deadline()
     }

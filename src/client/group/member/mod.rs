@@ -29,7 +29,7 @@ use crate::error::{CallError, ClientError, ErrorCode};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// Assigned by the coordinator; empty before the first join.
+    /// Assigned by the coordinator, or with KIP-848 chosen by the member; empty before the first join.
     pub id: String,
     pub generation: i32,
     pub kind: MemberKind,
@@ -65,15 +65,20 @@ impl Membership {
         }
     }
 
-    /// The same client without a member id and without partitions.
+    /// The same client without partitions. It keeps its member id only if it has chosen that itself (KIP-1082).
     fn renewed(&self) -> Self {
-        Self::new(match &self.kind {
-            MemberKind::Cooperative { .. } => MemberKind::Cooperative { owned: Vec::new() },
-            MemberKind::ServerAssigned { .. } => MemberKind::ServerAssigned {
-                owned: BTreeMap::new(),
+        match &self.kind {
+            MemberKind::Cooperative { .. } => {
+                Self::new(MemberKind::Cooperative { owned: Vec::new() })
+            }
+            MemberKind::ServerAssigned { .. } => Self {
+                id: self.id.clone(),
+                ..Self::new(MemberKind::ServerAssigned {
+                    owned: BTreeMap::new(),
+                })
             },
-            other => other.clone(),
-        })
+            other => Self::new(other.clone()),
+        }
     }
 }
 
@@ -107,7 +112,7 @@ pub enum MembershipError {
 pub struct Member {
     group: String,
     who: Membership,
-    /// The group has removed the member's id. The next join requests a new one.
+    /// The group has removed or fenced the member, so it joins again without its generation and partitions.
     expelled: bool,
     coordinator: NodeId,
     connection: Connection,
@@ -156,8 +161,8 @@ impl Member {
         &self.who
     }
 
-    /// Returns the identity with which to rejoin the consumer group after reconnecting: the current one, or a new one
-    /// if the group has removed this member.
+    /// Returns the identity with which to rejoin the consumer group after reconnecting: the current one, or one without
+    /// a generation if the group has removed this member.
     pub fn next_membership(&self) -> Membership {
         if self.expelled {
             self.who.renewed()
@@ -170,7 +175,7 @@ impl Member {
         self.coordinator
     }
 
-    /// Simulates a process restart: the next join sends no member id.
+    /// Simulates a process restart: the next JoinGroup request has no member id.
     pub fn restart(&mut self) {
         self.expelled = true;
     }
@@ -444,4 +449,27 @@ fn text(text: &str) -> StrBytes {
 
 fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fenced_member_keeps_only_an_id_that_it_has_chosen() {
+        let fenced = |kind| {
+            Membership {
+                id: String::from("a"),
+                generation: 3,
+                kind,
+            }
+            .renewed()
+        };
+        assert_eq!(fenced(MemberKind::Eager), Membership::default());
+
+        let member = fenced(MemberKind::ServerAssigned {
+            owned: BTreeMap::new(),
+        });
+        assert_eq!((member.id.as_str(), member.generation), ("a", 0));
+    }
 }

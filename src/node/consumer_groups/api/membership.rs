@@ -270,11 +270,17 @@ async fn try_heartbeat<L: StateLog>(
         instance: instance.as_deref(),
         generation: request.generation_id,
     };
-    shard?
+    let shard = shard?;
+    let result = shard
         .execute(|coordinator, effects| {
             coordinator.heartbeat(&request.group_id, member, effects.now)
         })
-        .await?
+        .await?;
+    if result.is_err_and(|code| code != ResponseError::RebalanceInProgress) {
+        // A newer coordinator may know the member and its generation.
+        shard.confirm_leadership().await?;
+    }
+    result
 }
 
 /// Handles LeaveGroup: removes the members that `request` names from their consumer group. `lookup` is the group's
@@ -303,9 +309,12 @@ async fn try_leave<L: StateLog>(
     check_group_with_members(&request.group_id)?;
     let group = request.group_id.to_string();
     let leaving = read_leaving(version, request)?;
-    let results = shard?
+    let shard = shard?;
+    let results = shard
         .execute(|coordinator, effects| coordinator.leave(&group, &leaving, effects))
         .await?;
+    // A newer coordinator would keep the members until their sessions end.
+    shard.confirm_leadership().await?;
     let members = leaving.into_iter().zip(results).map(|(member, result)| {
         MemberResponse::default()
             .with_member_id(text(member.member_id))

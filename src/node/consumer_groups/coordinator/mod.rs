@@ -123,6 +123,14 @@ impl StateMachine for Coordinator {
         }
     }
 
+    fn is_harmless_if_stale(response: &GroupResponse) -> bool {
+        match response {
+            GroupResponse::Heartbeat(Ok(accepted)) => accepted.assignment.is_none(),
+            GroupResponse::Join(Err(refused)) => refused.code == ResponseError::MemberIdRequired,
+            _ => false,
+        }
+    }
+
     fn deadline(&self) -> Option<Instant> {
         self.timers.next_deadline()
     }

@@ -117,21 +117,38 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(request))
     }
 
-    /// Fails unless a majority confirms that this node still leads.
+    /// Fails unless a majority confirms that this node still leads, in the same term as at the call.
     pub async fn confirm_leadership(&self) -> Result<(), ResponseError> {
-        self.log.confirm_leadership().await
+        let epoch = *self.log.watch_appending().borrow();
+        self.log.confirm_leadership().await?;
+        let still_leads = epoch.is_some_and(|epoch| self.leads(epoch));
+        still_leads
+            .then_some(())
+            .ok_or(ResponseError::NotCoordinator)
     }
 
     /// Calls `request` with the coordinator's state machine, and waits for the response to that request. Returns `None`
     /// if there is no response within `max_wait`. Fails if this node is not the coordinator, is still loading its state
     /// from the log, or has too many queued writes.
+    ///
+    /// A response that has waited for nothing may be from a coordinator that was replaced during a pause. So it needs a
+    /// confirmed leadership, unless it is [harmless](StateMachine::is_harmless_if_stale).
     pub async fn submit(
         &self,
         max_wait: Duration,
         request: impl FnOnce(&mut M, RequestId, &mut EffectsOf<M>) + Send,
     ) -> Result<Option<M::Response>, ResponseError> {
         self.wait_until_loaded().await?;
-        let response = self.with_active(|active| active.submit(request))??;
+        let mut response = self.with_active(|active| active.submit(request))??;
+        // A closed channel must not be awaited after `try_recv`.
+        if !response.is_empty()
+            && let Ok(from_memory) = response.try_recv()
+        {
+            if !M::is_harmless_if_stale(&from_memory) {
+                self.confirm_leadership().await?;
+            }
+            return Ok(Some(from_memory));
+        }
         match timeout(max_wait, response).await {
             Ok(response) => response
                 .map(Some)

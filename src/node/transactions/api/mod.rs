@@ -41,26 +41,15 @@ impl TransactionCoordinators {
 }
 
 /// Runs a request that changes a transaction, and waits until the change is committed.
-///
-/// A coordinator that was replaced during a pause may have missed the start of a transaction. It would reject the commit,
-/// or take it for a repetition of the last one. So a final response without a write needs a confirmed leadership.
 async fn write<L: StateLog>(
     shard: CoordinatorLookup<L>,
     request: impl FnOnce(&mut TransactionTable, RequestId, &mut Effects) + Send,
 ) -> TransactionResponse {
     let shard = shard?;
-    let mut is_from_memory = false;
-    let response = shard.submit(coordinator::limits::WRITE_WAIT, |table, id, effects| {
-        request(table, id, effects);
-        is_from_memory = effects.writes.is_empty();
-    });
-    let response = response
-        .await?
-        .unwrap_or(Err(ResponseError::CoordinatorNotAvailable));
-    if is_from_memory && response != Err(ResponseError::ConcurrentTransactions) {
-        shard.confirm_leadership().await?;
-    }
-    response
+    let response = shard
+        .submit(coordinator::limits::WRITE_WAIT, request)
+        .await?;
+    response.unwrap_or(Err(ResponseError::CoordinatorNotAvailable))
 }
 
 /// Checks a transactional id.

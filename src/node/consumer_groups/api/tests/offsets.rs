@@ -297,3 +297,17 @@ async fn one_offset_fetch_request_returns_the_offsets_of_several_groups() {
         .collect();
     assert_eq!(offsets, [6, -1]);
 }
+
+#[tokio::test]
+async fn a_replaced_coordinator_does_not_reject_the_generation_of_a_commit() {
+    let stage = Stage::leading();
+    let request = commit_request(vec![partition(0, 7)])
+        .with_member_id(text("newer"))
+        .with_generation_id_or_member_epoch(2);
+    let response = commit_at(&stage, 8, request.clone()).await;
+    assert_eq!(codes(&response), [ResponseError::IllegalGeneration.code()]);
+
+    stage.log.lose_leadership_silently();
+    let response = commit_at(&stage, 8, request).await;
+    assert_eq!(codes(&response), [ResponseError::NotCoordinator.code()]);
+}

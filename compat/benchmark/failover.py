@@ -77,7 +77,7 @@ def gaps_in_ms(cluster, inject):
 
 def measure(subjects, figures, inject, rounds=ROUNDS):
     used = [one for one in MATRIX if one.name in ("confluent-kafka", *CLIENTS)]
-    figures.notes = [f"Clients: {', '.join(f'{one.name} {one.versions[-1]}' for one in used)}."]
+    figures.notes += [f"Clients: {', '.join(f'{one.name} {one.versions[-1]}' for one in used)}."]
     with running(subjects) as clusters:
         for name in in_turns(clusters, rounds):
             for row, gap in gaps_in_ms(clusters[name], inject).items():

@@ -102,7 +102,7 @@ def measure(subjects, figures):
             Load(name, cluster, stack.enter_context(client(*java("Throughput.java"), cluster.bootstrap)))
             for name, cluster in clusters.items()
         ]
-        figures.notes = [f"Client: Java {NEWEST}.", *(load.warm_up() for load in loads)]
+        figures.notes += [f"Client: Java {NEWEST}.", *(load.warm_up() for load in loads)]
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="compat-"))
         floor = Floor(folder, stack.enter_context(client(*java("Floor.java"), folder)))
         floor.run_round(Figures())

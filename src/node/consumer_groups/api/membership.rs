@@ -270,17 +270,13 @@ async fn try_heartbeat<L: StateLog>(
         instance: instance.as_deref(),
         generation: request.generation_id,
     };
-    let shard = shard?;
-    let result = shard
-        .execute(|coordinator, effects| {
-            coordinator.heartbeat(&request.group_id, member, effects.now)
-        })
-        .await?;
-    if result.is_err_and(|code| code != ResponseError::RebalanceInProgress) {
-        // A newer coordinator may know the member and its generation.
-        shard.confirm_leadership().await?;
-    }
-    result
+    // A newer coordinator may know a member or a generation that this one rejects.
+    shard?
+        .execute_then_confirm(
+            |coordinator, effects| coordinator.heartbeat(&request.group_id, member, effects.now),
+            |result| matches!(result, Ok(()) | Err(ResponseError::RebalanceInProgress)),
+        )
+        .await?
 }
 
 /// Handles LeaveGroup: removes the members that `request` names from their consumer group. `lookup` is the group's
@@ -309,12 +305,13 @@ async fn try_leave<L: StateLog>(
     check_group_with_members(&request.group_id)?;
     let group = request.group_id.to_string();
     let leaving = read_leaving(version, request)?;
-    let shard = shard?;
-    let results = shard
-        .execute(|coordinator, effects| coordinator.leave(&group, &leaving, effects))
+    // If this node was replaced, its successor still has these members, so no result is harmless.
+    let results = shard?
+        .execute_then_confirm(
+            |coordinator, effects| coordinator.leave(&group, &leaving, effects),
+            |_| false,
+        )
         .await?;
-    // A newer coordinator would keep the members until their sessions end.
-    shard.confirm_leadership().await?;
     let members = leaving.into_iter().zip(results).map(|(member, result)| {
         MemberResponse::default()
             .with_member_id(text(member.member_id))

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{StandbyCoordinator, catch_up};
-use super::{ActiveCoordinator, CoordinatorShard, CoordinatorState, StateLog, now};
+use super::{ActiveCoordinator, CoordinatorShard, CoordinatorState, ResponseBasis, StateLog, now};
 use crate::coordinator::{LogWrite, StateMachine, limits};
 use crate::partition::{Appended, Offsets};
 use crate::retry::Retry;
@@ -227,7 +227,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             (Ok(_), Err(_)) => (before, Err(ResponseError::NotCoordinator)),
             (Err(code), _) => (before, Err(coordinator_error(code))),
         };
-        active.apply(|coordinator, effects| {
+        active.apply_with_basis(ResponseBasis::Append, |coordinator, effects| {
             let mut offset = base;
             for write in writes {
                 let records = write.records().len() as i64;

@@ -46,11 +46,20 @@ enum CoordinatorState {
     Closed,
 }
 
+/// What a response is based on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ResponseBasis {
+    /// The state in memory, which is stale if this node was replaced without noticing.
+    Memory,
+    /// The result of an append, which succeeds only on the leader.
+    Append,
+}
+
 /// The coordinator while this node leads the partition.
 struct ActiveCoordinator<M: StateMachine> {
     epoch: i32,
     coordinator: M,
-    waiting: HashMap<RequestId, oneshot::Sender<M::Response>>,
+    waiting: HashMap<RequestId, oneshot::Sender<(M::Response, ResponseBasis)>>,
     last_request: u64,
     queue: VecDeque<M::Write>,
 }
@@ -117,12 +126,25 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(request))
     }
 
-    /// Fails unless a majority confirms that this node still leads, in the same term as at the call.
-    pub async fn confirm_leadership(&self) -> Result<(), ResponseError> {
-        let epoch = *self.log.watch_appending().borrow();
+    /// Like [`CoordinatorShard::execute`], but then fails unless a majority confirms that this node still leads. A result
+    /// for which `is_harmless_if_stale` holds is returned without that round trip.
+    pub async fn execute_then_confirm<R>(
+        &self,
+        request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
+        is_harmless_if_stale: impl FnOnce(&R) -> bool + Send,
+    ) -> Result<R, ResponseError> {
+        self.wait_until_loaded().await?;
+        let (result, epoch) = self.with_active(|active| (active.apply(request), active.epoch))?;
+        if !is_harmless_if_stale(&result) {
+            self.confirm_leadership(epoch).await?;
+        }
+        Ok(result)
+    }
+
+    /// Fails unless a majority confirms that this node still leads in the term `epoch`.
+    async fn confirm_leadership(&self, epoch: i32) -> Result<(), ResponseError> {
         self.log.confirm_leadership().await?;
-        let still_leads = epoch.is_some_and(|epoch| self.leads(epoch));
-        still_leads
+        self.leads(epoch)
             .then_some(())
             .ok_or(ResponseError::NotCoordinator)
     }
@@ -131,7 +153,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// if there is no response within `max_wait`. Fails if this node is not the coordinator, is still loading its state
     /// from the log, or has too many queued writes.
     ///
-    /// A response that has waited for nothing may be from a coordinator that was replaced during a pause. So it needs a
+    /// A response that follows no append may be from a coordinator that was replaced during a pause. So it needs a
     /// confirmed leadership, unless it is [harmless](StateMachine::is_harmless_if_stale).
     pub async fn submit(
         &self,
@@ -139,22 +161,15 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         request: impl FnOnce(&mut M, RequestId, &mut EffectsOf<M>) + Send,
     ) -> Result<Option<M::Response>, ResponseError> {
         self.wait_until_loaded().await?;
-        let mut response = self.with_active(|active| active.submit(request))??;
-        // A closed channel must not be awaited after `try_recv`.
-        if !response.is_empty()
-            && let Ok(from_memory) = response.try_recv()
-        {
-            if !M::is_harmless_if_stale(&from_memory) {
-                self.confirm_leadership().await?;
-            }
-            return Ok(Some(from_memory));
+        let (pending, epoch) = self.with_active(|active| (active.submit(request), active.epoch))?;
+        let Ok(received) = timeout(max_wait, pending?).await else {
+            return Ok(None);
+        };
+        let (response, basis) = received.map_err(|_| ResponseError::NotCoordinator)?;
+        if basis == ResponseBasis::Memory && !M::is_harmless_if_stale(&response) {
+            self.confirm_leadership(epoch).await?;
         }
-        match timeout(max_wait, response).await {
-            Ok(response) => response
-                .map(Some)
-                .map_err(|_| ResponseError::NotCoordinator),
-            Err(_) => Ok(None),
-        }
+        Ok(Some(response))
     }
 
     /// Runs `work` on the coordinator's state and returns its result. Returns `None` without running it if this node is
@@ -219,12 +234,20 @@ fn is_sooner(after: Option<Instant>, before: Option<Instant>) -> bool {
 impl<M: StateMachine> ActiveCoordinator<M> {
     /// Runs work on the coordinator, sends the responses and queues the writes.
     fn apply<R>(&mut self, work: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R) -> R {
+        self.apply_with_basis(ResponseBasis::Memory, work)
+    }
+
+    fn apply_with_basis<R>(
+        &mut self,
+        basis: ResponseBasis,
+        work: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R,
+    ) -> R {
         let mut effects = Effects::new(now());
         let result = work(&mut self.coordinator, &mut effects);
         for (request, response) in effects.responses {
             if let Some(sender) = self.waiting.remove(&request) {
                 // Ignore a failed send: the client has disconnected.
-                let _ = sender.send(response);
+                let _ = sender.send((response, basis));
             }
         }
         self.queue.extend(effects.writes);
@@ -244,7 +267,7 @@ impl<M: StateMachine> ActiveCoordinator<M> {
     fn submit(
         &mut self,
         request: impl FnOnce(&mut M, RequestId, &mut EffectsOf<M>),
-    ) -> Result<oneshot::Receiver<M::Response>, ResponseError> {
+    ) -> Result<oneshot::Receiver<(M::Response, ResponseBasis)>, ResponseError> {
         if self.queue.len() >= limits::QUEUED_WRITES {
             return Err(ResponseError::CoordinatorNotAvailable);
         }

@@ -204,16 +204,13 @@ async fn verify<L: StateLog>(
             let results = results.map(|partition| known.verify(producer(transaction), partition));
             Ok(results.collect())
         };
-        let shard = shard?;
-        let results: Result<Vec<PartitionResult>, ResponseError> = shard.execute(verify).await?;
-        if !results
-            .as_ref()
-            .is_ok_and(|results| results.iter().all(Result::is_ok))
-        {
-            // A newer coordinator may know the producer and its partitions.
-            shard.confirm_leadership().await?;
-        }
-        results
+        // A newer coordinator may know a producer or a partition that this one rejects.
+        let is_accepted = |results: &Result<Vec<PartitionResult>, ResponseError>| {
+            results
+                .as_ref()
+                .is_ok_and(|results| results.iter().all(Result::is_ok))
+        };
+        shard?.execute_then_confirm(verify, is_accepted).await?
     };
     let verified = verified.await;
     verified.unwrap_or_else(|error| vec![Err(error); partitions.len()])

@@ -6,16 +6,15 @@ use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
+    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
 use super::*;
 use crate::consumer_groups::api::membership::{self, JoinContext};
-use crate::consumer_groups::api::server_assigned;
 use crate::consumer_groups::limits;
 
-fn client() -> JoinContext<'static> {
+pub(super) fn client() -> JoinContext<'static> {
     JoinContext {
         image: Box::leak(Box::default()),
         settings: const { &chronik_model::Settings::DEFAULTS },
@@ -24,7 +23,7 @@ fn client() -> JoinContext<'static> {
     }
 }
 
-fn join_request() -> JoinGroupRequest {
+pub(super) fn join_request() -> JoinGroupRequest {
     let range = JoinGroupRequestProtocol::default()
         .with_name(text("range"))
         .with_metadata(Bytes::from_static(b"topics"));
@@ -36,7 +35,11 @@ fn join_request() -> JoinGroupRequest {
         .with_protocols(vec![range])
 }
 
-async fn join_at(stage: &Stage, version: i16, request: JoinGroupRequest) -> JoinGroupResponse {
+pub(super) async fn join_at(
+    stage: &Stage,
+    version: i16,
+    request: JoinGroupRequest,
+) -> JoinGroupResponse {
     let response = membership::join(shard(stage), version, client(), request).await;
     let body = ResponseKind::JoinGroup(response);
     match through_the_wire(ApiKey::JoinGroup, version, &body) {
@@ -45,7 +48,11 @@ async fn join_at(stage: &Stage, version: i16, request: JoinGroupRequest) -> Join
     }
 }
 
-async fn sync_at(stage: &Stage, version: i16, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(super) async fn sync_at(
+    stage: &Stage,
+    version: i16,
+    request: SyncGroupRequest,
+) -> SyncGroupResponse {
     let body = ResponseKind::SyncGroup(membership::sync(shard(stage), request).await);
     match through_the_wire(ApiKey::SyncGroup, version, &body) {
         ResponseKind::SyncGroup(response) => response,
@@ -53,7 +60,11 @@ async fn sync_at(stage: &Stage, version: i16, request: SyncGroupRequest) -> Sync
     }
 }
 
-async fn beat_at(stage: &Stage, version: i16, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(super) async fn beat_at(
+    stage: &Stage,
+    version: i16,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
     let body = ResponseKind::Heartbeat(membership::heartbeat(shard(stage), request).await);
     match through_the_wire(ApiKey::Heartbeat, version, &body) {
         ResponseKind::Heartbeat(response) => response,
@@ -61,7 +72,11 @@ async fn beat_at(stage: &Stage, version: i16, request: HeartbeatRequest) -> Hear
     }
 }
 
-async fn leave_at(stage: &Stage, version: i16, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub(super) async fn leave_at(
+    stage: &Stage,
+    version: i16,
+    request: LeaveGroupRequest,
+) -> LeaveGroupResponse {
     let body = ResponseKind::LeaveGroup(membership::leave(shard(stage), version, request).await);
     match through_the_wire(ApiKey::LeaveGroup, version, &body) {
         ResponseKind::LeaveGroup(response) => response,
@@ -97,7 +112,7 @@ fn assignment(member: &StrBytes) -> Vec<SyncGroupRequestAssignment> {
     vec![work]
 }
 
-async fn settle(stage: &Stage) -> StrBytes {
+pub(super) async fn settle(stage: &Stage) -> StrBytes {
     let member = enter(stage, 9).await;
     let request = SyncGroupRequest::default()
         .with_group_id(group("g"))
@@ -328,126 +343,4 @@ async fn a_loading_coordinator_does_not_return_load_in_progress_for_heartbeat_or
     let response = join_at(&stage, 9, join_request()).await;
     let loading = ResponseError::CoordinatorLoadInProgress.code();
     assert_eq!(response.error_code, loading);
-}
-
-/// The error codes of all requests of a member that the coordinator does not know.
-async fn codes_for_unknown_member(stage: &Stage) -> [i16; 5] {
-    let id = || text("newer");
-    let join = join_request().with_member_id(id());
-    let sync = SyncGroupRequest::default()
-        .with_group_id(group("g"))
-        .with_member_id(id());
-    let beat = HeartbeatRequest::default()
-        .with_group_id(group("g"))
-        .with_member_id(id());
-    let leave = LeaveGroupRequest::default()
-        .with_group_id(group("g"))
-        .with_member_id(id());
-    let heartbeat = consumer_heartbeat(id(), 1);
-    [
-        join_at(stage, 9, join).await.error_code,
-        sync_at(stage, 5, sync).await.error_code,
-        beat_at(stage, 4, beat).await.error_code,
-        leave_at(stage, 2, leave).await.error_code,
-        server_assigned::heartbeat(shard(stage), 1, client(), heartbeat)
-            .await
-            .error_code,
-    ]
-}
-
-/// A heartbeat with all fields, from a member without partitions.
-fn consumer_heartbeat(member: StrBytes, epoch: i32) -> ConsumerGroupHeartbeatRequest {
-    ConsumerGroupHeartbeatRequest::default()
-        .with_group_id(group("g"))
-        .with_member_id(member)
-        .with_member_epoch(epoch)
-        .with_rebalance_timeout_ms(60_000)
-        .with_subscribed_topic_names(Some(vec![topic("t")]))
-        .with_topic_partitions(Some(Vec::new()))
-}
-
-#[tokio::test]
-async fn a_replaced_coordinator_does_not_reject_a_member_of_its_successor() {
-    let stage = Stage::leading();
-    settle(&stage).await;
-    assert_eq!(
-        codes_for_unknown_member(&stage).await,
-        [ResponseError::UnknownMemberId.code(); 5]
-    );
-
-    stage.log.lose_leadership_silently();
-    assert_eq!(
-        codes_for_unknown_member(&stage).await,
-        [ResponseError::NotCoordinator.code(); 5]
-    );
-}
-
-#[tokio::test]
-async fn a_replaced_coordinator_does_not_give_back_partitions_that_a_member_has_released() {
-    let stage = Stage::leading();
-    let context = JoinContext {
-        image: &offsets::image(),
-        ..client()
-    };
-    let send = |epoch| {
-        server_assigned::heartbeat(
-            shard(&stage),
-            1,
-            context,
-            consumer_heartbeat(text("a"), epoch),
-        )
-    };
-    let epoch = send(0).await.member_epoch;
-    let assignment = send(epoch).await.assignment.unwrap();
-    assert_eq!(assignment.topic_partitions[0].partitions, [0, 1]);
-
-    stage.log.lose_leadership_silently();
-    assert_eq!(
-        send(epoch).await.error_code,
-        ResponseError::NotCoordinator.code()
-    );
-}
-
-#[tokio::test]
-async fn a_replaced_coordinator_does_not_fence_a_newer_member_epoch() {
-    let stage = Stage::leading();
-    let send = |epoch| {
-        server_assigned::heartbeat(
-            shard(&stage),
-            1,
-            client(),
-            consumer_heartbeat(text("a"), epoch),
-        )
-    };
-    let newer = send(0).await.member_epoch + 1;
-    assert_eq!(
-        send(newer).await.error_code,
-        ResponseError::FencedMemberEpoch.code()
-    );
-
-    stage.log.lose_leadership_silently();
-    assert_eq!(
-        send(newer).await.error_code,
-        ResponseError::NotCoordinator.code()
-    );
-}
-
-#[tokio::test]
-async fn a_replaced_coordinator_acknowledges_neither_a_sync_nor_a_leave() {
-    let stage = Stage::leading();
-    let member = settle(&stage).await;
-    let sync = SyncGroupRequest::default()
-        .with_group_id(group("g"))
-        .with_generation_id(1)
-        .with_member_id(member.clone());
-    let leave = LeaveGroupRequest::default()
-        .with_group_id(group("g"))
-        .with_member_id(member);
-
-    stage.log.lose_leadership_silently();
-    let codes = [
-        sync_at(&stage, 5, sync).await.error_code,
-        leave_at(&stage, 2, leave).await.error_code,
-    ];
-    assert_eq!(codes, [ResponseError::NotCoordinator.code(); 2]);
 }

@@ -7,6 +7,7 @@ mod administration;
 mod membership;
 mod offsets;
 mod placing;
+mod replaced;
 mod transactions;
 
 use std::sync::Arc;

@@ -52,7 +52,7 @@ pub struct VerdictOptions {
     pub settle: Duration,
     /// Each of these must have hit the application.
     pub faults: Vec<RequestedFault>,
-    /// The exit code of the application's command, if it failed.
+    /// The exit code of the application's command, unless it is 0.
     pub failed_with: Option<i32>,
 }
 

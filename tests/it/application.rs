@@ -142,3 +142,22 @@ fn the_run_command_forwards_sigterm_to_the_application_under_test() {
         (9, &"command-failed".into())
     );
 }
+
+#[test]
+fn an_interrupted_command_gets_no_pass_and_keeps_its_exit_code() {
+    let user = User::new();
+    let traffic = "$0 topic create a; echo 1 | $0 produce a";
+    for (ending, exit_code, conclusion) in [
+        ("true", 0, "pass"),
+        ("kill $PPID; exec sleep 60", 143, "unknown"),
+        ("kill $$", 143, "unknown"),
+        ("exit 130", 130, "unknown"),
+    ] {
+        let (code, verdict) = run(&user, "--report out", &format!("{traffic}; {ending}"));
+        assert_eq!(
+            (code, &verdict["verdict"]),
+            (exit_code, &conclusion.into()),
+            "{ending}: {verdict}"
+        );
+    }
+}

@@ -9,6 +9,7 @@ use chronik_supervisor::{ClientEffect, ClientFault, DiskFault, Fault};
 use super::matching::Matching;
 use super::problem::{Doubt, RunProblem};
 use crate::Recording;
+use crate::run::INTERRUPTED_EXIT_CODES;
 
 /// The longest time between the record of a kill and the end of the connections that it closes.
 const CLOSE_WINDOW: Duration = Duration::from_secs(1);
@@ -16,7 +17,7 @@ const CLOSE_WINDOW: Duration = Duration::from_secs(1);
 const RECONNECT_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Returns the reasons why a recorded application run is not enough for a pass: an incomplete recording, no traffic, a
-/// failed command, or a fault that affected no traffic.
+/// failed or interrupted command, or a fault that affected no traffic.
 pub fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
     let Recording {
         traffic, options, ..
@@ -28,9 +29,13 @@ pub fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
         traffic.full_at.map(RunProblem::RecordingFull),
         is_silent.then_some(RunProblem::NoTraffic),
-        options
-            .failed_with
-            .map(|code| RunProblem::CommandFailed { code }),
+        options.failed_with.map(|code| {
+            if INTERRUPTED_EXIT_CODES.contains(&code) {
+                RunProblem::CommandInterrupted { code }
+            } else {
+                RunProblem::CommandFailed { code }
+            }
+        }),
     ];
     let missed = options.faults.iter().filter(|requested| {
         !traffic.faults.iter().any(|period| {

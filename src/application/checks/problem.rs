@@ -133,6 +133,7 @@ pub enum RunProblem<'a> {
     NoTraffic,
     NoHit(ApplicationFault),
     CommandFailed { code: i32 },
+    CommandInterrupted { code: i32 },
 }
 
 impl<'a> BatchPart<'a> {

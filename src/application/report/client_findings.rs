@@ -240,5 +240,12 @@ pub fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
             FindingKind::CommandFailed,
             &format!("the command exited with code {code}"),
         ),
+        RunProblem::CommandInterrupted { code } => finding(
+            FindingKind::Undecided,
+            &format!("the command was interrupted before it finished (exit code {code})"),
+        )
+        .detail(
+            "let it run to its end; for a service that never exits, use `chronik-dev crash-test`",
+        ),
     }
 }

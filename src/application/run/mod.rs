@@ -17,6 +17,9 @@ use crate::fault::ApplicationFault;
 use crate::rule::Rule;
 use crate::runner::{CommandSpec, Runner, RunnerError};
 
+/// The exit codes of a command that SIGINT or SIGTERM has ended.
+pub const INTERRUPTED_EXIT_CODES: [i32; 2] = [130, 143];
+
 pub struct CommandRun<'a> {
     pub command: &'a CommandSpec,
     pub handle: &'a ClusterHandle,
@@ -31,17 +34,10 @@ pub struct CommandRun<'a> {
 }
 
 pub struct FinishedRun {
-    pub exit: CommandExit,
+    /// The exit code, or 128 plus the signal that ended the command.
+    pub exit_code: i32,
     /// An error if a fault could not be injected or healed.
     pub faults: Result<Vec<RequestedFault>, ControlError>,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub struct CommandExit {
-    /// The exit code, or 128 plus the signal that ended the command.
-    pub code: i32,
-    /// Whether a SIGTERM that this process has passed on ended the command.
-    pub was_stopped: bool,
 }
 
 /// A fault that the user asked for. A PASS needs one of its injections to have hit the application.
@@ -82,12 +78,12 @@ impl CommandRun<'_> {
             }
         };
         let mut kills = Vec::new();
-        let (exit, mut faults) = tokio::join!(self.supervise(&driver, &mut kills), injecting);
+        let (exit_code, mut faults) = tokio::join!(self.supervise(&driver, &mut kills), injecting);
         if let Ok(requested) = &mut faults {
             add_injections(requested, ApplicationFault::AppKill, &kills);
         }
         Ok(FinishedRun {
-            exit: exit?,
+            exit_code: exit_code?,
             faults,
         })
     }
@@ -98,11 +94,10 @@ impl CommandRun<'_> {
         &self,
         driver: &FaultDriver<'_>,
         kills: &mut Vec<FaultId>,
-    ) -> Result<CommandExit, RunnerError> {
+    ) -> Result<i32, RunnerError> {
         let _ends_the_faults = driver.ended.drop_guard_ref();
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut terminations = signal(SignalKind::terminate())?;
-        let mut is_terminated = false;
         let mut runner = Runner::new(self.command, self.handle);
         runner.spawn(&[]).await?;
         let status = loop {
@@ -118,7 +113,6 @@ impl CommandRun<'_> {
                     }
                 }
                 _ = terminations.recv() => {
-                    is_terminated = true;
                     driver.ended.cancel();
                     runner.signal(Signal::SIGTERM).await?;
                 }
@@ -129,12 +123,8 @@ impl CommandRun<'_> {
                 }
             }
         };
-        let code = status
+        Ok(status
             .code()
-            .unwrap_or_else(|| 128 + status.signal().unwrap_or_default());
-        Ok(CommandExit {
-            code,
-            was_stopped: is_terminated && code == 128 + Signal::SIGTERM as i32,
-        })
+            .unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
     }
 }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 
 use chronik_application::fault::ApplicationFault;
-use chronik_application::run::{CommandRun, FinishedRun};
+use chronik_application::run::{CommandRun, FinishedRun, INTERRUPTED_EXIT_CODES};
 use chronik_application::{CommandSpec, RunnerError, VerdictOptions};
 use chronik_model::{Capability, ClusterSpec, Engine, defaults};
 use chronik_project::Project;
@@ -28,9 +28,6 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::describe;
-
-/// Success, SIGINT and SIGTERM. The signals are the usual ways to end a service.
-const ORDINARY_EXITS: [i32; 3] = [0, 130, 143];
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -123,12 +120,13 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 fn has_failed(result: &CommandResult) -> bool {
-    result
-        .as_ref()
-        .is_ok_and(|outcome| !ORDINARY_EXITS.contains(&outcome.exit.code().into()))
-        || result
-            .as_ref()
-            .is_err_and(|failure| failure.exit != Exit::Interrupted)
+    match result {
+        Ok(outcome) => {
+            let code = outcome.exit.code().into();
+            code != 0 && !INTERRUPTED_EXIT_CODES.contains(&code)
+        }
+        Err(failure) => failure.exit != Exit::Interrupted,
+    }
 }
 
 /// Makes the nodes' logs outlast the cluster. Says where they are, and whether the disk is full.
@@ -235,29 +233,27 @@ async fn within_cluster(
             run.seed
         ));
     }
-    let FinishedRun { exit, faults } = tokio::select! {
+    let FinishedRun { exit_code, faults } = tokio::select! {
         finished = run.execute() => finished?,
         never = show_events(printer, args, launched) => match never {},
     };
     let judged = async {
         options.faults = faults?;
-        options.failed_with = Some(exit.code).filter(|code| !ORDINARY_EXITS.contains(code));
+        options.failed_with = (exit_code != 0).then_some(exit_code);
         judge(printer, args, cluster, &options).await
     };
     let mut outcome = Outcome::new(json!({}));
     if spec.client_links.is_some() {
         match judged.await {
-            Err(failure) if exit.code != 0 => outcome
+            Err(failure) if exit_code != 0 => outcome
                 .warnings
                 .push(format!("no verdict: {}", failure.message)),
             judged => outcome = judged?,
         }
     }
-    outcome.data["exit_code"] = json!(exit.code);
-    // A service without a signal handler ends with 143 when the user stops it.
-    let verdict_decides = exit.was_stopped && !outcome.data["application"].is_null();
-    if exit.code != 0 && !verdict_decides {
-        outcome.exit = Exit::Child(u8::try_from(exit.code).unwrap_or(u8::MAX));
+    outcome.data["exit_code"] = json!(exit_code);
+    if exit_code != 0 {
+        outcome.exit = Exit::Child(u8::try_from(exit_code).unwrap_or(u8::MAX));
     }
     Ok(outcome)
 }

@@ -52,8 +52,10 @@ pub struct VerdictOptions {
     pub settle: Duration,
     /// Each of these must have hit the application.
     pub faults: Vec<RequestedFault>,
-    /// The exit code of the application's command, unless it is 0.
+    /// The exit code of the application's command, if it failed.
     pub failed_with: Option<i32>,
+    /// The exit code of the application's command, if SIGINT or SIGTERM interrupted it.
+    pub interrupted_with: Option<i32>,
 }
 
 /// Everything that a verdict depends on.

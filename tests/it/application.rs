@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::user::{User, gone_within, pids};
+use crate::support::user::{User, describe_output, gone_within, pids};
 
 fn run(user: &User, options: &str, script: &str) -> (i32, Value) {
     let mut words = vec!["run", "--json"];
@@ -134,30 +134,41 @@ fn the_until_stdin_closes_flag_stops_the_cluster_on_eof() {
 }
 
 #[test]
-fn the_run_command_forwards_sigterm_to_the_application_under_test() {
-    let script = "trap 'kill $!; exit 9' TERM; sleep 60 & kill $PPID; wait";
-    let (code, verdict) = run(&User::new(), "--faults leader-kill", script);
-    assert_eq!(
-        (code, &verdict["findings"][0]["kind"]),
-        (9, &"command-failed".into())
-    );
+fn an_interrupted_command_keeps_its_exit_code_and_gets_neither_a_fail_nor_a_plain_pass() {
+    let user = User::new();
+    let traffic = "$0 topic create a; echo 1 | $0 produce a";
+    let handled = |code| format!("trap 'kill $!; exit {code}' TERM; sleep 60 & kill $PPID; wait");
+    for (ending, exit_code, conclusion, finding) in [
+        ("true", 0, "pass", None),
+        ("exit 9", 9, "fail", Some("command-failed")),
+        (
+            "kill $PPID; exec sleep 60",
+            143,
+            "unknown",
+            Some("undecided"),
+        ),
+        ("exit 130", 130, "unknown", Some("undecided")),
+        (&handled(9), 9, "unknown", Some("undecided")),
+        (&handled(0), 0, "pass", Some("not-tested")),
+    ] {
+        let (code, verdict) = run(&user, "--report out", &format!("{traffic}; {ending}"));
+        assert_eq!(code, exit_code, "{ending}: {verdict}");
+        assert_eq!(verdict["verdict"], conclusion, "{ending}: {verdict}");
+        assert_eq!(verdict["findings"][0]["kind"].as_str(), finding, "{ending}");
+    }
 }
 
 #[test]
-fn an_interrupted_command_gets_no_pass_and_keeps_its_exit_code() {
+fn an_error_before_an_interruption_fails_and_keeps_the_node_logs() {
     let user = User::new();
-    let traffic = "$0 topic create a; echo 1 | $0 produce a";
-    for (ending, exit_code, conclusion) in [
-        ("true", 0, "pass"),
-        ("kill $PPID; exec sleep 60", 143, "unknown"),
-        ("kill $$", 143, "unknown"),
-        ("exit 130", 130, "unknown"),
-    ] {
-        let (code, verdict) = run(&user, "--report out", &format!("{traffic}; {ending}"));
-        assert_eq!(
-            (code, &verdict["verdict"]),
-            (exit_code, &conclusion.into()),
-            "{ending}: {verdict}"
-        );
-    }
+    let script = r#"cd tmp; chronik-dev run --expect 'a.id -> b.id' -- sh -c '
+        $0 topic create a; echo {\"id\":1} | $0 produce a
+        $0 consume a --group g --from-beginning --max 1; kill $PPID; exec sleep 60' chronik-dev"#;
+    let output = user.shell(script).output().unwrap();
+    let text = describe_output(&output);
+    assert_eq!(output.status.code(), Some(143), "{text}");
+    assert!(
+        text.contains("FAIL") && text.contains("logs are kept in"),
+        "{text}"
+    );
 }

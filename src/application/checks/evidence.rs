@@ -9,7 +9,6 @@ use chronik_supervisor::{ClientEffect, ClientFault, DiskFault, Fault};
 use super::matching::Matching;
 use super::problem::{Doubt, RunProblem};
 use crate::Recording;
-use crate::run::INTERRUPTED_EXIT_CODES;
 
 /// The longest time between the record of a kill and the end of the connections that it closes.
 const CLOSE_WINDOW: Duration = Duration::from_secs(1);
@@ -29,13 +28,12 @@ pub fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
         traffic.full_at.map(RunProblem::RecordingFull),
         is_silent.then_some(RunProblem::NoTraffic),
-        options.failed_with.map(|code| {
-            if INTERRUPTED_EXIT_CODES.contains(&code) {
-                RunProblem::CommandInterrupted { code }
-            } else {
-                RunProblem::CommandFailed { code }
-            }
-        }),
+        options
+            .failed_with
+            .map(|code| RunProblem::CommandFailed { code }),
+        options
+            .interrupted_with
+            .map(|code| RunProblem::CommandInterrupted { code }),
     ];
     let missed = options.faults.iter().filter(|requested| {
         !traffic.faults.iter().any(|period| {

@@ -240,6 +240,10 @@ pub fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
             FindingKind::CommandFailed,
             &format!("the command exited with code {code}"),
         ),
+        RunProblem::CommandInterrupted { code: 0 } => finding(
+            FindingKind::NotTested,
+            "the command was interrupted and exited with 0; only its traffic until then was checked",
+        ),
         RunProblem::CommandInterrupted { code } => finding(
             FindingKind::Undecided,
             &format!("the command was interrupted before it finished (exit code {code})"),

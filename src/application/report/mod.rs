@@ -231,7 +231,7 @@ impl ApplicationReport {
             .fold(checked, Conclusion::max)
     }
 
-    /// Whether the verdict is PASS, although a part of the crash test could not be run.
+    /// Whether the verdict is PASS, although a part of the test could not be run.
     pub fn is_partial_pass(&self) -> bool {
         self.conclusion() == Conclusion::Pass && self.has(FindingKind::NotTested)
     }

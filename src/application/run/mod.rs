@@ -34,10 +34,17 @@ pub struct CommandRun<'a> {
 }
 
 pub struct FinishedRun {
-    /// The exit code, or 128 plus the signal that ended the command.
-    pub exit_code: i32,
+    pub exit: CommandExit,
     /// An error if a fault could not be injected or healed.
     pub faults: Result<Vec<RequestedFault>, ControlError>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct CommandExit {
+    /// The exit code, or 128 plus the signal that ended the command.
+    pub code: i32,
+    /// Whether the command got SIGINT or SIGTERM. A program that handles them may exit with any code.
+    pub was_interrupted: bool,
 }
 
 /// A fault that the user asked for. A PASS needs one of its injections to have hit the application.
@@ -78,12 +85,12 @@ impl CommandRun<'_> {
             }
         };
         let mut kills = Vec::new();
-        let (exit_code, mut faults) = tokio::join!(self.supervise(&driver, &mut kills), injecting);
+        let (exit, mut faults) = tokio::join!(self.supervise(&driver, &mut kills), injecting);
         if let Ok(requested) = &mut faults {
             add_injections(requested, ApplicationFault::AppKill, &kills);
         }
         Ok(FinishedRun {
-            exit_code: exit_code?,
+            exit: exit?,
             faults,
         })
     }
@@ -94,17 +101,19 @@ impl CommandRun<'_> {
         &self,
         driver: &FaultDriver<'_>,
         kills: &mut Vec<FaultId>,
-    ) -> Result<i32, RunnerError> {
+    ) -> Result<CommandExit, RunnerError> {
         let _ends_the_faults = driver.ended.drop_guard_ref();
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut terminations = signal(SignalKind::terminate())?;
+        let mut was_signaled = false;
         let mut runner = Runner::new(self.command, self.handle);
         runner.spawn(&[]).await?;
         let status = loop {
             tokio::select! {
+                // Signals come first, because the command may have exited from the same signal.
                 biased;
-                status = runner.instances[0].command.wait() => break status?,
                 _ = interrupts.recv() => {
+                    was_signaled = true;
                     let is_second = driver.ended.is_cancelled();
                     driver.ended.cancel();
                     if self.command.group == ProcessGroup::New {
@@ -113,9 +122,11 @@ impl CommandRun<'_> {
                     }
                 }
                 _ = terminations.recv() => {
+                    was_signaled = true;
                     driver.ended.cancel();
                     runner.signal(Signal::SIGTERM).await?;
                 }
+                status = runner.instances[0].command.wait() => break status?,
                 () = driver.kill_application.notified(), if !driver.ended.is_cancelled() => {
                     kills.push(runner.kill().await?);
                     (self.on_kill)();
@@ -123,8 +134,12 @@ impl CommandRun<'_> {
                 }
             }
         };
-        Ok(status
+        let code = status
             .code()
-            .unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
+            .unwrap_or_else(|| 128 + status.signal().unwrap_or_default());
+        Ok(CommandExit {
+            code,
+            was_interrupted: was_signaled || INTERRUPTED_EXIT_CODES.contains(&code),
+        })
     }
 }

@@ -25,7 +25,7 @@ use crate::cli::context::fault_names::fault_of_run;
 use crate::cli::context::launch;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, termination_signals};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::describe;
 
@@ -123,7 +123,9 @@ fn has_failed(result: &CommandResult) -> bool {
     match result {
         Ok(outcome) => {
             let code = outcome.exit.code().into();
-            code != 0 && !INTERRUPTED_EXIT_CODES.contains(&code)
+            let verdict_exit = outcome.error.as_ref().map(|failure| failure.exit);
+            verdict_exit == Some(Exit::Failed)
+                || (code != 0 && !INTERRUPTED_EXIT_CODES.contains(&code))
         }
         Err(failure) => failure.exit != Exit::Interrupted,
     }
@@ -233,27 +235,31 @@ async fn within_cluster(
             run.seed
         ));
     }
-    let FinishedRun { exit_code, faults } = tokio::select! {
+    let FinishedRun { exit, faults } = tokio::select! {
         finished = run.execute() => finished?,
         never = show_events(printer, args, launched) => match never {},
     };
     let judged = async {
         options.faults = faults?;
-        options.failed_with = (exit_code != 0).then_some(exit_code);
+        if exit.was_interrupted {
+            options.interrupted_with = Some(exit.code);
+        } else if exit.code != 0 {
+            options.failed_with = Some(exit.code);
+        }
         judge(printer, args, cluster, &options).await
     };
     let mut outcome = Outcome::new(json!({}));
     if spec.client_links.is_some() {
         match judged.await {
-            Err(failure) if exit_code != 0 => outcome
+            Err(failure) if exit.code != 0 => outcome
                 .warnings
                 .push(format!("no verdict: {}", failure.message)),
             judged => outcome = judged?,
         }
     }
-    outcome.data["exit_code"] = json!(exit_code);
-    if exit_code != 0 {
-        outcome.exit = Exit::Child(u8::try_from(exit_code).unwrap_or(u8::MAX));
+    outcome.data["exit_code"] = json!(exit.code);
+    if exit.code != 0 {
+        outcome.exit = Exit::Child(u8::try_from(exit.code).unwrap_or(u8::MAX));
     }
     Ok(outcome)
 }
@@ -264,9 +270,10 @@ async fn judge(
     cluster: &Cluster,
     options: &VerdictOptions,
 ) -> CommandResult {
+    let mut signals = termination_signals()?;
     let report = tokio::select! {
         report = verdict::check(cluster, options) => report?,
-        _ = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
+        () = signals.next() => return Err(Failure::interrupted()),
     };
     let default = || (report.conclusion() == Conclusion::Fail).then(verdict::default_directory);
     let mut outcome = verdict::outcome(

@@ -155,6 +155,8 @@ fn an_interrupted_command_keeps_its_exit_code_and_gets_neither_a_fail_nor_a_plai
         assert_eq!(code, exit_code, "{ending}: {verdict}");
         assert_eq!(verdict["verdict"], conclusion, "{ending}: {verdict}");
         assert_eq!(verdict["findings"][0]["kind"].as_str(), finding, "{ending}");
+        let junit = std::fs::read_to_string(user.path("tmp/out/junit.xml")).unwrap();
+        assert_eq!(junit.contains("<skipped"), finding == Some("not-tested"));
     }
 }
 
@@ -171,4 +173,20 @@ fn an_error_before_an_interruption_fails_and_keeps_the_node_logs() {
         text.contains("FAIL") && text.contains("logs are kept in"),
         "{text}"
     );
+}
+
+#[test]
+fn sigterm_during_the_verdict_ends_the_children_of_a_rule_command() {
+    let user = User::new();
+    let script = "cd tmp; chronik-dev run \\
+        --expect 'a -> exec:sleep 120 & echo $! > child; kill $PPID; wait' -- chronik-dev topic create a";
+    let output = user.shell(script).output().unwrap();
+    assert_eq!(
+        output.status.code(),
+        Some(130),
+        "{}",
+        describe_output(&output)
+    );
+    let child = std::fs::read_to_string(user.path("tmp/child")).unwrap();
+    gone_within(&[child.trim().parse().unwrap()], Duration::from_secs(20));
 }

@@ -77,6 +77,7 @@ pub enum Doubt {
 pub enum ClientProblem<'a> {
     Unacked(Vec<BatchPart<'a>>),
     MayBeRetried(Vec<BatchPart<'a>>),
+    InterruptedBeforeRetry(Vec<BatchPart<'a>>),
     UnackedOrRemoved(Vec<BatchPart<'a>>),
     LostAfterAck(Vec<BatchPart<'a>>),
     /// Acked and not stored, because another batch had the same sequence number.

@@ -28,7 +28,14 @@ pub fn check<'a>(
     let traffic = producer.traffic;
     let may_retry =
         traffic.open_connections > 0 && traffic.faults.iter().any(|fault| fault.ended.is_none());
-    let problem = if may_retry {
+    // A command that exits with 0 claims to have finished its sends.
+    let is_unfinished = recording
+        .options
+        .interrupted_with
+        .is_some_and(|code| code != 0);
+    let problem = if is_unfinished {
+        ClientProblem::InterruptedBeforeRetry
+    } else if may_retry {
         ClientProblem::MayBeRetried
     } else {
         ClientProblem::Unacked

@@ -36,6 +36,11 @@ impl ClientFindings<'_> {
                 "may still be retried: heal the faults first",
                 &parts,
             ),
+            ClientProblem::InterruptedBeforeRetry(parts) => self.batches(
+                FindingKind::Undecided,
+                "not stored; the interruption may have prevented a retry",
+                &parts,
+            ),
             ClientProblem::UnackedOrRemoved(parts) => self.batches(
                 FindingKind::Undecided,
                 "without an ack may be lost, or removed by deletion, retention or compaction",

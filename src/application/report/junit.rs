@@ -7,7 +7,7 @@ use super::ApplicationReport;
 use crate::round::RoundStatus;
 
 /// Renders the report as JUnit XML. Each round of the `crash-test` command becomes a test case, and so does the overall
-/// result.
+/// result. A partial pass adds a skipped case.
 pub fn application_junit(report: &ApplicationReport) -> String {
     let case = |name: String, mut status: TestCaseStatus, reason: &str| {
         status.set_message(reason);
@@ -38,6 +38,14 @@ pub fn application_junit(report: &ApplicationReport) -> String {
         status(report.conclusion()),
         &report.headline().unwrap_or_default(),
     ));
+    if report.is_partial_pass() {
+        let reason = report.headline().unwrap_or_default();
+        suite.add_test_case(case(
+            "not-tested".into(),
+            TestCaseStatus::skipped(),
+            &reason,
+        ));
+    }
     let mut document = quick_junit::Report::new("chronik-dev verdict");
     document.add_test_suite(suite);
     document.to_string().expect("writing to memory cannot fail")

@@ -258,6 +258,17 @@ fn the_checker_reports_no_loss_for_a_send_that_failed_just_before_a_producer_kil
 }
 
 #[test]
+fn a_failed_send_of_an_interrupted_command_is_an_error_only_if_it_exits_with_success() {
+    let interrupted = |code| {
+        run()
+            .failed("a")
+            .with(|run| run.options.interrupted_with = Some(code))
+    };
+    interrupted(143).finds(&[FindingKind::Undecided; 2]);
+    interrupted(0).finds(&[Unacked, FindingKind::NotTested]);
+}
+
+#[test]
 fn the_checker_is_inconclusive_about_a_failed_send_if_the_topic_was_deleted() {
     let deleted = |run: &mut Run| run.topics.logs.clear();
     run().failed("a").with(deleted).finds(&[Undecided]);

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use chronik_platform::ProcessInfo;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 
 use super::spawn::ExitWatcher;
@@ -226,18 +227,38 @@ fn signaling_all(child: &Child, signal: Signal) -> io::Result<Option<ExitWatcher
         .transpose()
 }
 
-/// Runs a shell command without input. Fails if the shell cannot start.
+/// Runs a shell command without input. It is killed with its descendants if the future is dropped or this process exits.
+/// Fails if the shell cannot start.
 pub async fn shell_output(
     script: &str,
     environment: &[(&str, String)],
 ) -> io::Result<std::process::Output> {
-    let mut command = Command::new("/bin/sh");
-    command
+    let mut child = Command::new("/bin/sh")
         .args(["-c", script])
-        .envs(environment.iter().cloned());
-    command
+        .envs(environment.iter().cloned())
         .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output()
-        .await
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let watcher = signaling_all(&child, Signal::SIGKILL)?;
+    // The shell is reaped last, so that its pid is not reused while the watcher has it.
+    let (stdout, stderr) =
+        tokio::try_join!(read_all(child.stdout.take()), read_all(child.stderr.take()))?;
+    let status = child.wait().await?;
+    if let Some(watcher) = watcher {
+        watcher.cancel().await;
+    }
+    Ok(std::process::Output {
+        status,
+        stdout,
+        stderr,
+    })
+}
+
+async fn read_all(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if let Some(mut pipe) = pipe {
+        pipe.read_to_end(&mut bytes).await?;
+    }
+    Ok(bytes)
 }

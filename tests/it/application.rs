@@ -179,7 +179,7 @@ fn an_error_before_an_interruption_fails_and_keeps_the_node_logs() {
 fn sigterm_during_the_verdict_ends_the_children_of_a_rule_command() {
     let user = User::new();
     let script = "cd tmp; chronik-dev run \\
-        --expect 'a -> exec:sleep 120 & echo $! > child; kill $PPID; wait' -- chronik-dev topic create a";
+        --expect 'a -> exec:(sleep 120 & echo $! > child); kill $PPID; sleep 120' -- chronik-dev topic create a";
     let output = user.shell(script).output().unwrap();
     assert_eq!(
         output.status.code(),

@@ -10,8 +10,8 @@ use chronik_model::{Capability, ClusterSpec, Engine, defaults};
 use chronik_project::Project;
 use chronik_scenarios::checker::Conclusion;
 use chronik_supervisor::{
-    ClusterDir, ClusterEvent, LaunchRequest, ProcessGroup, StdoutTarget, SupervisorProcess, find,
-    has_terminal, remove_abandoned,
+    ClusterDir, ClusterEvent, LaunchRequest, ProcessGroup, StdoutTarget, SupervisorProcess,
+    UserCommand, find, has_terminal, remove_abandoned,
 };
 use serde_json::json;
 
@@ -272,8 +272,15 @@ async fn judge(
 ) -> CommandResult {
     let mut signals = termination_signals()?;
     let report = tokio::select! {
-        report = verdict::check(cluster, options) => report?,
-        () = signals.next() => return Err(Failure::interrupted()),
+        // The hint would name a cluster that ends with this command.
+        report = verdict::check(cluster, options) => report.map_err(|failure| Failure { hints: Vec::new(), ..failure })?,
+        () = signals.next() => {
+            // The background jobs of a rule's command ignore Ctrl-C, and outlive their shell.
+            let failed = |source| Failure::system("cannot end the commands of the rules", &source);
+            let watchdog = UserCommand::start_watchdog(cluster.name.as_str()).map_err(failed)?;
+            watchdog.run_cleanup().await.map_err(failed)?;
+            return Err(Failure::interrupted());
+        }
     };
     let default = || (report.conclusion() == Conclusion::Fail).then(verdict::default_directory);
     let mut outcome = verdict::outcome(

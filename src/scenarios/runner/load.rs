@@ -38,6 +38,20 @@ impl ScenarioRun {
         Ok(())
     }
 
+    /// The number of partitions whose producers feed the topics under continuous load.
+    pub(super) fn source_partitions(&self) -> u32 {
+        let workload_of = |topic: &LoadTopic| {
+            self.workloads
+                .iter()
+                .find(|load| load.topic == topic.number)
+        };
+        self.loaded
+            .iter()
+            .filter_map(workload_of)
+            .map(|load| load.source_partitions)
+            .sum()
+    }
+
     /// Starts clients that poll the latest offset of each partition of `topic` with ListOffsets.
     pub fn start_offset_polling(&mut self, topic: &LoadTopic) {
         let load = self

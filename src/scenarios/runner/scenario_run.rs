@@ -260,7 +260,7 @@ impl ScenarioRun {
         // The load may be reduced during the wait, and then the records become due later.
         let within = self
             .progress_timeout()
-            .max(2 * u32::from(MAX_DIVISOR) * self.time_to_send(wanted, partitions.len()));
+            .max(2 * u32::from(MAX_DIVISOR) * self.time_to_send(wanted, self.source_partitions()));
         until_sync("records are acked", within, || {
             let acked = partitions
                 .iter()
@@ -279,9 +279,9 @@ impl ScenarioRun {
     }
 
     /// The time in which this many records become due. It is long for many or large records.
-    fn time_to_send(&self, records: u64, partitions: usize) -> Duration {
+    fn time_to_send(&self, records: u64, partitions: u32) -> Duration {
         let rates = self.workloads.iter().map(|load| load.per_second);
-        let per_second = rates.fold(1.0, f64::max) * partitions.max(1) as f64;
+        let per_second = rates.fold(1.0, f64::max) * f64::from(partitions.max(1));
         Duration::from_secs_f64(records as f64 / per_second)
     }
 

@@ -102,6 +102,8 @@ pub struct Workload {
     pub topic: u32,
     /// The records that are due for each partition in a second; 0 for transactions, which have no schedule.
     pub per_second: f64,
+    /// The number of partitions whose producers set the pace: for processors, those of their input.
+    pub source_partitions: u32,
     load: watch::Sender<LoadState>,
     producers: JoinSet<()>,
     consumers: JoinSet<()>,
@@ -120,6 +122,7 @@ impl Workload {
         Self {
             topic: topic.number,
             per_second: 0.0,
+            source_partitions: topic.partitions,
             load: watch::Sender::new(LoadState::Off),
             producers: JoinSet::new(),
             consumers: JoinSet::new(),
@@ -143,6 +146,7 @@ impl Workload {
         protocols: &'static [TransactionProtocol],
     ) -> Self {
         let mut workload = Self::new(context, output);
+        workload.source_partitions = input.partitions;
         workload.spans.add_group(input);
         for partition in input.all_partitions() {
             let config = ProcessorConfig {

@@ -104,20 +104,42 @@ fn our_nodes_survive_an_unclean_election_and_late_commits() {
     passing(&User::new(), &["unclean-election", "late-commit"]);
 }
 
+/// Starts four processes for each core that only use CPU time.
+fn start_busy_loops(user: &User) -> Vec<Foreground> {
+    let cores = std::thread::available_parallelism().unwrap().get();
+    // Each ends with this process at the latest.
+    let spin = format!("while kill -0 {}; do :; done", std::process::id());
+    (0..4 * cores)
+        .map(|_| Foreground::spawn(user.shell(&spin)))
+        .collect()
+}
+
+fn assert_passes_or_blames_machine(user: &User, words: &[&str]) {
+    let (code, envelope) = user.json(&[&["scenario"], words].concat());
+    let blames_machine = code == 7 && envelope.to_string().contains("the machine was too slow");
+    assert!(code == 0 || blames_machine, "{words:?}: {envelope:#}");
+}
+
+/// In `late-commit`, one input partition feeds three output partitions. In `transactions`, the input is slower than the
+/// full load.
+#[test]
+#[ignore = "it takes minutes: see .ci/full"]
+fn on_a_busy_machine_the_deadline_for_acks_allows_for_a_slow_input() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    let _neighbors = start_busy_loops(&user);
+
+    assert_passes_or_blames_machine(&user, &["late-commit", "--size=16384"]);
+    assert_passes_or_blames_machine(&user, &["transactions", "--nodes=5"]);
+}
+
 #[test]
 fn on_a_busy_machine_a_healthy_cluster_does_not_fail_and_a_slow_election_does_not_pass() {
     let _turn = TURN.blocking_lock();
     let user = User::new();
-    let cores = std::thread::available_parallelism().unwrap().get();
-    // Each ends with this process at the latest.
-    let spin = format!("while kill -0 {}; do :; done", std::process::id());
-    let _neighbors: Vec<_> = (0..4 * cores)
-        .map(|_| Foreground::spawn(user.shell(&spin)))
-        .collect();
+    let _neighbors = start_busy_loops(&user);
 
-    let (code, envelope) = user.json(&["scenario", "leader-failover"]);
-    let blames_machine = code == 7 && envelope.to_string().contains("the machine was too slow");
-    assert!(code == 0 || blames_machine, "{envelope:#}");
+    assert_passes_or_blames_machine(&user, &["leader-failover"]);
     let (code, envelope) = user.json(&[
         "scenario",
         "leader-failover",

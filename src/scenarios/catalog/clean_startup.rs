@@ -36,7 +36,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let hello = run.create_topic("hello", PARTITIONS, &[]).await?;
     run.start_load(&hello, LoadProfile::Exactly(RECORDS))
         .await?;
-    run.wait_for_ack_count(RECORDS).await?;
+    run.wait_for_ack_count(&hello, RECORDS).await?;
     run.run_final_checks().await?;
 
     run.wait_for_metrics().await?;

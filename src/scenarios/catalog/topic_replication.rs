@@ -31,6 +31,6 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.start_load(&orders, LoadProfile::Exactly(wanted))
         .await?;
     run.step("sending");
-    run.wait_for_ack_count(wanted + before).await?;
+    run.wait_for_ack_count(&orders, wanted + before).await?;
     run.run_final_checks().await
 }

@@ -38,17 +38,17 @@ impl ScenarioRun {
         Ok(())
     }
 
-    /// The number of partitions whose producers feed the topics under continuous load.
-    pub(super) fn source_partitions(&self) -> u32 {
-        let workload_of = |topic: &LoadTopic| {
-            self.workloads
-                .iter()
-                .find(|load| load.topic == topic.number)
-        };
-        self.loaded
+    /// The time in which `records` become due for each partition of `topic`, which must be under load.
+    pub(super) fn time_to_send(&self, topic: &LoadTopic, records: u64) -> Duration {
+        let total = records * u64::from(topic.partitions);
+        Duration::from_secs_f64(total as f64 / self.expected_rate(topic))
+    }
+
+    fn expected_rate(&self, topic: &LoadTopic) -> f64 {
+        self.workloads
             .iter()
-            .filter_map(workload_of)
-            .map(|load| load.source_partitions)
+            .filter(|load| load.topic == topic.number)
+            .map(|load| load.expected_rate)
             .sum()
     }
 
@@ -210,19 +210,21 @@ impl ScenarioRun {
     }
 
     /// Starts clients that process the records of `input` in transactions and write to `output`. Their sessions use the
-    /// `protocols` in turn.
+    /// `protocols` in turn. `input` must be under load.
     pub fn start_processors(
         &mut self,
         input: &LoadTopic,
         output: &LoadTopic,
         protocols: &'static [TransactionProtocol],
     ) {
-        let workload = Workload::start_transactional(
+        let mut workload = Workload::start_transactional(
             &self.context,
             [input, output],
             self.plan.size,
             protocols,
         );
+        // Processors have no schedule: they write a record for each one that they read.
+        workload.expected_rate = self.expected_rate(input);
         self.workloads.push(workload);
         self.loaded.push(output.clone());
     }

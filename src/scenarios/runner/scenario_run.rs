@@ -256,11 +256,14 @@ impl ScenarioRun {
             .iter()
             .flat_map(LoadTopic::all_partitions)
             .collect();
-        let each = wanted / (2 * partitions.len().max(1) as u64);
+        let share = wanted / partitions.len().max(1) as u64;
+        let each = share / 2;
         // The load may be reduced during the wait, and then the records become due later.
         let within = self
-            .progress_timeout()
-            .max(2 * u32::from(MAX_DIVISOR) * self.time_to_send(wanted, self.source_partitions()));
+            .loaded
+            .iter()
+            .map(|topic| 2 * u32::from(MAX_DIVISOR) * self.time_to_send(topic, share))
+            .fold(self.progress_timeout(), Duration::max);
         until_sync("records are acked", within, || {
             let acked = partitions
                 .iter()
@@ -278,13 +281,6 @@ impl ScenarioRun {
         self.wait_for_consumers(since).await
     }
 
-    /// The time in which this many records become due. It is long for many or large records.
-    fn time_to_send(&self, records: u64, partitions: u32) -> Duration {
-        let rates = self.workloads.iter().map(|load| load.per_second);
-        let per_second = rates.fold(1.0, f64::max) * f64::from(partitions.max(1));
-        Duration::from_secs_f64(records as f64 / per_second)
-    }
-
     fn acked(&self, partition: TopicPartition, since: Micros) -> u64 {
         self.context.recorder.with_history(|history| {
             let late = history.attempts.iter().rev();
@@ -300,9 +296,13 @@ impl ScenarioRun {
     }
 
     /// Waits until the scenario's producers have received acks for `record_count` records in total. Fails on a timeout,
-    /// which is [`Self::progress_timeout`] plus the time in which one partition would get them.
-    pub async fn wait_for_ack_count(&self, record_count: u64) -> Result<(), ScenarioError> {
-        let within = self.progress_timeout() + self.time_to_send(record_count, 1);
+    /// which is [`Self::progress_timeout`] plus the time in which one partition of `topic` would get them.
+    pub async fn wait_for_ack_count(
+        &self,
+        topic: &LoadTopic,
+        record_count: u64,
+    ) -> Result<(), ScenarioError> {
+        let within = self.progress_timeout() + self.time_to_send(topic, record_count);
         until_sync("every record is acked", within, || {
             match self.context.recorder.acked_count() {
                 acked if acked >= record_count => Ok(()),

@@ -44,6 +44,11 @@ impl LoadProfile {
         }
     }
 
+    /// Whether the producers send at [`Self::rate`]. The others add a few records to another load.
+    pub(super) fn has_main_producers(self) -> bool {
+        !matches!(self, Self::LongTimeout | Self::NewProducers)
+    }
+
     /// The records a second for each partition, of all producers together.
     pub(super) fn rate(self, nodes: usize, record_bytes: usize) -> f64 {
         let full = super::pace::max_produce_rate(record_bytes);

@@ -100,10 +100,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Workload {
     pub topic: u32,
-    /// The records that are due for each partition in a second; 0 for transactions, which have no schedule.
-    pub per_second: f64,
-    /// The number of partitions whose producers set the pace: for processors, those of their input.
-    pub source_partitions: u32,
+    /// The records a second, of all partitions together, that deadlines may assume before any reduction of the load.
+    pub expected_rate: f64,
     load: watch::Sender<LoadState>,
     producers: JoinSet<()>,
     consumers: JoinSet<()>,
@@ -121,8 +119,7 @@ impl Workload {
     fn new(context: &RunContext, topic: &LoadTopic) -> Self {
         Self {
             topic: topic.number,
-            per_second: 0.0,
-            source_partitions: topic.partitions,
+            expected_rate: 0.0,
             load: watch::Sender::new(LoadState::Off),
             producers: JoinSet::new(),
             consumers: JoinSet::new(),
@@ -146,7 +143,6 @@ impl Workload {
         protocols: &'static [TransactionProtocol],
     ) -> Self {
         let mut workload = Self::new(context, output);
-        workload.source_partitions = input.partitions;
         workload.spans.add_group(input);
         for partition in input.all_partitions() {
             let config = ProcessorConfig {
@@ -203,11 +199,12 @@ impl Workload {
             identity: new_producer_id(context, context.brokers.values()).await?,
             ..plain
         };
-        let rate = context.rate.map_or_else(
-            || profile.rate(context.brokers.len(), record_size),
-            f64::from,
-        );
-        workload.per_second = rate;
+        let default_rate = profile.rate(context.brokers.len(), record_size);
+        let rate = context.rate.map_or(default_rate, f64::from);
+        if profile.has_main_producers() {
+            // The machine may not carry a higher `--rate`.
+            workload.expected_rate = rate.min(default_rate) * f64::from(topic.partitions);
+        }
         let endless = |share| move |_partition| pace(rate * share, u64::MAX);
         match profile {
             LoadProfile::FullLoad | LoadProfile::ReducedLoad => {

@@ -161,6 +161,14 @@ fn an_interrupted_command_keeps_its_exit_code_and_gets_neither_a_fail_nor_a_plai
 }
 
 #[test]
+fn run_forwards_sigterm_to_its_command_while_a_fault_is_pending() {
+    let script = "trap 'kill $!; exit 9' TERM; sleep 60 & kill $PPID; wait";
+    let (code, verdict) = run(&User::new(), "--faults leader-kill", script);
+    assert_eq!(code, 9, "{verdict}");
+    assert_eq!(verdict["verdict"], "unknown", "{verdict}");
+}
+
+#[test]
 fn an_error_before_an_interruption_fails_and_keeps_the_node_logs() {
     let user = User::new();
     let script = r#"cd tmp; chronik-dev run --expect 'a.id -> b.id' -- sh -c '

@@ -272,16 +272,17 @@ async fn judge(
 ) -> CommandResult {
     let mut signals = termination_signals()?;
     let report = tokio::select! {
-        // The hint would name a cluster that ends with this command.
-        report = verdict::check(cluster, options) => report.map_err(|failure| Failure { hints: Vec::new(), ..failure })?,
+        report = verdict::check(cluster, options) => report,
         () = signals.next() => {
-            // The background jobs of a rule's command ignore Ctrl-C, and outlive their shell.
-            let failed = |source| Failure::system("cannot end the commands of the rules", &source);
-            let watchdog = UserCommand::start_watchdog(cluster.name.as_str()).map_err(failed)?;
-            watchdog.run_cleanup().await.map_err(failed)?;
+            end_rule_commands(cluster).await?;
             return Err(Failure::interrupted());
         }
     };
+    // The hint would name a cluster that ends with this command.
+    let report = report.map_err(|failure| Failure {
+        hints: Vec::new(),
+        ..failure
+    })?;
     let default = || (report.conclusion() == Conclusion::Fail).then(verdict::default_directory);
     let mut outcome = verdict::outcome(
         printer,
@@ -290,6 +291,14 @@ async fn judge(
     )?;
     outcome.data = json!({ "application": outcome.data });
     Ok(outcome)
+}
+
+/// The background jobs of a rule's command ignore Ctrl-C, and outlive their shell.
+async fn end_rule_commands(cluster: &Cluster) -> Result<(), Failure> {
+    let failed = |source| Failure::system("cannot end the commands of the rules", &source);
+    let watchdog = UserCommand::start_watchdog(cluster.name.as_str()).map_err(failed)?;
+    watchdog.run_cleanup().await.map_err(failed)?;
+    Ok(())
 }
 
 /// The environment variables that the user's command gets. An empty value removes a variable.

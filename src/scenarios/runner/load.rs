@@ -45,11 +45,14 @@ impl ScenarioRun {
     }
 
     fn expected_rate(&self, topic: &LoadTopic) -> f64 {
-        self.workloads
+        let rate = self
+            .workloads
             .iter()
             .filter(|load| load.topic == topic.number)
             .map(|load| load.expected_rate)
-            .sum()
+            .sum();
+        assert!(rate > 0.0, "the topic is under load");
+        rate
     }
 
     /// Starts clients that poll the latest offset of each partition of `topic` with ListOffsets.

@@ -44,7 +44,7 @@ impl LoadProfile {
         }
     }
 
-    /// Whether the producers send at [`Self::rate`]. The others add a few records to another load.
+    /// Whether the producers send at [`Self::rate`], instead of adding a few records to another load.
     pub(super) fn has_main_producers(self) -> bool {
         !matches!(self, Self::LongTimeout | Self::NewProducers)
     }

@@ -281,7 +281,7 @@ impl ScenarioRun {
                 let why = || String::from("some records were still pending");
                 (!workload.producers_have_ended()).then(|| (acked, why()))
             };
-            while_advancing(DRAINED, limit, pending).await?;
+            while_advancing(DRAINED, limit, self.plan.rate, pending).await?;
         }
         Ok(())
     }
@@ -342,22 +342,35 @@ impl ScenarioRun {
                 })
             })
         };
-        self.expect_in_time(while_advancing(&what, self.progress_timeout(), missed).await)
+        let reached = while_advancing(&what, self.progress_timeout(), self.plan.rate, missed);
+        self.expect_in_time(reached.await)
     }
 }
 
 /// Waits until `missing` returns `None`. Until then it returns a position, and a description of it. The
 /// limit starts again when the position changes, because a client with a backlog is being served.
+///
+/// A backlog that outlasts [`LIMITS_FOR_BACKLOG`] limits is a timeout, too. With a `fixed_rate` it is
+/// [`ScenarioError::Unsupported`], because a high enough rate outruns the clients of any cluster.
 async fn while_advancing<P: PartialEq>(
     what: &str,
     limit: Duration,
+    fixed_rate: Option<u32>,
     mut missing: impl FnMut() -> Option<(P, String)>,
 ) -> Result<(), ScenarioError> {
     let (began, within) = (Instant::now(), limit * LIMITS_FOR_BACKLOG);
     while let Some((position, last)) = missing() {
         if began.elapsed() > within {
-            let what = what.to_owned();
-            return Err(ScenarioError::TimedOut { what, within, last });
+            return Err(match fixed_rate {
+                Some(rate) => ScenarioError::Unsupported(format!(
+                    "the clients were served, but could not keep up with --rate {rate}: {last}"
+                )),
+                None => ScenarioError::TimedOut {
+                    what: what.to_owned(),
+                    within,
+                    last,
+                },
+            });
         }
         poll_until(what, limit, async || match missing() {
             Some((now, last)) if now == position => Err(Unmet::Observed(last)),
@@ -391,15 +404,20 @@ impl Goal {
 mod tests {
     use super::*;
 
-    /// The time after which the wait for a client ends that never arrives, and moves by `step`.
-    async fn given_up_after(step: u64) -> Duration {
+    /// The error that ends the wait for a client that never arrives, and moves by `step`.
+    async fn wait_for_client(step: u64, fixed_rate: Option<u32>) -> ScenarioError {
         let mut position = 0;
         let missing = || {
             position += step;
             Some((position, String::new()))
         };
-        match while_advancing("", Duration::from_millis(5), missing).await {
-            Err(ScenarioError::TimedOut { within, .. }) => within,
+        let waited = while_advancing("", Duration::from_millis(5), fixed_rate, missing);
+        waited.await.unwrap_err()
+    }
+
+    async fn given_up_after(step: u64) -> Duration {
+        match wait_for_client(step, None).await {
+            ScenarioError::TimedOut { within, .. } => within,
             other => panic!("{other:?}"),
         }
     }
@@ -408,5 +426,16 @@ mod tests {
     async fn the_runner_waits_longer_for_a_progressing_client_than_for_a_stalled_one() {
         assert_eq!(given_up_after(0).await, Duration::from_millis(5));
         assert_eq!(given_up_after(1).await, Duration::from_millis(30));
+    }
+
+    #[tokio::test]
+    async fn with_a_fixed_rate_a_stall_is_a_timeout_and_a_backlog_is_not() {
+        let stall = wait_for_client(0, Some(20_000)).await;
+        assert!(matches!(stall, ScenarioError::TimedOut { .. }), "{stall}");
+        let backlog = wait_for_client(1, Some(20_000)).await;
+        assert!(
+            matches!(backlog, ScenarioError::Unsupported(_)),
+            "{backlog}"
+        );
     }
 }

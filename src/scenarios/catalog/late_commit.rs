@@ -38,7 +38,10 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 
     run.enter_phase(Phase::During, true);
     run.step("delivering EndTxn requests after their retries");
-    let limit = run.progress_timeout();
+    // Each request ends a transaction of its own, which may take as long as a gap between two commits.
+    let recorder = &run.context.recorder;
+    let max_gap = recorder.with_history(|history| history.header.limits.consumers.duration());
+    let limit = run.progress_timeout() + LATE * max_gap;
     for _ in 0..ROUNDS {
         let fault = ClientFault::deliver_end_txn_late(Some(LATE));
         let late = run.nemesis()?.inject(Fault::Client(fault)).await?;

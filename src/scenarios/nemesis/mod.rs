@@ -246,7 +246,7 @@ impl Nemesis {
             self.handle()?,
             self.active.get(&number).and_then(|active| active.id),
         );
-        let used = poll_until("the fault has hit its requests", timeout, async || {
+        let used = poll_until("the fault hits its requests", timeout, async || {
             let activity = handle.activity().await?;
             let used = id.filter(|id| activity.used_faults.contains(id));
             used.ok_or_else(|| unmet!("the relays still wait for requests"))

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
 mod many_partitions;
+mod option_pairs;
 #[expect(dead_code, reason = "the tests in `it` use the rest")]
 #[path = "../it/produce.rs"]
 mod produce;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::TURN;
-use crate::support::user::{Foreground, User};
+use crate::support::user::{Foreground, User, describe_output};
 
 /// Nodes have one thread on a small machine, and several from six cores on.
 const THREADS: [&str; 2] = ["--set=node.threads=1", "--set=node.threads=2"];
@@ -167,5 +167,39 @@ fn the_records_are_counted_after_a_missed_deadline_which_is_the_first_reason() {
             .to_string()
             .contains("new leaders are elected"),
         "{scenario:#}"
+    );
+}
+
+#[test]
+fn the_clean_startup_scenario_passes_with_added_latency_on_client_connections() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    let status = user.up(&["--client-links"]);
+    user.ok(&["net", "slow", "client=all", "175ms"]);
+    user.ok(&[
+        "scenario",
+        "clean-startup",
+        "--bootstrap",
+        status["bootstrap"].as_str().unwrap(),
+    ]);
+}
+
+#[test]
+fn three_node_scenarios_do_not_run_on_a_single_node_cluster() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    let summary = user.ok(&["scenario", "all", "--nodes", "1"]);
+    assert_eq!(summary.matches("NOT RUN - ").count(), 5, "{summary}");
+    let output = user.run(&[
+        "scenario",
+        "clean-startup",
+        "leader-failover",
+        "--nodes",
+        "1",
+    ]);
+    assert!(
+        output.status.code() == Some(2) && !describe_output(&output).contains("PASS"),
+        "{}",
+        describe_output(&output)
     );
 }

@@ -11,7 +11,7 @@ use insta::{assert_json_snapshot, assert_snapshot};
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::support::user::User;
+use crate::support::user::{User, subcommands};
 
 /// Runs a command in an environment that is the same on every machine.
 fn run(home: &Path, words: &str) -> Output {
@@ -52,15 +52,6 @@ fn redacted(home: &Path, said: &str) -> String {
         let pattern = Regex::new(pattern).unwrap();
         pattern.replace_all(&said, word).into_owned()
     })
-}
-
-/// The commands that a long help lists, under "Commands" or under the headings of the top level.
-pub fn subcommands(help: &str) -> impl Iterator<Item = &str> {
-    help.lines()
-        .skip_while(|line| !["Commands:", "Start here:"].contains(line))
-        .take_while(|line| !["Options:", "Which command judges what:"].contains(line))
-        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
-        .filter(|name| !["", "help"].contains(name))
 }
 
 /// The long help of a command and its subcommands, without blank lines and the options that all commands share.

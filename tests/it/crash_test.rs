@@ -6,13 +6,11 @@ use std::time::Duration;
 use chronik_application::fault::ApplicationFault;
 use serde_json::Value;
 
-use crate::support::user::{User, gone_within};
+use crate::support::user::{SINK, User, gone_within};
 
 const COPY_RULE: &str = "--expect=a.id -> b.id";
 /// Commits a record when it is in the pipe, before its copy is acked.
 const COMMITS_EARLY: &str = "$BIN consume a --group g --from-beginning --follow | $BIN produce b";
-/// Commits a record when it is in the file.
-pub const SINK: &str = "$BIN consume a --group g --from-beginning --follow --format '{key}' >> ids";
 /// Commits nothing, and copies all records again after each start.
 const COPIES_ALL: &str = "$BIN consume a --from-beginning --follow | $BIN produce b";
 pub const SINK_RULE: &str = "--expect=a -> exec:cat ids";

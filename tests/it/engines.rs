@@ -213,38 +213,6 @@ fn the_up_command_rejects_more_nodes_than_the_engine_file_allows() {
     );
 }
 
-#[test]
-fn the_clean_startup_scenario_passes_with_added_latency_on_client_connections() {
-    let user = User::new();
-    let status = user.up(&["--client-links"]);
-    user.ok(&["net", "slow", "client=all", "175ms"]);
-    user.ok(&[
-        "scenario",
-        "clean-startup",
-        "--bootstrap",
-        status["bootstrap"].as_str().unwrap(),
-    ]);
-}
-
-#[test]
-fn three_node_scenarios_do_not_run_on_a_single_node_cluster() {
-    let user = User::new();
-    let summary = user.ok(&["scenario", "all", "--nodes", "1"]);
-    assert_eq!(summary.matches("NOT RUN - ").count(), 5, "{summary}");
-    let output = user.run(&[
-        "scenario",
-        "clean-startup",
-        "leader-failover",
-        "--nodes",
-        "1",
-    ]);
-    assert!(
-        output.status.code() == Some(2) && !describe_output(&output).contains("PASS"),
-        "{}",
-        describe_output(&output)
-    );
-}
-
 /// The test listens in place of a broker that the signal has not reached, or that has taken the port.
 #[test]
 fn cli_commands_fail_if_the_port_of_a_killed_node_stays_open() {

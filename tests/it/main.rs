@@ -35,7 +35,6 @@ mod leader_epochs;
 mod lifecycle;
 mod metrics;
 mod offsets;
-mod option_pairs;
 mod options;
 mod partition;
 #[cfg(feature = "planted-bugs")]

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::crash_test::{DEPENDENCY_ROUNDS, SINK, SINK_RULE, crash_test, crash_test_with, results};
-use crate::support::user::User;
+use crate::crash_test::{DEPENDENCY_ROUNDS, SINK_RULE, crash_test, crash_test_with, results};
+use crate::support::user::{SINK, User};
 
 /// Serves lines `FILE ID`: adds the id to the file unless it is there, and answers `new` or `old`.
 fn serve_store(mut client: &TcpStream, directory: &Path) -> Option<()> {

@@ -16,6 +16,10 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
+/// A service for `crash-test`, as a shell command. It commits a record when its key is in the file `ids`.
+pub(crate) const SINK: &str =
+    "$BIN consume a --group g --from-beginning --follow --format '{key}' >> ids";
+
 pub(crate) struct User {
     home: tempfile::TempDir,
 }
@@ -213,6 +217,15 @@ pub(crate) fn describe_output(output: &Output) -> String {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     )
+}
+
+/// The commands that a long help lists, under "Commands" or under the headings of the top level.
+pub(crate) fn subcommands(help: &str) -> impl Iterator<Item = &str> {
+    help.lines()
+        .skip_while(|line| !["Commands:", "Start here:"].contains(line))
+        .take_while(|line| !["Options:", "Which command judges what:"].contains(line))
+        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
+        .filter(|name| !["", "help"].contains(name))
 }
 
 /// Returns a new port base at each call, below the ephemeral port range. The ports of its first three

@@ -10,7 +10,8 @@ use Refusal::{Never, With, Without};
 use chronik_client::http;
 use chronik_model::NodePorts;
 
-use crate::support::user::{User, base, describe_output};
+use crate::TURN;
+use crate::support::user::{SINK, User, base, describe_output, subcommands};
 use crate::support::wait::DEADLINE;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -214,10 +215,7 @@ fn failures(cluster: &[ClusterOption]) -> Vec<String> {
     user.file("record", "apple pie\n");
     user.file("amount", r#""12.50""#);
     user.file("ids", "");
-    user.file(
-        "sink",
-        &format!("#!/bin/sh\nBIN=chronik-dev\n{}", crate::crash_test::SINK),
-    );
+    user.file("sink", &format!("#!/bin/sh\nBIN=chronik-dev\n{SINK}"));
     let check = |&(command, text, refusal): &(&str, &str, Refusal)| {
         if command == "ui" {
             return (!dashboard_shows(&user, text))
@@ -253,6 +251,7 @@ fn failures(cluster: &[ClusterOption]) -> Vec<String> {
 
 #[test]
 fn every_command_works_with_every_cluster() {
+    let _turn = TURN.blocking_lock();
     let failures: Vec<_> = CLUSTERS.into_iter().flat_map(failures).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
@@ -275,11 +274,12 @@ fn each_pair_of_options_occurs_in_all_four_combinations() {
 
 #[test]
 fn the_table_has_every_command() {
+    let _turn = TURN.blocking_lock();
     let user = User::new();
     let mut commands = vec![String::new()];
     while let Some(command) = commands.pop() {
         let help = user.script(&format!("chronik-dev {command} --help"));
-        let nested: Vec<_> = crate::cli_snapshots::subcommands(&help)
+        let nested: Vec<_> = subcommands(&help)
             .map(|name| format!("{command}{name} "))
             .collect();
         let mut listed = COMMANDS.iter().map(|row| row.0).chain(WITHOUT_CLUSTER);

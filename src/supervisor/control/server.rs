@@ -315,6 +315,7 @@ mod tests {
     use tokio::sync::{mpsc, watch};
 
     use super::*;
+    use crate::ClusterHandle;
     use crate::api::{ActionRequest, LaunchRequest, NodeAction};
     use crate::startup::prepare::claim_directory;
 
@@ -337,14 +338,39 @@ mod tests {
         })
     }
 
+    fn user_dirs_in(root: &Path) -> UserDirs {
+        UserDirs {
+            data_home: root.to_owned(),
+            runtime: Some(root.to_owned()),
+            temp: root.to_owned(),
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_request_to_stop_succeeds_if_the_supervisor_exits_before_it_responds() {
+        let root = tempfile::tempdir().unwrap();
+        let user_dirs = user_dirs_in(root.path());
+        let request = LaunchRequest::new("dev".parse().unwrap());
+        let claimed = claim_directory(&user_dirs, &request).unwrap();
+        let socket = ControlSocket::bind(&user_dirs, &request.cluster, claimed.dir()).unwrap();
+        let mut server = JoinSet::new();
+        server.spawn(async move {
+            while let Ok((stream, _)) = socket.listener.accept().await {
+                Lines::new(stream).next().await.unwrap();
+            }
+        });
+        let handle = ClusterHandle::connect(&user_dirs, &request.cluster)
+            .await
+            .unwrap();
+        let error = handle.start_all().await.unwrap_err();
+        assert_eq!(error.code, ControlErrorCode::NotRunning);
+        handle.down().await.unwrap();
+    }
+
     #[tokio::test]
     async fn the_control_server_delays_requests_until_the_node_list_is_known() {
         let root = tempfile::tempdir().unwrap();
-        let user_dirs = UserDirs {
-            data_home: root.path().to_owned(),
-            runtime: Some(root.path().to_owned()),
-            temp: root.path().to_owned(),
-        };
+        let user_dirs = user_dirs_in(root.path());
         let request = LaunchRequest::new("dev".parse().unwrap());
         let claimed = claim_directory(&user_dirs, &request).unwrap();
         let socket = ControlSocket::bind(&user_dirs, &request.cluster, claimed.dir()).unwrap();

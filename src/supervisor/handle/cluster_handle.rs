@@ -276,8 +276,11 @@ impl ClusterHandle {
             .map_or(STOP_GRACE, |spec| spec.engine.down_grace());
         let deadline = Instant::now() + grace + ANSWER_TIMEOUT;
         let request = Request::Command(Command::Down);
-        self.exchange::<()>(&mut connection, &request, deadline)
-            .await?;
+        match self.exchange(&mut connection, &request, deadline).await {
+            // A supervisor without running nodes can exit before it has written its response.
+            Err(error) if error.code == ControlErrorCode::NotRunning => {}
+            result => result?,
+        }
         // Wait until the connection ends: the supervisor has then released its lock and exited.
         let ended = timeout_at(deadline, connection.responses.next()).await;
         ended.map(drop).map_err(|_elapsed| {

@@ -103,6 +103,8 @@ const THROUGH_ALL: [&str; 2] = ["group-offset-rewinds", "fetch-past-high-waterma
 const WITHIN: Duration = Duration::from_mins(1);
 /// Number of scenarios that run at the same time.
 const SIDE_BY_SIDE: usize = 2;
+/// A part of the reason why a scenario has no verdict on a busy machine.
+const TOO_SLOW: &str = "the machine was too slow to judge";
 
 /// Only one test of this file runs at a time, because scenarios miss their time limits on a busy
 /// machine.
@@ -143,21 +145,35 @@ fn caught(Row(bug, scenario, invariant, seed): &Row) -> Result<String, String> {
     if code == 1 && told && took < WITHIN && broken.contains(invariant.name()) {
         return Ok(line);
     }
+    if code == 7 && envelope.to_string().contains(TOO_SLOW) {
+        return Err(format!("{line}: {TOO_SLOW}"));
+    }
     Err(format!("{line}, where {invariant:?} was expected"))
 }
 
 fn run_all(rows: &[Row]) -> Vec<Result<String, String>> {
     // `chaos` fills two cores. Beside another scenario it would violate `progress` with or without a bug.
-    let (heavy, light): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.1 == "chaos");
-    let mut results = run_side_by_side(light);
-    results.extend(heavy.into_iter().map(caught));
+    let (mut alone, light): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.1 == "chaos");
+    let mut results = Vec::new();
+    for (row, result) in run_side_by_side(light) {
+        match result {
+            // The load of the other scenario can explain a delay that the bug has caused.
+            Err(line) if line.ends_with(TOO_SLOW) => alone.push(row),
+            judged => results.push(judged),
+        }
+    }
+    results.extend(alone.into_iter().map(caught));
     results
 }
 
-fn run_side_by_side(rows: Vec<&Row>) -> Vec<Result<String, String>> {
+fn run_side_by_side(rows: Vec<&Row>) -> Vec<(&Row, Result<String, String>)> {
     let waiting = Mutex::new(rows.into_iter());
     let next = || waiting.lock().unwrap().next();
-    let work = || std::iter::from_fn(next).map(caught).collect::<Vec<_>>();
+    let work = || {
+        std::iter::from_fn(next)
+            .map(|row| (row, caught(row)))
+            .collect::<Vec<_>>()
+    };
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..SIDE_BY_SIDE).map(|_| scope.spawn(work)).collect();
         let ended = workers.into_iter().map(|worker| worker.join().unwrap());

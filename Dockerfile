@@ -2,12 +2,12 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --profile dist --locked
+RUN cargo build --release --locked
 
 FROM debian:bookworm-slim
 # `run` finds the children of its command with pgrep.
 RUN apt-get update && apt-get install -y --no-install-recommends procps && rm -rf /var/lib/apt/lists/*
-COPY --from=build /source/target/dist/chronik-dev /usr/local/bin/
+COPY --from=build /source/target/release/chronik-dev /usr/local/bin/
 USER 1000
 # These ports are open only with CHRONIK_LISTEN_CONTAINERS=0.0.0.0, and have no authentication.
 EXPOSE 19092 19192 19292

@@ -24,10 +24,9 @@ MASKS = [
     (r"BROKER \(\d\)", "BROKER (ID)"),
     (r'"(size|logDir|endpoints)": ?(\[[^]]*\]|"[^"]*"|\d+)', r'"\1":MASKED'),
     (r"(\d \S+) \d+ null", r"\1 PORT null"),
-    # Defaults that differ: smaller segments, two replicas that must be in sync, and a config of our own.
+    # Defaults that differ: smaller segments, and two replicas that must be in sync.
     (r"(DEFAULT_CONFIG:(log\.segment\.bytes|min\.insync\.replicas))=\d+", r"\1=DEFAULT"),
     (r"^ ?min\.insync\.replicas=\d+(?= \S+ synonyms=\{DEFAULT)", "min.insync.replicas=DEFAULT"),
-    (r"^ searchable\.enabled=.*", ""),
     # Kafka's default is log.retention.hours, which it does not name here.
     (r", DEFAULT_CONFIG:log\.retention\.ms=604800000", ""),
 ]

@@ -3,7 +3,7 @@
 It needs Linux, a quiet machine, and a release build as $CHRONIK_BIN.
 No figure makes it fail, but a missing record does.
 
-  BUILD='dist of 1a2b3c4d'   the profile and the commit of $CHRONIK_BIN, which the page names
+  BUILD='release of 1a2b3c4d'the profile and the commit of $CHRONIK_BIN, which the page names
   OTHERS='before=PATH ...'   further binaries of chronik-dev, each with the name of its column
   REVISIONS='HEAD REV ...'   also measures the first build of these commits
   ROUNDS=5                   measurements of each figure

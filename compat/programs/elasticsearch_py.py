@@ -2,11 +2,10 @@
 
 import json
 import os
-import time
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from elasticsearch import BadRequestError, Elasticsearch, NotFoundError
+from elasticsearch import BadRequestError, Elasticsearch
 
 NODES = os.environ["SEARCH"].split(",")
 TOPIC = "compat-search-py"
@@ -20,7 +19,7 @@ def document(i):
 
 def produce():
     admin = AdminClient({"bootstrap.servers": os.environ["BOOTSTRAP"]})
-    topic = NewTopic(TOPIC, 3, 3, config={"searchable.enabled": "true"})
+    topic = NewTopic(TOPIC, 3, 3)
     for created in admin.create_topics([topic]).values():
         created.result(30)
     producer = Producer({"bootstrap.servers": os.environ["BOOTSTRAP"], "enable.idempotence": True})
@@ -29,13 +28,13 @@ def produce():
     assert producer.flush(30) == 0
 
 
-def found_all(client):
-    until = time.monotonic() + 30
-    while True:
-        count = client.count(index=TOPIC)["count"]
-        if count == COUNT:
-            return
-        assert time.monotonic() < until, f"{count} of {COUNT} were found"
+def assert_refused(name, request, **arguments):
+    try:
+        request(index=TOPIC, **arguments)
+    except BadRequestError as error:
+        assert f"[{name}]" in str(error), error
+    else:
+        raise SystemExit(f"{name} was accepted")
 
 
 def judge(client):
@@ -43,7 +42,7 @@ def judge(client):
     assert client.info()["version"]["number"].startswith("8.")
     assert client.cluster.health(wait_for_status="green", timeout="10s")["status"] == "green"
     assert client.indices.exists(index=TOPIC) and not client.indices.exists(index="nope")
-    found_all(client)
+    assert client.count(index=TOPIC)["count"] == COUNT
     everything = client.search(index=TOPIC, size=COUNT, sort=[{"n": "asc"}], track_total_hits=True)
     sources = [hit["_source"] for hit in everything["hits"]["hits"]]
     assert sources == [document(i) for i in range(COUNT)], "the documents differ from the produced ones"
@@ -55,23 +54,9 @@ def judge(client):
         index=TOPIC,
         query={"bool": {"must": [{"match": {"status": "failed"}}], "filter": [{"range": {"n": {"gte": 150}}}]}},
         size=0,
-        aggs={
-            "users": {"terms": {"field": "user.name.keyword"}, "aggs": {"most": {"max": {"field": "n"}}}},
-            "mean": {"avg": {"field": "n"}},
-            "distinct": {"cardinality": {"field": "user.name.keyword"}},
-            "days": {"date_histogram": {"field": "_timestamp", "calendar_interval": "day"}},
-        },
     )
     late = [i for i in failed if i >= 150]
     assert answer["hits"]["total"]["value"] == len(late)
-    aggs = answer["aggregations"]
-    assert abs(aggs["mean"]["value"] - sum(late) / len(late)) < 1e-6
-    assert aggs["distinct"]["value"] == 7
-    users = {bucket["key"]: (bucket["doc_count"], bucket["most"]["value"]) for bucket in aggs["users"]["buckets"]}
-    for user in range(7):
-        mine = [i for i in late if i % 7 == user]
-        assert users[f"user {user}"] == (len(mine), max(mine)), users
-    assert sum(bucket["doc_count"] for bucket in aggs["days"]["buckets"]) == len(late)
 
     phrase = client.search(
         index="compat-search-p*",
@@ -81,32 +66,17 @@ def judge(client):
     )
     (hit,) = phrase["hits"]["hits"]
     assert hit["_source"] == {"note": "order number 42"}
-    assert "<em>number</em> <em>42</em>" in hit["highlight"]["note"][0], hit
-    same = client.get(index=TOPIC, id=hit["_id"])
-    assert same["found"] and same["_source"] == document(42)
+    assert "<em>number 42</em>" in hit["highlight"]["note"][0], hit
     for q in ("note:numb*", "status:paid OR status:failed", "n:[0 TO 299]", "_exists_:user.name", "_timestamp:>now-1h"):
         assert client.count(index=TOPIC, q=q)["count"] == COUNT, q
     assert client.count(index=TOPIC, query={"ids": {"values": [hit["_id"]]}})["count"] == 1
 
-    both = client.msearch(
-        searches=[{"index": TOPIC}, {"query": {"term": {"n": 7}}}, {"index": "nope"}, {"query": {"match_all": {}}}]
-    )["responses"]
-    assert both[0]["status"] == 200 and both[0]["hits"]["hits"][0]["_source"] == document(7)
-    assert both[1]["status"] == 404 and both[1]["error"]["type"] == "index_not_found_exception"
-    mapping = client.indices.get_mapping(index=TOPIC)[TOPIC]["mappings"]["properties"]
-    assert mapping["n"]["type"] == "long" and mapping["user"]["properties"]["name"]["type"] == "text"
-    listed = client.cat.indices(index=TOPIC, format="json")
-    assert [row["index"] for row in listed] == [TOPIC] and listed[0]["health"] == "green"
-    try:
-        client.get(index=TOPIC, id="0-99999")
-        raise SystemExit("a missing record was found")
-    except NotFoundError as error:
-        assert error.status_code == 404
-    try:
-        client.search(index=TOPIC, query={"wat": {}})
-        raise SystemExit("an unknown query type was accepted")
-    except BadRequestError as error:
-        assert error.error == "parsing_exception", error.error
+    assert_refused("wat", client.search, query={"wat": {}})
+    assert_refused("aggs", client.search, aggs={"mean": {"avg": {"field": "n"}}})
+    assert_refused("_msearch", client.msearch, searches=[{}, {}])
+    assert_refused("_doc", client.get, id=hit["_id"])
+    assert_refused("_mapping", client.indices.get_mapping)
+    assert_refused("_cat", client.cat.indices)
 
 
 produce()

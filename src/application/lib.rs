@@ -1,6 +1,6 @@
 //! Tests the user's own application: `crash-test`, `run --faults` and `verdict`.
 //!
-//! This crate may use `scenarios`, for its conclusions and its page layout, and the crates below that.
+//! This crate may use `supervisor`, `report` and the crates below them.
 //!
 //! The verdict has two sources: the traffic that the relays recorded, and the topics after the run.
 //! `topics` reads them; `checks` compares the two without any I/O, and `report` has the words.
@@ -10,10 +10,8 @@ pub mod crash_test;
 pub mod fault;
 pub mod finding;
 mod outcome;
-mod passwords;
 pub mod report;
 pub mod round;
-pub mod rule;
 pub mod run;
 mod runner;
 #[cfg(test)]
@@ -22,24 +20,21 @@ mod topics;
 
 use std::time::Duration;
 
+use chronik_model::rule::{Rule, Side};
 use chronik_model::{ClusterSpec, SyncMode};
-use chronik_scenarios::ScenarioError;
 use chronik_supervisor::ClusterHandle;
 use chronik_supervisor::traffic::{Partition, Traffic};
 use report::ApplicationReport;
-use rule::Rule;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use topics::TopicReader;
 
 use self::finding::{Finding, FindingKind, Severity};
 use self::outcome::Topics;
-pub use self::passwords::without_passwords;
 use self::round::CrashTestResult;
-use self::rule::Side;
 use self::run::RequestedFault;
 pub use self::runner::{CommandSpec, LOG_MARK, RunnerError};
-pub use self::topics::last_error;
+pub use self::topics::{CheckError, last_error};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct VerdictOptions {
@@ -144,7 +139,7 @@ pub async fn verdict(
     handle: &ClusterHandle,
     spec: &ClusterSpec,
     options: &VerdictOptions,
-) -> Result<ApplicationReport, ScenarioError> {
+) -> Result<ApplicationReport, CheckError> {
     let reader = TopicReader::new(spec, handle);
     let deadline = Instant::now() + options.settle;
     let mut waits = !options.rules.is_empty();

@@ -1,17 +1,18 @@
 //! What the application has left behind: records, committed offsets, and the ids that commands list.
 
+use std::collections::HashMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::rule::Side;
 use chronik_protocol::records::{
     BatchHeader, Marker, Record, RecordError, TransactionResult, records,
 };
 use chronik_registry::client::Decoder;
 use chronik_supervisor::traffic::{DeletedLog, Partition, digest};
 use serde::{Deserialize, Serialize};
-
-use super::rule::{Side, key_text};
+use serde_json::value::RawValue;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Topics {
@@ -177,7 +178,7 @@ impl PartitionLog {
                 ids: self
                     .sides
                     .iter()
-                    .map(|side| side.id_of(topic, &record))
+                    .map(|side| id_of(side, topic, &record))
                     .collect(),
             });
         StoredBatch {
@@ -210,4 +211,26 @@ impl PartitionLog {
             .find(|batch| batch.state == BatchState::Open);
         open.map_or(self.end, |batch| batch.offset)
     }
+}
+
+/// Returns the id by which input and output records are matched. The id is the record's key, or a JSON field of its
+/// value if `side` names one for `topic`. Returns `None` if that key or field is missing or null.
+///
+/// Ids are compared as text, so the number 7 equals the string "7".
+pub fn id_of(side: &Side, topic: &str, record: &Record) -> Option<String> {
+    let Some(path) = side.field(topic) else {
+        return record.key.as_deref().map(key_text);
+    };
+    let mut json = std::str::from_utf8(record.value.as_ref()?).ok()?;
+    for field in path.split('.') {
+        let fields: HashMap<String, &RawValue> = serde_json::from_str(json).ok()?;
+        json = fields.get(field)?.get();
+    }
+    serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
+}
+
+/// Converts a record key to text. A key that is not UTF-8 gets escapes such as `\xff`, so that different binary keys
+/// stay different.
+fn key_text(key: &[u8]) -> String {
+    std::str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), str::to_owned)
 }

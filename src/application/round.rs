@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use chronik_supervisor::FaultApi;
 use serde::{Deserialize, Serialize};
 
 use crate::fault::ApplicationFault;
-use crate::rule::Side;
+use chronik_model::rule::Side;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CrashTestResult {
@@ -57,7 +57,7 @@ impl RoundStatus {
         }
     }
 
-    /// Whether this round failed or was inconclusive, which stops the crash test. If the test continued, later rounds
+    /// Whether this round failed or was unknown, which stops the crash test. If the test continued, later rounds
     /// would be blamed for this round's problems.
     pub fn ends_the_test(&self) -> bool {
         matches!(self, Self::Undecided(_) | Self::Failed(_))

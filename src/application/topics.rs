@@ -3,22 +3,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_client::CallError;
 use chronik_client::admin::{self, Admin, ClusterView, CoordinatorOf, OffsetSpec};
+use chronik_client::bootstrap::BootstrapError;
+use chronik_client::consumer::partition_data;
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use chronik_client::{BrokerAddress, ErrorCode, bootstrap};
 use chronik_model::ClusterSpec;
+use chronik_model::rule::{Rule, Side};
+use chronik_model::without_passwords;
 use chronik_protocol::records::{Batches, records};
 use chronik_registry::client::{Decoder, RegistryClient};
-use chronik_scenarios::workload::partition_data;
-use chronik_scenarios::{ScenarioError, Unmet, poll_until, unmet};
+use chronik_supervisor::ControlError;
 use chronik_supervisor::traffic::{Partition, Traffic};
+use chronik_supervisor::wait::TimedOut;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 use chronik_supervisor::{ClusterHandle, shell_output};
 use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::outcome::{PartitionLog, Topics};
-use super::rule::{Rule, Side};
-use super::without_passwords;
 
 /// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
 const QUIET: Duration = Duration::from_millis(500);
@@ -28,6 +32,22 @@ const FETCH: FetchOptions = FetchOptions {
     wait: Duration::ZERO,
     most: FETCH_BYTES,
 };
+
+/// Why the topics or the stores of a rule could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    #[error(transparent)]
+    TimedOut(#[from] TimedOut),
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    #[error(transparent)]
+    Bootstrap(#[from] BootstrapError),
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// A command of the user failed.
+    #[error("`{command}` failed: {why}")]
+    Command { command: String, why: String },
+}
 
 pub struct TopicReader {
     /// Node 1 first.
@@ -89,7 +109,7 @@ impl TopicReader {
     pub async fn high_watermarks(
         &self,
         rules: &[Rule],
-    ) -> Result<BTreeMap<Partition, i64>, ScenarioError> {
+    ) -> Result<BTreeMap<Partition, i64>, CheckError> {
         poll_until("the topics can be read", self.limit, async || {
             let view = self.fetch_metadata().await?;
             self.ends(&view, |partition| {
@@ -98,6 +118,7 @@ impl TopicReader {
             .await
         })
         .await
+        .map_err(CheckError::from)
     }
 
     /// Waits until the topics named in `rules` are quiet: their high watermarks stay unchanged for [`QUIET`]. Returns
@@ -106,7 +127,7 @@ impl TopicReader {
         &self,
         rules: &[Rule],
         deadline: Instant,
-    ) -> Result<bool, ScenarioError> {
+    ) -> Result<bool, CheckError> {
         let mut polls = tokio::time::interval(QUIET);
         let mut last = None;
         while polls.tick().await < deadline {
@@ -131,7 +152,7 @@ impl TopicReader {
         topics: &mut Topics,
         traffic: &mut Traffic,
         rules: &[Rule],
-    ) -> Result<(), ScenarioError> {
+    ) -> Result<(), CheckError> {
         // A report does not keep the contents of records.
         for (partition, copy) in traffic.deleted_logs.drain(..) {
             topics
@@ -174,7 +195,7 @@ impl TopicReader {
         sides: impl Iterator<Item = &Side>,
         topics: &mut Topics,
         now: Duration,
-    ) -> Result<(), ScenarioError> {
+    ) -> Result<(), CheckError> {
         for side in sides {
             let Side::Command(command) = side else {
                 continue;
@@ -390,8 +411,8 @@ pub fn last_error<'a>(mut lines: impl DoubleEndedIterator<Item = &'a str>) -> Op
 pub async fn run_command(
     command: &str,
     variables: &[(&str, String)],
-) -> Result<String, ScenarioError> {
-    let failed = |why: String| ScenarioError::Command {
+) -> Result<String, CheckError> {
+    let failed = |why: String| CheckError::Command {
         command: without_passwords(command),
         why: without_passwords(&why),
     };

@@ -96,12 +96,8 @@ pub enum Bug {
     EpochStays,
     /// The node with the highest id reports one replica too few for each partition.
     MetadataDisagrees,
-    /// Search finds records as soon as they are appended, before they are committed.
-    IndexAheadOfLog,
-    /// Search does not find the last 10 records of each partition.
-    IndexBehind,
-    /// Every third split (a part of a search index) is lost after it was built.
-    SplitDropped,
+    /// Search does not read the last 10 offsets of each partition, and reports a complete result.
+    SearchEndsEarly,
     /// A node that lost its disk votes and acknowledges entries at once, as if it had never stored
     /// any.
     VoteAfterDiskLoss,

@@ -33,7 +33,7 @@ pub struct NodeSpec {
     /// `None` if the node is started by hand, for example in a debugger.
     pub parent_pid: Option<u32>,
     pub ports: NodePorts,
-    /// The ports of all nodes, node 1 first. The browser page uses them to bypass the relays and to change its node.
+    /// The ports of all nodes, node 1 first. Search and the browser page use them to bypass the relays.
     pub all_ports: Vec<NodePorts>,
     /// The port that this node advertises for itself, if it is not its Kafka port.
     pub advertised_port: Option<u16>,
@@ -53,6 +53,14 @@ impl NodeSpec {
         ids.push(self.node);
         ids.sort_unstable();
         ids
+    }
+
+    /// The search ports of all nodes. Empty if search is off.
+    pub fn search_ports(&self) -> Vec<u16> {
+        self.all_ports
+            .iter()
+            .filter_map(|ports| ports.search)
+            .collect()
     }
 
     /// Number of nodes that form a majority of the cluster.

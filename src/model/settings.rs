@@ -258,11 +258,6 @@ impl Settings {
         Duration::from_millis(self.number("election.delay.ms", 0))
     }
 
-    /// Whether topics without `searchable.enabled` are searchable.
-    pub fn search_default(&self) -> bool {
-        self.flag("search.default", false)
-    }
-
     /// How long the first rebalance of a consumer group waits for more members, in ms. The default is 0, so that
     /// consumers start at once.
     pub fn initial_rebalance_delay_ms(&self) -> u64 {

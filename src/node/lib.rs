@@ -1,6 +1,6 @@
 //! The node process: one broker with its Raft groups, its storage and its HTTP endpoints.
 //!
-//! This crate may use `client`, `ports` and the crates below them. Apart from [`run`], its exports are for `search`.
+//! This crate may use `client`, `ports` and the crates below them.
 //!
 //! [`run`] is the only entry point, called by `chronik-dev node --spec FILE`. A node reports to its
 //! parent with lines on stdout ([`chronik_model::NodeReport`]), serves Kafka's protocol and HTTP,
@@ -24,7 +24,6 @@ mod raft;
 mod report;
 mod requests;
 mod retry;
-mod search;
 mod shutdown;
 mod start;
 mod storage;
@@ -34,31 +33,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronik_model::{NodeExit, NodeReport, NodeSpec};
 
-pub use self::cluster::Cluster;
 use self::error::FatalError;
-pub use self::http::StatusSources;
-pub use self::link::{Channel, LinkError, PeerError, PeerMethod, decode, encode};
-pub use self::metadata::{MetadataImage, TopicImage};
-pub use self::partition::{
-    AbortedTransaction, AbortedTransactions, BatchKey, Marker, Partition, ProducerTable,
-    ServingRole,
-};
-pub use self::planted_bugs::{loses_split, searchable_end_offset};
 use self::report::report;
-pub use self::retry::Retry;
-pub use self::search::{SearchLag, SearchService, StartSearch};
 #[cfg(fuzzing)]
 pub use self::storage::fuzz::damage_and_recover;
-pub use self::storage::{
-    CompactedWriter, GroupLog, LogEntry, LogKind, LogPosition, Payload, SpaceLevel, Storage,
-    StorageOptions,
-};
 
-/// Runs one node until it is asked to stop or hits a fatal error, and returns its exit status.
+/// Runs one node until it is asked to stop or hits a fatal error, and returns its exit status. If the spec has a
+/// search port, the node serves `search_routes` there.
 ///
 /// Call it on the main thread, before any other thread exists. It sets Linux's parent-death signal (`PDEATHSIG`), which
 /// lasts only as long as the calling thread.
-pub fn run(spec: &NodeSpec, start_search: StartSearch) -> NodeExit {
+pub fn run(spec: &NodeSpec, search_routes: axum::Router) -> NodeExit {
     if let Err(error) = shutdown::bind_to_parent(spec.parent_pid) {
         return fatal(&error);
     }
@@ -67,7 +52,7 @@ pub fn run(spec: &NodeSpec, start_search: StartSearch) -> NodeExit {
         Ok(runtime) => runtime,
         Err(error) => return fatal(&FatalError::precondition(error.to_string())),
     };
-    let ended = runtime.block_on(start::run_node(spec.clone(), start_search));
+    let ended = runtime.block_on(start::run_node(spec.clone(), search_routes));
     // Do not wait for blocking threads: the one that reads stdin ends only when the parent closes
     // the pipe.
     runtime.shutdown_background();

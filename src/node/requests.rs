@@ -1,6 +1,5 @@
 //! Passes the messages of peers on to the module that handles them.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +13,6 @@ use super::cluster::{self, Cluster};
 use super::leadership::GossipReceiver;
 use super::link::{PeerError, PeerHandler, PeerMethod, RequestBody};
 use super::raft::{self, RaftGroups};
-use super::search::SearchService;
 
 /// How long a request waits while this node is still starting.
 const START_WAIT: Duration = Duration::from_millis(500);
@@ -26,8 +24,6 @@ pub struct PeerRequestRouter {
     pub cluster: watch::Sender<Option<Cluster>>,
     /// `None` while the node is starting.
     pub broker: watch::Sender<Option<Broker>>,
-    /// `None` while the node is starting, or if search is off.
-    pub search: watch::Sender<Option<Arc<dyn SearchService>>>,
 }
 
 impl PeerHandler for PeerRequestRouter {
@@ -39,10 +35,6 @@ impl PeerHandler for PeerRequestRouter {
         body: RequestBody,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>> {
         match method {
-            PeerMethod::Search => match self.search.borrow().clone() {
-                Some(search) => search.handle_peer_request(body.payload),
-                None => async { Err(PeerError::NoSearch) }.boxed(),
-            },
             PeerMethod::Broker => match self.broker.borrow().clone() {
                 Some(broker) => broker.handle_peer_request(body.payload).boxed(),
                 None => async { Err(PeerError::Starting) }.boxed(),

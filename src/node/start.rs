@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::Router;
 use chronik_model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec};
+use chronik_ports::http::Access;
 use futures::future::{join, join_all};
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::TaskTracker;
@@ -25,7 +27,6 @@ use super::partition::{CompactionThread, NodeContext};
 use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes, is_only_voter};
 use super::report::report;
 use super::requests::PeerRequestRouter;
-use super::search::StartSearch;
 use super::shutdown::{self, HasParent, ShutdownRequest};
 use super::storage::{
     DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions, VoterCheck,
@@ -64,7 +65,7 @@ struct Node {
 ///    the Raft groups, sync the storage.
 ///
 /// Fails if the node cannot start, the broker stops unexpectedly, or the disk fails.
-pub async fn run_node(spec: NodeSpec, start_search: StartSearch) -> Result<(), FatalError> {
+pub async fn run_node(spec: NodeSpec, search_routes: Router) -> Result<(), FatalError> {
     let has_parent = if spec.parent_pid.is_some() {
         HasParent::Yes
     } else {
@@ -73,7 +74,7 @@ pub async fn run_node(spec: NodeSpec, start_search: StartSearch) -> Result<(), F
     planted_bugs::plant(&spec);
     let hold = identity::lock_data_dir(&spec).await?;
     check_ports(&spec)?;
-    let node = start(spec, start_search).await?;
+    let node = start(spec, search_routes).await?;
     let (stop, stopped) = watch::channel(false);
     let broker = node
         .broker
@@ -172,9 +173,9 @@ fn check_ports(spec: &NodeSpec) -> Result<(), FatalError> {
     }
 }
 
-async fn start(spec: NodeSpec, start_search: StartSearch) -> Result<Node, FatalError> {
+async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError> {
     let no_port = || FatalError::precondition(String::from("the spec has no metrics port"));
-    let (metrics_port, search_port) = (spec.ports.metrics.ok_or_else(no_port)?, spec.ports.search);
+    let metrics_port = spec.ports.metrics.ok_or_else(no_port)?;
     let (log_ends_sender, log_ends) = mpsc::channel(LOG_ENDS);
     let applier = MetadataApplier::default();
     let noop_term = applier.noop_term.subscribe();
@@ -211,19 +212,21 @@ async fn start(spec: NodeSpec, start_search: StartSearch) -> Result<Node, FatalE
     tasks.spawn(run_readiness(cluster.clone(), gate, ready));
     let broker = Broker::new(cluster.clone());
     requests.broker.send_replace(Some(broker.clone()));
-    let search = search_port.map(|_| start_search(&cluster));
     let status = http::StatusSources {
         cluster: cluster.clone(),
         broker: Arc::clone(broker.stats()),
-        search: search.clone(),
         ready: ready_seen,
         leaving: leaving.subscribe(),
         started: Instant::now(),
     };
-    serve(metrics_port, &tasks, &http::router(status.clone()))?;
-    if let (Some(port), Some(search)) = (search_port, search) {
-        requests.search.send_replace(Some(search.clone()));
-        serve(port, &tasks, &search.router(status))?;
+    serve(
+        metrics_port,
+        &tasks,
+        http::router(status),
+        Access::default(),
+    )?;
+    if let Some(port) = cluster.spec().ports.search {
+        serve(port, &tasks, search_routes, search_access(cluster.spec()))?;
     }
     report(&NodeReport::Bound);
     Ok(Node {
@@ -263,7 +266,6 @@ async fn connect(
         },
         cluster: watch::Sender::new(None),
         broker: watch::Sender::new(None),
-        search: watch::Sender::new(None),
     });
     let links = Links::start(&spec, boot, Arc::<PeerRequestRouter>::clone(&requests)).await;
     let links = links.map_err(|error| FatalError::io("cannot bind the peer port", &error))?;
@@ -321,13 +323,20 @@ async fn start_metadata_group(
     Ok(())
 }
 
-/// Binds a loopback port and serves it in the background until the node exits.
-fn serve(port: u16, tasks: &TaskTracker, router: &axum::Router) -> Result<(), FatalError> {
-    let listeners = chronik_ports::bind_loopback(port);
-    for listener in listeners.map_err(|error| FatalError::precondition(error.to_string()))? {
-        tasks.spawn(http::serve_router(listener, router.clone()));
-    }
+fn serve(port: u16, tasks: &TaskTracker, routes: Router, access: Access) -> Result<(), FatalError> {
+    let listeners = chronik_ports::bind_loopback(port)
+        .map_err(|error| FatalError::precondition(error.to_string()))?;
+    tasks.spawn(chronik_ports::http::serve(listeners, routes, access));
     Ok(())
+}
+
+/// The search port shows records, so it needs a password if the Kafka port does.
+fn search_access(spec: &NodeSpec) -> Access {
+    Access {
+        container_hosts: None,
+        page_ports: spec.search_ports(),
+        security: Some(spec.security.clone()),
+    }
 }
 
 fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {

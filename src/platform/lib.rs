@@ -38,9 +38,6 @@ pub fn release_unused_memory() {
     mimalloc::collect(false);
 }
 
-/// Whether this is the build of `cargo run` and `cargo test`, in which few crates are optimized.
-pub const IS_DEV_BUILD: bool = cfg!(debug_assertions);
-
 /// The bytes of a file system.
 #[derive(Debug, Clone, Copy)]
 pub struct DiskSpace {

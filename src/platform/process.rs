@@ -26,6 +26,8 @@ pub struct ThreadTimes {
     pub run_queue: Duration,
     /// Whether it is in an uninterruptible sleep now (state D).
     pub waits_for_disk: bool,
+    /// From -20 to 19. A higher value is a lower priority.
+    pub niceness: i8,
 }
 
 impl ProcessInfo {

@@ -1,4 +1,5 @@
-//! Chooses the loopback ports of a cluster, reserves them, and binds them for the nodes.
+//! Chooses the loopback ports of a cluster, reserves them, and binds them for the nodes. [`http`] serves the
+//! HTTP ports.
 //!
 //! This crate may use `model` and `platform`.
 //!
@@ -18,7 +19,7 @@
 
 mod acquire;
 mod holder;
-pub mod http_guard;
+pub mod http;
 mod lease;
 mod locks;
 mod loopback;

@@ -1,7 +1,7 @@
 //! The project file, `chronik.toml`: the cluster, topics and seed records that a project needs.
 //!
-//! This crate reads the file, sets a running cluster up from it, and imports compose files. It may use `application`,
-//! for the rules of `crash-test`, and the crates below that.
+//! This crate reads the file, sets a running cluster up from it, and imports compose files. It may use `supervisor`
+//! and the crates below it.
 
 mod file;
 mod import;
@@ -14,8 +14,8 @@ use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chronik_application::rule::Rule;
 use chronik_client::admin::NewTopic;
+use chronik_model::rule::Rule;
 use chronik_model::{Settings, defaults};
 use chronik_ports::RegistryPort;
 use chronik_registry::schema::{Compatibility, SchemaSource};

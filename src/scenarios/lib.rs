@@ -15,5 +15,5 @@ pub mod runner;
 pub mod workload;
 
 pub use chronik_model::Invariant;
-pub use error::{ScenarioError, Unmet, poll_until};
+pub use error::ScenarioError;
 pub use nemesis::FaultCommands;

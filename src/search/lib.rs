@@ -1,329 +1,246 @@
-//! Full-text search over committed records, without those of aborted transactions.
+//! Searches topics by reading them, behind `_search` and `_count` of Elasticsearch's API.
 //!
-//! This crate may use `node`, `registry` and the crates below them. The command line passes [`start`] to the node.
-//!
-//! Search is not on the write path. The index is derived from the log: it can be deleted at any
-//! time and is then rebuilt. Only the leader of a partition indexes and searches the partition, so
-//! each record is found once.
+//! This crate may use `registry`, `client`, `ports` and the crates below them. It has no index. It is a `read_committed`
+//! consumer that tests each record, so it finds exactly what such a consumer would read, on any topic.
 //!
 //! ```text
-//!  HTTP ─▶ Elasticsearch API ─▶ query ─┬▶ Search::find  (partitions that this node leads)
-//!                                      └▶ peer link ─▶ Search::find  (partitions of other leaders)
-//!  best hits of all partitions ─▶ Search::fetch  (reads the records from the log)
+//!  HTTP ─▶ parse ─▶ Query ─▶ reader (Fetch, schemas) ─▶ matcher ─▶ order ─▶ hits
 //! ```
 //!
-//! The modules `request` and `results` have the types that nodes exchange. These types do not
-//! depend on the HTTP API.
+//! A request for anything else, such as ranking or aggregations, gets an error that names it.
 
-mod collect;
-mod elasticsearch;
-mod fan_out;
-mod fetch;
+mod api_request;
+mod dates;
+mod document;
+mod error;
+mod health;
 mod highlight;
-mod index;
-mod indexer;
+mod hits;
+mod matcher;
 mod order;
-mod pool;
+mod parse;
 mod query;
-mod request;
-mod results;
+mod reader;
+mod scalar;
+mod search;
+#[cfg(test)]
+mod tests;
+mod topics;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_model::{GroupId, TopicId};
-use chronik_node::{
-    Cluster, Partition, PeerError, SearchLag, SearchService, ServingRole, StatusSources, TopicImage,
-};
-use futures::future::BoxFuture;
-use tokio::sync::Semaphore;
+use axum::Router;
+use axum::extract::State;
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
+use axum::response::Response;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use chronik_client::admin::{BrokerAddresses, ClusterAdmin};
+use chronik_model::Settings;
+use chronik_ports::http::WorkerThreads;
+use chronik_registry::client::RegistryClient;
+use chronik_registry::schema::STACK_BYTES;
+use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use self::collect::{SearchScope, TruncateAt, conclude, merge_results, search_splits};
-use self::elasticsearch::SearchApi;
-use self::index::{PartitionIndex, date};
-use self::pool::{SearchPool, acquire};
-use self::request::{
-    Cost, DocumentsRequest, Field, Highlight, Operator, Order, Query, Scalar, SearchQuery,
-    SortCriterion, SortKey, SourceInclusion, bound_value,
-};
-use self::results::{Document, FieldType, FieldTypes, IndexStats, PartitionHits, SearchError};
+use self::api_request::ApiRequest;
+use self::error::ErrorResponse;
+use self::parse::{Params, TOPICS, shorten_and_escape};
+use self::topics::TopicSelection;
 
-/// The directory of the search indexes, inside the data directory.
-const HOME: &str = "search";
-/// Number of threads that run small searches ([`Cost::Light`]).
-const LIGHT_TASKS: usize = 2;
-/// Maximum small searches in memory at the same time, from the query to the response.
-const LIGHT_SEARCHES: usize = 8;
-/// Maximum searches with aggregations or large pages ([`Cost::Heavy`]) that run or are in memory at
-/// the same time. One thread runs all of them, because the allocator keeps as much memory per
-/// thread as its largest task needed.
-const HEAVY_SEARCHES: usize = 1;
-/// Maximum requests with aggregations, from this node and its peers, that search this node's
-/// partitions at the same time.
-const AGGREGATIONS: usize = 1;
-/// Maximum time for indexing the latest records before a search.
-const CATCH_UP: Duration = Duration::from_millis(500);
-/// Maximum time that a fetch waits for a search thread.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The reported version of Elasticsearch; the official clients check it.
+const ELASTICSEARCH_VERSION: &str = "8.15.0";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most bytes of all responses that clients have not read yet.
+const MAX_UNSENT_BYTES: usize = 256 << 20;
 
-/// The search service of a node. Clones share the same state.
+/// The state of the routes.
 #[derive(Clone)]
-struct Search {
-    cluster: Cluster,
-    indexes: Arc<Mutex<Indexes>>,
-    light: Arc<SearchPool>,
-    heavy: Arc<SearchPool>,
-    aggregating: Arc<Semaphore>,
+struct SearchApi {
+    cluster_name: String,
+    brokers: BrokerAddresses,
+    registry: Option<RegistryClient>,
+    workers: WorkerThreads,
+    unsent_bytes: Arc<Semaphore>,
+    /// See [`reader::ShardReader::skipped_offsets`].
+    skipped_offsets: i64,
 }
 
-type Indexes = HashMap<GroupId, Arc<PartitionIndex>>;
+type Reply = Result<Response, ErrorResponse>;
 
-struct LedPartition {
-    partition: Arc<Partition>,
-    index: Arc<PartitionIndex>,
-    /// Records below this offset are committed and can be searched.
-    below: i64,
-}
-
-/// Creates the search service of a node, and starts its indexing thread.
-pub fn start(cluster: &Cluster) -> Arc<dyn SearchService> {
-    let search = Search {
-        cluster: cluster.clone(),
-        indexes: Arc::default(),
-        light: Arc::new(SearchPool::new(LIGHT_SEARCHES, LIGHT_TASKS)),
-        heavy: Arc::new(SearchPool::new(HEAVY_SEARCHES, HEAVY_SEARCHES)),
-        aggregating: Arc::new(Semaphore::new(AGGREGATIONS)),
+/// The routes of the API, for the cluster with these brokers. Of `settings`, only a planted bug matters.
+pub fn router(
+    cluster_name: &str,
+    brokers: BrokerAddresses,
+    registry: Option<RegistryClient>,
+    settings: &Settings,
+) -> Router {
+    const READ: MethodFilter = MethodFilter::GET;
+    const QUERY: MethodFilter = MethodFilter::GET.or(MethodFilter::POST);
+    let api = SearchApi {
+        cluster_name: cluster_name.to_owned(),
+        brokers,
+        registry,
+        workers: WorkerThreads::new(STACK_BYTES),
+        unsent_bytes: Arc::new(Semaphore::new(MAX_UNSENT_BYTES)),
+        skipped_offsets: planted_skip(settings),
     };
-    cluster.tasks().spawn(indexer::run(search.clone()));
-    Arc::new(search)
+    Router::new()
+        .route("/", route(READ, about))
+        .route("/_search", route(QUERY, search_on_worker))
+        .route("/{topic}/_search", route(QUERY, search_on_worker))
+        .route("/_count", route(QUERY, count_on_worker))
+        .route("/{topic}/_count", route(QUERY, count_on_worker))
+        .route("/_cluster/health", route(READ, health::health))
+        .route("/_cluster/health/{topic}", route(READ, health::health))
+        .route("/{topic}", route(MethodFilter::HEAD, topic_exists))
+        .fallback(unsupported)
+        .method_not_allowed_fallback(unsupported)
+        .layer(axum::middleware::map_response(with_product))
+        .with_state(api)
 }
 
-impl SearchService for Search {
-    fn router(&self, status: StatusSources) -> axum::Router {
-        elasticsearch::router(SearchApi::new(self.clone(), status))
-    }
-
-    fn handle_peer_request(&self, payload: Bytes) -> BoxFuture<'static, Result<Bytes, PeerError>> {
-        Box::pin(self.clone().respond_to_peer(payload))
-    }
-
-    fn lags(&self) -> Vec<SearchLag> {
-        let groups: Vec<GroupId> = self.indexes().keys().copied().collect();
-        let lag = |group: GroupId| {
-            let led = self.led(group).ok()?;
-            Some(SearchLag {
-                topic: led.partition.topic().to_owned(),
-                partition: group.partition,
-                records: led.index.stats(led.below).lag,
-            })
-        };
-        groups.into_iter().filter_map(lag).collect()
+#[cfg(feature = "planted-bugs")]
+fn planted_skip(settings: &Settings) -> i64 {
+    if settings.bug() == Some(chronik_model::Bug::SearchEndsEarly) {
+        10
+    } else {
+        0
     }
 }
 
-impl Search {
-    fn pool(&self, cost: Cost) -> &SearchPool {
-        match cost {
-            Cost::Light => &self.light,
-            Cost::Heavy => &self.heavy,
+#[cfg(not(feature = "planted-bugs"))]
+fn planted_skip(_: &Settings) -> i64 {
+    0
+}
+
+/// Writes the error of a handler in the format that the request has asked for.
+fn route<Handling>(
+    methods: MethodFilter,
+    handler: fn(SearchApi, ApiRequest) -> Handling,
+) -> MethodRouter<SearchApi>
+where
+    Handling: Future<Output = Reply> + Send + 'static,
+{
+    on(
+        methods,
+        async move |State(api): State<SearchApi>, request: ApiRequest| {
+            let reply = handler(api, request.clone()).await;
+            reply.unwrap_or_else(|error| request.error_response(&error))
+        },
+    )
+}
+
+async fn search_on_worker(api: SearchApi, request: ApiRequest) -> Reply {
+    api.workers
+        .clone()
+        .run(|| search::search(api, request))
+        .await?
+}
+
+async fn count_on_worker(api: SearchApi, request: ApiRequest) -> Reply {
+    api.workers
+        .clone()
+        .run(|| search::count(api, request))
+        .await?
+}
+
+/// A response body that counts toward [`MAX_UNSENT_BYTES`] until it is dropped.
+struct UnsentBody {
+    json: Vec<u8>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for UnsentBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.json
+    }
+}
+
+impl SearchApi {
+    /// Loads the metadata of all topics. Fails if no broker answers.
+    async fn connect(&self) -> Result<ClusterAdmin, ErrorResponse> {
+        match tokio::time::timeout(CONNECT_TIMEOUT, self.brokers.connect()).await {
+            Ok(Ok(admin)) => Ok(admin),
+            Ok(Err(error)) => Err(ErrorResponse::unavailable(format!(
+                "no broker answers: {error}"
+            ))),
+            Err(_elapsed) => Err(ErrorResponse::unavailable("no broker answers in time")),
         }
     }
 
-    /// Searches a partition that this node leads. Fails if the search is not finished at `until`.
-    /// First indexes committed records that are missing in the index, as far as time allows.
-    async fn find(
-        &self,
-        group: GroupId,
-        query: SearchQuery,
-        until: Instant,
-    ) -> Result<PartitionHits, SearchError> {
-        let LedPartition { index, below, .. } = self.led(group)?;
-        let catch_up = until.min(Instant::now() + CATCH_UP);
-        let guard = tokio::time::timeout_at(catch_up.into(), index.lock()).await;
-        let pool = self.pool(query.cost());
-        let work = move || {
-            if let Ok(mut guard) = guard {
-                index.catch_up(&mut guard, below, catch_up);
-            }
-            let search = || find_in(&index, &query, below, until);
-            let found = catch_unwind(AssertUnwindSafe(search)).unwrap_or_else(|_| {
-                let what = "it is damaged; the files on disk will be checked";
-                Err(SearchError::Unreadable(what.to_owned()))
-            });
-            if let Err(SearchError::Unreadable(_)) = found {
-                index.request_integrity_check();
-            }
-            found
-        };
-        pool.run(until, work).await
-    }
-
-    /// Indexes committed records that are missing in the index, as far as time allows. Does nothing
-    /// if this node does not lead the partition.
-    async fn catch_up(&self, group: GroupId, until: Instant) {
-        let Ok(LedPartition { index, below, .. }) = self.led(group) else {
-            return;
-        };
-        let until = until.min(Instant::now() + CATCH_UP);
-        let Ok(mut guard) = tokio::time::timeout_at(until.into(), index.lock()).await else {
-            return;
-        };
-        let work = move || {
-            index.catch_up(&mut guard, below, until);
-            Ok(())
-        };
-        if let Err(error) = self.light.run(until, work).await {
-            tracing::debug!(%group, %error, "cannot index the latest records before counting");
-        }
-    }
-
-    /// Reads records in the order of `wanted`, without those that no longer exist. Returns about 1
-    /// MiB at most, so the caller may have to send another request for the last records.
-    async fn fetch(
-        &self,
-        group: GroupId,
-        wanted: DocumentsRequest,
-    ) -> Result<Vec<Document>, SearchError> {
-        let led = self.led(group)?;
-        let aborted = led.partition.aborted_transactions();
-        let work = move || fetch::fetch(led.partition.raft().log(), &aborted, led.below, &wanted);
-        self.light.run(Instant::now() + FETCH_TIMEOUT, work).await
-    }
-
-    /// The types of the fields in a partition; empty if this node does not lead it.
-    fn mapping(&self, group: GroupId) -> FieldTypes {
-        let led = self.led(group);
-        led.map(|led| led.index.mapping()).unwrap_or_default()
-    }
-
-    /// The indexing progress of a partition that this node leads.
-    fn stats(&self, group: GroupId) -> Result<IndexStats, SearchError> {
-        let led = self.led(group).map_err(|_| SearchError::NotLeader)?;
-        Ok(led.index.stats(led.below))
-    }
-
-    fn indexes(&self) -> MutexGuard<'_, Indexes> {
-        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns a partition if this node leads it and reaches a majority. Without a majority, other
-    /// nodes may have committed newer records, and a result without them would look complete.
-    fn led(&self, group: GroupId) -> Result<LedPartition, SearchError> {
-        let number = i32::try_from(group.partition).map_err(|_| SearchError::NotLeader)?;
-        let partition = self.cluster.partition_by_id(group.topic, number);
-        let partition = partition.map_err(|_| SearchError::NotLeader)?;
-        let image = self.cluster.image();
-        let topic = image.topic_by_id(group.topic);
-        if !topic.is_some_and(|topic| is_searchable(&self.cluster, topic)) {
-            return Err(SearchError::NotSearchable);
-        }
-        let below = committed(&partition).ok_or(SearchError::NotLeader)?;
-        if self.cluster.leadership(group).leader != Some(self.cluster.spec().node) {
-            return Err(SearchError::NotLeader);
-        }
-        let index = self.index_of(&mut self.indexes(), &partition);
-        Ok(LedPartition {
-            partition,
-            index,
-            below,
+    /// Fails if clients leave too many large responses unread.
+    fn reserve_memory(&self, json: Vec<u8>) -> Result<UnsentBody, ErrorResponse> {
+        let permit = Arc::clone(&self.unsent_bytes)
+            .try_acquire_many_owned(json.len() as u32)
+            .map_err(|_exhausted| ErrorResponse::busy())?;
+        Ok(UnsentBody {
+            json,
+            _permit: permit,
         })
     }
-
-    fn searchable_topics(&self) -> HashSet<TopicId> {
-        let image = self.cluster.image();
-        let topics = image.topics.values();
-        let searchable = topics.filter(|topic| is_searchable(&self.cluster, topic));
-        searchable.map(|topic| topic.id).collect()
-    }
-
-    fn index_of(&self, indexes: &mut Indexes, partition: &Partition) -> Arc<PartitionIndex> {
-        let group = partition.group();
-        if indexes
-            .get(&group)
-            .is_some_and(|index| !index.belongs_to(partition.raft().log()))
-        {
-            indexes.remove(&group);
-        }
-        let index = indexes.entry(group).or_insert_with(|| {
-            let home = self.cluster.spec().data_dir.join(HOME);
-            let home = home.join(group.topic.to_string());
-            let home = home.join(group.partition.to_string());
-            let log = partition.raft().log().clone();
-            let aborted = partition.aborted_transactions();
-            Arc::new(PartitionIndex::new(group, log, aborted, home))
-        });
-        Arc::clone(index)
-    }
-
-    /// Returns the partitions that this node leads, with their indexes. If this node follows a
-    /// partition, only the part of the index on disk is kept, because the node may become the
-    /// leader again. The indexes of partitions without a replica on this node are closed.
-    fn reconcile_indexes(&self) -> Vec<(Arc<Partition>, Arc<PartitionIndex>)> {
-        let topics = self.searchable_topics();
-        // This runs for each new leader, so it must not visit all replicas without need.
-        if topics.is_empty() {
-            self.indexes().clear();
-            return Vec::new();
-        }
-        let hosted = self.cluster.local_replicas().into_iter();
-        let hosted: BTreeMap<GroupId, Arc<Partition>> = hosted
-            .filter(|partition| topics.contains(&partition.group().topic))
-            .map(|partition| (partition.group(), partition))
-            .collect();
-        let mut indexes = self.indexes();
-        indexes.retain(|group, _| hosted.contains_key(group));
-        let mut led = Vec::new();
-        for (group, partition) in hosted {
-            if committed(&partition).is_some() {
-                let index = self.index_of(&mut indexes, &partition);
-                led.push((partition, index));
-            } else if let Some(index) = indexes.get(&group) {
-                index.drop_in_memory();
-                index.set_failure(None);
-            }
-        }
-        led
-    }
 }
 
-/// The offset up to which a partition can be searched; `None` if this node does not lead it.
-fn committed(partition: &Partition) -> Option<i64> {
-    match partition.serving_role() {
-        ServingRole::Leader { .. } => {
-            let offsets = partition.offsets();
-            Some(chronik_node::searchable_end_offset(
-                offsets.last_stable,
-                offsets.log_end,
-            ))
-        }
-        ServingRole::Follower { .. } => None,
-    }
+/// Adds the header by which the official clients recognize Elasticsearch.
+async fn with_product(mut response: Response) -> Response {
+    let product = HeaderName::from_static("x-elastic-product");
+    response
+        .headers_mut()
+        .insert(product, HeaderValue::from_static("Elasticsearch"));
+    response
 }
 
-fn find_in(
-    index: &PartitionIndex,
-    query: &SearchQuery,
-    below: i64,
-    until: Instant,
-) -> Result<PartitionHits, SearchError> {
-    let scope = SearchScope {
-        splits: &index.splits(),
-        partition: index.group().partition,
-        log_start: index.log_start(),
+/// `GET /`: the versions that clients check.
+async fn about(api: SearchApi, request: ApiRequest) -> Reply {
+    Params::parse(request.query_string(), &[])?;
+    Ok(request.reply(&json!({
+        "name": api.cluster_name,
+        "cluster_name": api.cluster_name,
+        "cluster_uuid": "_na_",
+        "version": {
+            "number": ELASTICSEARCH_VERSION,
+            "build_flavor": "default",
+            "build_type": "chronik-dev",
+            "build_hash": env!("CARGO_PKG_VERSION"),
+            "build_date": "1970-01-01T00:00:00.000Z",
+            "build_snapshot": false,
+            "lucene_version": "9.11.1",
+            "minimum_wire_compatibility_version": "7.17.0",
+            "minimum_index_compatibility_version": "7.0.0",
+        },
+        "chronik": { "version": env!("CARGO_PKG_VERSION") },
+        "tagline": "You Know, for Search",
+    })))
+}
+
+/// `HEAD /{topics}`: the status says whether the topics exist.
+async fn topic_exists(api: SearchApi, request: ApiRequest) -> Reply {
+    let params = Params::parse(request.query_string(), &[TOPICS])?;
+    let view = api.connect().await?.view;
+    let found = TopicSelection::new(request.topics(), &params)?.resolve(&view)?;
+    let status = if found.is_empty() {
+        StatusCode::NOT_FOUND
+    } else {
+        StatusCode::OK
     };
-    Ok(PartitionHits {
-        indexed_to: index.first_unindexed_offset(below),
-        high_watermark: below,
-        ..search_splits(&scope, query, until)?
-    })
+    Ok(request.reply_with_status(status, &()))
 }
 
-fn is_searchable(cluster: &Cluster, topic: &TopicImage) -> bool {
-    let image = cluster.image();
-    let spec = cluster.spec();
-    let configs = image.topic_configs(topic, (spec.node, &spec.settings));
-    !topic.is_internal() && configs.is_searchable()
+/// Names the endpoint, such as `_msearch`, or else the whole request.
+async fn unsupported(request: ApiRequest) -> Response {
+    let path = request.uri.path();
+    let is_served = |name: &&str| ["_all", "_search", "_count"].contains(name);
+    let endpoint = path
+        .split('/')
+        .filter(|name| !is_served(name))
+        .find(|name| name.starts_with('_'));
+    let what = endpoint.map_or_else(|| format!("{} {path}", request.method), str::to_owned);
+    let mut error = ErrorResponse::illegal_argument(format!(
+        "[{}] is not supported: this API is read-only, and serves _search, _count and _cluster/health",
+        shorten_and_escape(&what)
+    ));
+    if matches!(request.method, Method::PUT | Method::DELETE | Method::PATCH) {
+        error.status = StatusCode::METHOD_NOT_ALLOWED;
+    }
+    request.error_response(&error)
 }

@@ -1,187 +1,175 @@
-//! The sort order of hits.
+//! The order of hits, and the selection of the first ones.
 
-use std::cmp::Ordering;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::ControlFlow;
 
-use super::request::{Order, Scalar, SearchQuery, SortKey};
-use super::results::{Hit, PartitionHits};
+use chronik_protocol::records::Record;
+use serde::Serialize;
 
-#[derive(Debug, Clone, PartialEq)]
-pub struct ShardHit {
-    /// The position of the partition in the request, which lists partitions by topic and number.
-    /// Hits with equal sort keys are in this order.
+use crate::document::{self, Place, ValueSink};
+use crate::query::Field;
+use crate::scalar::{Number, Scalar};
+
+/// Texts are sorted by this many bytes, which limits the memory of a large page.
+const MAX_SORTED_TEXT_BYTES: usize = 512;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SortKey {
+    pub field: Field,
+    pub direction: Direction,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    Ascending,
+    Descending,
+}
+
+/// A date counts as its ms since the epoch, and a boolean as 0 or 1. Numbers come before texts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(untagged)]
+pub enum SortValue {
+    Number(Number),
+    Text(String),
+}
+
+/// A value whose natural order is the requested one. One sort key never has both directions.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Directed<T> {
+    Ascending(T),
+    Descending(Reverse<T>),
+    /// A record without the field comes last.
+    Missing,
+}
+
+impl Direction {
+    fn of<T>(self, value: T) -> Directed<T> {
+        match self {
+            Self::Ascending => Directed::Ascending(value),
+            Self::Descending => Directed::Descending(Reverse(value)),
+        }
+    }
+}
+
+impl<T> Directed<T> {
+    fn value(&self) -> Option<&T> {
+        match self {
+            Self::Ascending(value) | Self::Descending(Reverse(value)) => Some(value),
+            Self::Missing => None,
+        }
+    }
+}
+
+/// A matching record. It holds only the position of the record, so that large records cost no memory here.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Hit {
+    keys: Vec<Directed<SortValue>>,
+    /// Timestamp and offset decide between equal keys.
+    age: Directed<(i64, i64)>,
+    /// The position of the partition among those that are searched.
     pub shard: usize,
-    pub hit: Hit,
+    pub offset: i64,
 }
 
-/// Types of values, in the order in which a field with mixed types is sorted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ValueClass {
-    Number,
-    Bool,
-    Date,
-    Text,
-}
-
-/// Merges the search hits of several partitions in the query's sort order, and returns the first `query.top` hits.
-/// `partition_hits` has one pair per partition: (position among the searched partitions, hits).
-pub fn merge_hits(partition_hits: Vec<(usize, Vec<Hit>)>, query: &SearchQuery) -> Vec<ShardHit> {
-    let mut all: Vec<ShardHit> = partition_hits
-        .into_iter()
-        .flat_map(|(shard, hits)| hits.into_iter().map(move |hit| ShardHit { shard, hit }))
-        .collect();
-    all.sort_by(|a, b| compare((a.shard, &a.hit), (b.shard, &b.hit), query));
-    all.truncate(query.top);
-    all
-}
-
-/// Keeps only the best `query.top` search hits across all partitions in `partition_hits`, and removes the rest.
-pub fn keep_top_hits(mut partition_hits: Vec<&mut PartitionHits>, query: &SearchQuery) {
-    let hits = partition_hits.iter_mut().enumerate();
-    let hits =
-        hits.map(|(shard, partition_hits)| (shard, std::mem::take(&mut partition_hits.hits)));
-    for best in merge_hits(hits.collect(), query) {
-        partition_hits[best.shard].hits.push(best.hit);
+impl Hit {
+    /// One value for each sort key; `None` if the record lacks the field.
+    pub fn sort_values(&self) -> impl Iterator<Item = Option<&SortValue>> {
+        self.keys.iter().map(Directed::value)
     }
 }
 
-/// Orders two search hits by the query's sort keys, or by descending score if it has none. Each hit is paired with its
-/// partition's index in the list of searched partitions. Ties are broken by that index, then by offset.
-pub fn compare(a: (usize, &Hit), b: (usize, &Hit), query: &SearchQuery) -> Ordering {
-    let position = |(shard, hit): (usize, &Hit)| (shard, hit.offset);
-    let by_position = position(a).cmp(&position(b));
-    let a = a.1;
-    let b = b.1;
-    if query.sort.is_empty() {
-        let score = |hit: &Hit| hit.score.unwrap_or(0.0);
-        return score(b).total_cmp(&score(a)).then(by_position);
-    }
-    let keys = query.sort.iter().zip(a.sort.iter().zip(&b.sort));
-    let mut orderings = keys.map(|(by, (a, b))| match (&by.key, by.order) {
-        (SortKey::Place, Order::Asc) => by_position,
-        (SortKey::Place, Order::Desc) => by_position.reverse(),
-        (_, order) => compare_in_order(a.as_ref(), b.as_ref(), order, compare_values),
-    });
-    let ordering = orderings.find(|ordering| ordering.is_ne());
-    ordering.unwrap_or(by_position)
+/// Counts hits, and keeps the first ones in the order of the sort keys.
+pub struct TopHits<'s> {
+    sort: &'s [SortKey],
+    limit: usize,
+    /// The last of the kept hits is at the top.
+    kept: BinaryHeap<Hit>,
+    pub total: u64,
 }
 
-/// Compares values in ascending or descending order. A missing value comes last in both orders.
-pub fn compare_in_order<T>(
-    a: Option<&T>,
-    b: Option<&T>,
-    order: Order,
-    compare: impl Fn(&T, &T) -> Ordering,
-) -> Ordering {
-    match (a, b, order) {
-        (Some(a), Some(b), Order::Asc) => compare(a, b),
-        (Some(a), Some(b), Order::Desc) => compare(b, a),
-        _ => a.is_none().cmp(&b.is_none()),
-    }
-}
-
-fn compare_values(a: &Scalar, b: &Scalar) -> Ordering {
-    match (a, b) {
-        (Scalar::Integer(a), Scalar::Integer(b)) | (Scalar::Date(a), Scalar::Date(b)) => a.cmp(b),
-        (Scalar::Float(a), Scalar::Float(b)) => a.total_cmp(b),
-        (Scalar::Integer(a), Scalar::Float(b)) => (*a as f64).total_cmp(b),
-        (Scalar::Float(a), Scalar::Integer(b)) => a.total_cmp(&(*b as f64)),
-        (Scalar::Bool(a), Scalar::Bool(b)) => a.cmp(b),
-        (Scalar::Text(a), Scalar::Text(b)) => a.cmp(b),
-        _ => class(a).cmp(&class(b)),
-    }
-}
-
-fn class(value: &Scalar) -> ValueClass {
-    match value {
-        Scalar::Integer(_) | Scalar::Float(_) => ValueClass::Number,
-        Scalar::Bool(_) => ValueClass::Bool,
-        Scalar::Date(_) => ValueClass::Date,
-        Scalar::Text(_) => ValueClass::Text,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Field, Query, SortCriterion};
-
-    fn question(top: usize, sort: Vec<(SortKey, Order)>) -> SearchQuery {
-        let by = |(key, order)| SortCriterion {
-            key,
-            order,
-            may_be_unmapped: false,
-        };
-        SearchQuery {
-            query: Query::All,
-            top,
-            sort: sort.into_iter().map(by).collect(),
-            count_to: 0,
-            aggregations: None,
-        }
-    }
-
-    fn hit(offset: i64, score: f32, sort: Vec<Option<Scalar>>) -> Hit {
-        Hit {
-            offset,
-            score: Some(score),
+impl<'s> TopHits<'s> {
+    /// Without sort keys, the newest hits come first. Hits with equal keys follow the direction of the first key: the
+    /// oldest come first if it ascends.
+    pub fn new(sort: &'s [SortKey], limit: usize) -> Self {
+        Self {
             sort,
+            limit,
+            kept: BinaryHeap::new(),
+            total: 0,
         }
     }
 
-    fn places(merged: &[ShardHit]) -> Vec<(usize, i64)> {
-        merged
-            .iter()
-            .map(|hit| (hit.shard, hit.hit.offset))
-            .collect()
-    }
-
-    #[test]
-    fn hits_from_several_partitions_are_sorted_by_score_then_partition_and_offset() {
-        let found = vec![
-            (1, vec![hit(4, 2.0, vec![]), hit(1, 1.0, vec![])]),
-            (0, vec![hit(9, 2.0, vec![]), hit(2, 0.5, vec![])]),
-        ];
-        let merged = merge_hits(found, &question(3, vec![]));
-        assert_eq!(places(&merged), [(0, 9), (1, 4), (1, 1)]);
-    }
-
-    #[test]
-    fn hits_without_the_sort_field_come_last_in_both_orders() {
-        let whole = |n| vec![Some(Scalar::Integer(n))];
-        let found = || {
-            vec![
-                (0, vec![hit(0, 0.0, vec![None]), hit(1, 0.0, whole(5))]),
-                (1, vec![hit(2, 0.0, vec![Some(Scalar::Float(5.5))])]),
-            ]
+    pub fn add(&mut self, shard: usize, partition: u32, record: &Record) {
+        self.total += 1;
+        if self.limit == 0 {
+            return;
+        }
+        let mut keys = KeyCollector {
+            sort: self.sort,
+            values: vec![Directed::Missing; self.sort.len()],
         };
-        let by = |order| question(9, vec![(SortKey::Field(Field::Offset), order)]);
-        let rising = merge_hits(found(), &by(Order::Asc));
-        assert_eq!(places(&rising), [(0, 1), (1, 2), (0, 0)]);
-        let falling = merge_hits(found(), &by(Order::Desc));
-        assert_eq!(places(&falling), [(1, 2), (0, 1), (0, 0)]);
-    }
-
-    #[test]
-    fn truncating_search_results_keeps_the_best_hits_across_partitions() {
-        let found = |hits| PartitionHits {
-            total: 2,
-            hits,
-            ..PartitionHits::default()
+        if !self.sort.is_empty() {
+            let _never_stops = document::visit(partition, record, &mut keys);
+        }
+        let direction = self
+            .sort
+            .first()
+            .map_or(Direction::Descending, |key| key.direction);
+        let hit = Hit {
+            keys: keys.values,
+            age: direction.of((record.timestamp, record.offset)),
+            shard,
+            offset: record.offset,
         };
-        let mut first = found(vec![hit(0, 9.0, vec![]), hit(1, 1.0, vec![])]);
-        let mut second = found(vec![hit(0, 8.0, vec![]), hit(1, 7.0, vec![])]);
-        keep_top_hits(vec![&mut first, &mut second], &question(3, vec![]));
-        assert_eq!((first.hits.len(), second.hits.len()), (1, 2));
-        assert_eq!(first.total, 2);
+        if self.kept.len() < self.limit {
+            self.kept.push(hit);
+        } else if let Some(mut last) = self.kept.peek_mut().filter(|last| hit < **last) {
+            *last = hit;
+        }
     }
 
-    #[test]
-    fn hits_can_be_sorted_by_shard_and_offset() {
-        let found = vec![
-            (0, vec![hit(0, 0.0, vec![None])]),
-            (1, vec![hit(3, 0.0, vec![None])]),
-        ];
-        let merged = merge_hits(found, &question(9, vec![(SortKey::Place, Order::Desc)]));
-        assert_eq!(places(&merged), [(1, 3), (0, 0)]);
+    pub fn into_sorted(self) -> Vec<Hit> {
+        self.kept.into_sorted_vec()
+    }
+}
+
+/// If a field has several values, the one that sorts first counts.
+struct KeyCollector<'s> {
+    sort: &'s [SortKey],
+    values: Vec<Directed<SortValue>>,
+}
+
+impl ValueSink for KeyCollector<'_> {
+    fn value(&mut self, place: Place<'_>, value: Scalar<'_>) -> ControlFlow<()> {
+        for (key, best) in self.sort.iter().zip(&mut self.values) {
+            if key.field.has(place) {
+                let value = if key.field.is_analyzed() {
+                    value.typed()
+                } else {
+                    value
+                };
+                let candidate = key.direction.of(sort_value(value));
+                if candidate < *best {
+                    *best = candidate;
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn restart(&mut self) {
+        self.values.fill(Directed::Missing);
+    }
+}
+
+fn sort_value(value: Scalar<'_>) -> SortValue {
+    match value {
+        Scalar::Text(text) => {
+            SortValue::Text(text[..text.floor_char_boundary(MAX_SORTED_TEXT_BYTES)].to_owned())
+        }
+        Scalar::Number(number) => SortValue::Number(number),
+        Scalar::Bool(flag) => SortValue::Number(Number::integer(flag)),
+        Scalar::Time(ms) => SortValue::Number(Number::integer(ms)),
     }
 }

@@ -28,6 +28,7 @@ mod startup;
 mod state_dir;
 #[cfg(test)]
 mod tests;
+pub mod wait;
 
 pub use actor::SupervisorExit;
 pub use api::{

@@ -1,4 +1,5 @@
-//! The tests that need all cores: scenarios with their time limits, and clusters with hundreds of partitions. They run
+//! The tests that need all cores: scenarios with their time limits, searches in their histories, and clusters
+//! with hundreds of partitions. They run
 //! one at a time, in a test program of their own.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
@@ -9,10 +10,12 @@ mod option_pairs;
 #[path = "../it/produce.rs"]
 mod produce;
 mod readme;
+mod recorded;
 mod scenarios;
 #[expect(dead_code, reason = "the tests in `it` use the rest")]
 #[path = "../it/support/mod.rs"]
 mod support;
+mod verdict;
 
 /// Each test holds this lock while it runs.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

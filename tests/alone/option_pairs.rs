@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::process::Stdio;
-use std::time::Instant;
+use std::sync::RwLock;
 
 use ClusterOption::{ClientLinks, OneNode, ProjectFile, Registry, Sasl, Tls};
 use Refusal::{Never, With, Without};
@@ -57,7 +57,7 @@ const COMMANDS: &[(&str, &str, Refusal)] = &[
     ("ls", "ready", Never),
     ("ports", "node-1", Never),
     ("doctor", "", Never),
-    ("topic create t --partitions 1 --config searchable.enabled=true", "created", Never),
+    ("topic create t --partitions 1", "created", Never),
     ("topic alter t --config retention.ms=86400000", "", Never),
     ("topic describe t", "86400000", Never),
     ("topic list --json", "\"t\"", Never),
@@ -209,6 +209,18 @@ fn dashboard_shows(user: &User, text: &str) -> bool {
     })
 }
 
+/// The clusters run side by side, because most commands only wait. But a scenario needs the cores for its time limits.
+fn with_cores_for<T>(command: &str, run: impl FnOnce() -> T) -> T {
+    static CORES: RwLock<()> = RwLock::new(());
+    if command.starts_with("scenario") {
+        let _all = CORES.write();
+        run()
+    } else {
+        let _shared = CORES.read();
+        run()
+    }
+}
+
 fn failures(cluster: &[ClusterOption]) -> Vec<String> {
     let user = User::new();
     let variables = configure(&user, cluster);
@@ -229,30 +241,30 @@ fn failures(cluster: &[ClusterOption]) -> Vec<String> {
             Without(option, error) if !cluster.contains(&option) => Some(error),
             _ => None,
         };
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let output = user
-                .shell(&format!("{variables}; chronik-dev {command}"))
-                .output()
-                .unwrap();
-            let printed = describe_output(&output);
-            if output.status.success() == error.is_none() && printed.contains(error.unwrap_or(text))
-            {
-                return None;
-            }
-            // The search index follows the log with a delay.
-            if !command.starts_with("search") || Instant::now() > deadline {
-                return Some(format!("{cluster:?}: {command}: {printed}"));
-            }
-        }
+        let output = user
+            .shell(&format!("{variables}; chronik-dev {command}"))
+            .output()
+            .unwrap();
+        let printed = describe_output(&output);
+        let is_right =
+            output.status.success() == error.is_none() && printed.contains(error.unwrap_or(text));
+        (!is_right).then(|| format!("{cluster:?}: {command}: {printed}"))
     };
-    COMMANDS.iter().filter_map(check).collect()
+    COMMANDS
+        .iter()
+        .filter_map(|row| with_cores_for(row.0, || check(row)))
+        .collect()
 }
 
 #[test]
 fn every_command_works_with_every_cluster() {
     let _turn = TURN.blocking_lock();
-    let failures: Vec<_> = CLUSTERS.into_iter().flat_map(failures).collect();
+    let failures: Vec<_> = std::thread::scope(|scope| {
+        let runs = CLUSTERS.map(|cluster| scope.spawn(|| failures(cluster)));
+        runs.into_iter()
+            .flat_map(|run| run.join().unwrap())
+            .collect()
+    });
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

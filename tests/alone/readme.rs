@@ -7,11 +7,12 @@ use regex::Regex;
 
 use crate::support::user::{User, base, describe_output};
 
-const PAGES: [&str; 4] = [
+const PAGES: [&str; 5] = [
     include_str!("../../README.md"),
     include_str!("../../docs/tests.md"),
     include_str!("../../docs/scenarios.md"),
     include_str!("../../docs/tools.md"),
+    include_str!("../../docs/search.md"),
 ];
 
 #[derive(Debug, PartialEq)]

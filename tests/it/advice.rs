@@ -8,7 +8,6 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::support::user::{User, base, describe_output};
-use crate::support::wait::until;
 
 /// The arguments of the command in a hint.
 fn typed(hint: &str) -> Vec<&str> {
@@ -61,19 +60,6 @@ fn a_refused_command_works_after_the_commands_of_its_hints() {
         assert_ne!(follow_hints(&user, &on_blue(refused)), 0, "{refused}");
         user.script(&on_blue(refused));
     }
-}
-
-#[tokio::test]
-async fn the_hint_of_search_makes_the_stored_records_searchable() {
-    let user = User::new();
-    user.up(&["--nodes", "1"]);
-    user.script("chronik-dev topic create orders; echo stored | chronik-dev produce orders");
-    assert_eq!(follow_hints(&user, "chronik-dev search orders"), 5);
-    until("the record is found", async || {
-        let found = user.json(&["search", "orders"]).1.to_string();
-        found.contains("stored").then_some(()).ok_or(found)
-    })
-    .await;
 }
 
 #[test]

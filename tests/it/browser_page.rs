@@ -188,3 +188,26 @@ fn another_site_cannot_produce_even_with_the_credentials_of_the_browser() {
         assert!(!head(neighbor).contains("access-control"));
     }
 }
+
+#[test]
+fn a_page_on_another_local_port_can_use_no_http_port_of_the_cluster() {
+    let mut page = Page::start("[topics.orders]\n[schemas.orders-value]\nfile = 'order.avsc'");
+    let ports = page.user.data(&["status"])["nodes"][0]["ports"].take();
+    for (name, line) in [
+        ("search", "GET /orders/_search"),
+        ("metrics", "GET /metrics"),
+        ("registry", "POST /_chronik/subjects/reset"),
+    ] {
+        page.port = ports[name].as_u64().unwrap() as u16;
+        assert_eq!(
+            page.send(line, &[LOCAL, "Origin: http://localhost:3000"], "")
+                .status,
+            403,
+            "{name}"
+        );
+    }
+    assert_eq!(
+        page.send("GET /subjects", &[LOCAL], "").body,
+        r#"["orders-value"]"#
+    );
+}

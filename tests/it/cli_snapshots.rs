@@ -221,7 +221,7 @@ fn the_error_output_of_invalid_commands_on_a_running_cluster_matches_the_snapsho
         "consume nope",
         "consume nope --group g",
         "search nope failed",
-        "search orders failed",
+        "search orders failed^2",
         "consume orders --partition 9",
         "produce nope",
         "produce orders --partition 9",

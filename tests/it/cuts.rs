@@ -110,14 +110,7 @@ async fn search(addr: SocketAddr) -> Result<serde_json::Value, String> {
 #[tokio::test]
 async fn a_deposed_leader_that_can_receive_but_not_send_reports_not_ready() {
     let cluster = Cluster::up(Data::Ephemeral).await;
-    let topic = NewTopic {
-        name: "orders".to_owned(),
-        partitions: Some(1),
-        replication_factor: Some(3),
-        configs: vec![("searchable.enabled".to_owned(), "true".to_owned())],
-    };
-    cluster.create(topic).await;
-    cluster.in_sync("orders").await;
+    cluster.create_topic("orders", 1).await;
     let old = cluster.leader("orders", 0).await;
     let [next, last] = others(old)[..] else {
         unreachable!("three nodes")
@@ -133,8 +126,9 @@ async fn a_deposed_leader_that_can_receive_but_not_send_reports_not_ready() {
         ready.map_or(Ok(()), Err)
     })
     .await;
+    // Its search reads from the new leader, not from its own log, which lacks the record.
     let answer = search(cluster.search(old)).await.unwrap();
-    assert_ne!(answer["_shards"]["failed"], 0, "{answer}");
+    assert_eq!(answer["hits"]["total"]["value"], 1, "{answer}");
 }
 
 /// Commits an offset of group `g` and returns its coordinator, which must be one of `asked`.

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The crates with their layers. A crate depends only on lower layers, and only `search` on `node`.
-const LAYERS: [(&str, u8); 12] = [
+/// The crates with their layers. A crate depends only on lower layers, and only the binary on `node`, `search` and `browser`.
+const LAYERS: [(&str, u8); 14] = [
     ("platform", 0),
     ("protocol", 0),
     ("model", 1),
@@ -15,10 +15,12 @@ const LAYERS: [(&str, u8); 12] = [
     ("registry", 3),
     ("node", 3),
     ("search", 4),
+    ("browser", 4),
     ("supervisor", 4),
+    ("report", 2),
     ("scenarios", 5),
-    ("application", 6),
-    ("project", 7),
+    ("application", 5),
+    ("project", 5),
 ];
 
 /// Within each of these folders, a module imports only those after it. Test code is exempt.
@@ -30,11 +32,11 @@ const ORDERS: [(&str, &str); 4] = [
     ),
     (
         "supervisor",
-        "run handle control actor startup engine relay probe process state_dir api",
+        "wait run handle control actor startup engine relay probe process state_dir api",
     ),
     (
         "node",
-        "start shutdown requests http search broker transactions consumer_groups coordinator cluster \
+        "start shutdown requests http broker transactions consumer_groups coordinator cluster \
          partition leadership metadata raft link storage retry report logging identity planted_bugs error",
     ),
 ];
@@ -46,8 +48,8 @@ fn layer(name: &str) -> u8 {
 
 fn may_depend_on(name: &str, dependency: &str) -> bool {
     match (dependency, dependency.strip_prefix("chronik-")) {
-        ("chronik-node" | "chronik-search" | "tantivy", _) => name == "search",
-        ("axum", _) => ["node", "search", "registry"].contains(&name),
+        ("chronik-node" | "chronik-search" | "chronik-browser", _) => false,
+        ("axum", _) => ["ports", "node", "search", "browser", "registry"].contains(&name),
         (_, Some(other)) => layer(other) < layer(name),
         (_, None) => true,
     }
@@ -228,6 +230,8 @@ fn the_check_of_crates_refuses_a_dependency_against_the_layers() {
     assert!(may_depend_on("scenarios", "chronik-supervisor"));
     assert!(!may_depend_on("scenarios", "chronik-node"));
     assert!(!may_depend_on("node", "chronik-registry"));
-    assert!(!may_depend_on("node", "tantivy"));
-    assert!(!may_depend_on("ports", "axum"));
+    assert!(!may_depend_on("search", "chronik-node"));
+    assert!(!may_depend_on("application", "chronik-scenarios"));
+    assert!(!may_depend_on("project", "chronik-application"));
+    assert!(!may_depend_on("client", "axum"));
 }

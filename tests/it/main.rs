@@ -52,7 +52,7 @@ mod replicas;
 mod restart;
 mod scenario;
 mod search;
-mod search_disk;
+mod search_model;
 mod services;
 mod settings;
 mod stale_metadata;

@@ -131,8 +131,6 @@ async fn everything_is_served(cluster: &Cluster, leader: NodeId) {
                 "{node}: {name}"
             );
         }
-        let search = found.keys().find(|key| key.contains("search"));
-        assert_eq!(search, None, "no partition is searchable");
     }
     let led = samples(cluster, leader).await;
     assert!(led["chronik_produced_bytes_total"] > 0.0);

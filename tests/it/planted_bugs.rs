@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 69] = [
+const TABLE: [Row; 67] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 6),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -76,9 +76,7 @@ const TABLE: [Row; 69] = [
     Row("topic-lost-on-restart", "metadata-persistence", Invariant::MetadataAgrees, 1),
     Row("epoch-stays", "leader-failover", Invariant::OneLeaderPerEpoch, 1),
     Row("metadata-disagrees", "clean-startup", Invariant::MetadataAgrees, 1),
-    Row("index-ahead-of-log", "search-after-failover", Invariant::SearchFollowsLog, 1),
-    Row("index-behind", "search-after-failover", Invariant::SearchFollowsLog, 1),
-    Row("split-dropped", "search-after-failover", Invariant::SearchFollowsLog, 1),
+    Row("search-ends-early", "search-after-failover", Invariant::SearchFollowsLog, 1),
     Row("vote-after-disk-loss", "disk-loss", Invariant::OneOffsetOneValue, 1),
     Row("damage-ignored", "disk-damage", Invariant::Expectations, 1),
     Row("ack-when-full", "disk-full", Invariant::AckedIsDurable, 1),

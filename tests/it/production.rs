@@ -107,10 +107,7 @@ async fn acked_schema_ids_survive_a_write_without_a_majority_and_a_restart() {
 
 #[tokio::test]
 async fn no_port_serves_records_without_the_right_password() {
-    let (user, ports) = start(
-        "nodes = 1\nsecurity.users.alice = 'sesame'\nsettings.search.default = true",
-        "",
-    );
+    let (user, ports) = start("nodes = 1\nsecurity.users.alice = 'sesame'", "");
     for (mechanism, token, code) in [
         ("PLAIN", "\0alice\0sesame", 0),
         ("PLAIN", "\0alice\0wrong", 58),

@@ -94,13 +94,7 @@ fn every_client_command_works_while_the_first_node_is_paused_or_down() {
     let user = User::new();
     user.up(&[]);
     for (fault, topic) in [("pause", "a"), ("kill", "b")] {
-        user.ok(&[
-            "topic",
-            "create",
-            topic,
-            "--config",
-            "searchable.enabled=true",
-        ]);
+        user.ok(&["topic", "create", topic]);
         user.ok(&[fault, "1"]);
         for command in [
             "produce TOPIC --count 10",

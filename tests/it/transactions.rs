@@ -286,7 +286,7 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
 }
 
 #[tokio::test]
-async fn consume_with_read_committed_skips_aborted_records_and_ends_at_an_open_transaction() {
+async fn search_and_read_committed_skip_aborted_records_and_end_at_an_open_transaction() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     let mut producer = Producer::start(&cluster).await;
@@ -306,6 +306,10 @@ async fn consume_with_read_committed_skips_aborted_records_and_ends_at_an_open_t
         let values: Vec<_> = records.map(|record| &record["value"]).collect();
         assert_eq!(values, ["kept"; 3]);
     }
+    let found = cluster.run("search orders").await;
+    let hits = found["hits"].as_array().unwrap().iter();
+    let values: Vec<_> = hits.map(|hit| &hit["document"]["message"]).collect();
+    assert_eq!(values, ["kept"; 3], "{found}");
 }
 
 #[tokio::test]

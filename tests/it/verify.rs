@@ -207,19 +207,19 @@ async fn the_verify_command_fails_and_prints_evidence_if_a_recorded_run_lost_a_r
 }
 
 #[tokio::test]
-async fn the_verify_command_is_inconclusive_if_the_history_file_lacks_its_last_line() {
+async fn the_verify_command_is_unknown_if_the_history_file_lacks_its_last_line() {
     let file = String::from_utf8(stored(RECORDS)).unwrap();
     let cut = file.trim_end().rsplit_once('\n').unwrap().0.to_owned() + "\n";
     let ran = verify(cut.as_bytes()).await;
     assert_eq!(ran.code, Some(7), "{ran}");
     assert_eq!(ran.envelope["status"], "error", "{ran}");
-    assert_eq!(ran.error_code(), "INCONCLUSIVE", "{ran}");
+    assert_eq!(ran.error_code(), "UNKNOWN", "{ran}");
     assert_eq!(ran.envelope["data"]["verdict"], "unknown", "{ran}");
 }
 
 /// The history of a killed scenario ends early, when nodes may still have different states.
 #[tokio::test]
-async fn the_verify_command_reports_a_truncated_history_as_inconclusive() {
+async fn the_verify_command_reports_a_truncated_history_as_unknown() {
     let file = String::from_utf8(stored(RECORDS - 1)).unwrap();
     let is_last_word =
         |line: &&str| line.starts_with("{\"closed\"") || line.starts_with("{\"end\"");
@@ -237,11 +237,7 @@ async fn the_verify_command_reports_a_truncated_history_as_inconclusive() {
     let kept: Vec<&str> = kept.copied().chain([last.as_str()]).collect();
     let cut = kept.join("\n") + "\n";
     let ran = verify(cut.as_bytes()).await;
-    assert_eq!(
-        (ran.code, ran.error_code()),
-        (Some(7), "INCONCLUSIVE"),
-        "{ran}"
-    );
+    assert_eq!((ran.code, ran.error_code()), (Some(7), "UNKNOWN"), "{ran}");
     let invariants = ran.envelope["data"]["invariants"].as_array().unwrap();
     for invariant in ["metadata-agrees", "replicas-converge"] {
         let verdict = invariants

@@ -39,7 +39,7 @@ async function createTopics(page) {
   cli("topic create orders --partitions 1");
   cli("produce orders --count 1000000 --size 20");
   cli("group reset billing --topic orders --to 10");
-  cli("topic create notes --config searchable.enabled=true");
+  cli("topic create notes");
   cli("topic create payments --partitions 3 --config retention.ms=987654321");
   const fields = [{ name: "id", type: "int" }, { name: "status", type: "string" }];
   await register("payments-value", fields);
@@ -180,7 +180,7 @@ async function refuseOtherSites(page) {
   assert.match(other.frames()[1].url(), /^chrome-error:/);
   assert.equal(await other.evaluate(tryToProduce, origin + path), null);
   await other.click("button");
-  await shows(other, "body", "only the browser page of this cluster");
+  await shows(other, "body", "requests from other web pages are not allowed");
   await other.goto(origin.replace("127.0.0.1", "rebound.example"));
   assert.equal(await other.evaluate(tryToProduce, path), 403);
   await other.close();

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::record_times::RecordTimes;
 use crate::Recording;
 use crate::outcome::{BatchState, Topics};
-use crate::rule::{Rule, Side};
+use chronik_model::rule::{Rule, Side};
 
 /// A finding shows this many characters of an id.
 const ID_SHOWN: usize = 40;

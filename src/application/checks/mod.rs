@@ -18,7 +18,7 @@ mod torn_transaction;
 mod unacked;
 mod weak_settings;
 
-use chronik_scenarios::history::millis;
+use chronik_model::millis;
 pub use evidence::check as check_run;
 use serde::Serialize;
 

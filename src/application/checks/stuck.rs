@@ -13,7 +13,7 @@ use super::non_empty;
 use super::problem::{ClientProblem, Stall};
 use crate::Recording;
 use crate::outcome::Topics;
-use crate::rule::Side;
+use chronik_model::rule::Side;
 
 /// A member that joins or leaves causes up to two (KIP-429).
 const MIN_LOOP_REBALANCES: usize = 3;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use tokio::time::Instant;
 
 use super::early_commits::EarlyCommits;

@@ -10,7 +10,7 @@ use chronik_client::admin::{Admin, group_id};
 use chronik_client::group::{Member, MemberKind, MemberTimeouts, Membership};
 use chronik_client::{BrokerAddress, ErrorCode};
 use chronik_protocol::assign;
-use chronik_scenarios::{Unmet, unmet};
+use chronik_supervisor::wait::{Unmet, unmet};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;

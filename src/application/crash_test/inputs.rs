@@ -1,7 +1,7 @@
 //! The rounds that change the input of the service: bad records, aborted transactions and expired offsets.
 
 use chronik_client::admin::CoordinatorOf;
-use chronik_scenarios::{poll_until, unmet};
+use chronik_supervisor::wait::{poll_until, unmet};
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId, ServiceFault};
 
 use super::faults::missed;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use chronik_client::admin::CoordinatorOf;
-use chronik_scenarios::{Unmet, unmet};
+use chronik_supervisor::wait::{Unmet, unmet};
 use chronik_supervisor::{ClientEffect, FaultApi, GRACE_PERIOD, ServiceFault};
 use nix::sys::signal::Signal;
 use tokio::sync::watch;

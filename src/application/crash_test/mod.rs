@@ -22,8 +22,8 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::CheckError;
 use chronik_model::ClusterSpec;
-use chronik_scenarios::ScenarioError;
 use chronik_supervisor::traffic::Activity;
 use chronik_supervisor::{ClusterHandle, FaultApi, HealScope};
 pub use dependency::{Dependency, DependencyError};
@@ -42,10 +42,10 @@ use super::finding::FindingKind;
 use super::outcome::Topics;
 use super::report::ApplicationReport;
 use super::round::{CrashTestResult, RoundResult, RoundStatus};
-use super::rule::{Rule, Side};
 use super::runner::{CommandSpec, ROUND_MARK, Runner, RunnerError};
 use super::topics::TopicReader;
 use super::{Recording, VerdictOptions};
+use chronik_model::rule::{Rule, Side};
 
 /// The time between two records of the steady feed, and between two looks at the relays.
 const TICK: Duration = Duration::from_millis(25);
@@ -89,9 +89,9 @@ pub enum CrashTestError {
     )]
     ChangedSamples(String),
     #[error("cannot reset the store: {0}")]
-    Reset(ScenarioError),
+    Reset(CheckError),
     #[error("cannot feed the service: {0}")]
-    FeedCommand(ScenarioError),
+    FeedCommand(CheckError),
     #[error("cannot connect to the dependency at {address}: {source}")]
     DependencyDown {
         address: String,
@@ -104,11 +104,13 @@ pub enum CrashTestError {
     #[error("cannot feed the service: {0}")]
     Feed(#[from] chronik_registry::client::EncodeError),
     #[error("cannot write to or read from the cluster: {0}")]
-    Cluster(#[from] chronik_scenarios::Unmet),
+    Cluster(#[from] chronik_supervisor::wait::Unmet),
     #[error(transparent)]
     Control(#[from] chronik_supervisor::ControlError),
     #[error(transparent)]
-    Check(#[from] ScenarioError),
+    TimedOut(#[from] chronik_supervisor::wait::TimedOut),
+    #[error(transparent)]
+    Check(#[from] CheckError),
 }
 
 type Result<T> = std::result::Result<T, CrashTestError>;
@@ -185,7 +187,7 @@ impl<'a> CrashTest<'a> {
     }
 
     /// Returns the next round of the crash test to run. Returns `None` after the last round. Also returns `None` once a
-    /// round has failed or was inconclusive, because its effects would distort later rounds.
+    /// round has failed or was unknown, because its effects would distort later rounds.
     pub fn next_round(&self) -> Option<ApplicationFault> {
         self.plan.rounds.next(&self.facts(), &self.rounds)
     }

@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
 use chronik_client::admin::CoordinatorOf;
-use chronik_scenarios::poll_until;
 use chronik_supervisor::ServiceFault;
 use chronik_supervisor::traffic::Activity;
+use chronik_supervisor::wait::poll_until;
 
 use super::dependency::DependencyRelay;
 use super::early_commits::EarlyCommits;

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::CheckError;
 use chronik_client::admin::NewTopic;
 use chronik_client::{ErrorCode, bootstrap};
-use chronik_scenarios::ScenarioError;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::dependency::{Dependency, DependencyRelay};
 use super::{CrashTest, CrashTestError, CrashTestPlan, Load, Result};
-use crate::rule::{Rule, Side};
 use crate::topics::{TopicReader, run_command};
+use chronik_model::rule::{Rule, Side};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -88,7 +88,7 @@ pub async fn start_relays(dependencies: &[Dependency]) -> Result<Vec<DependencyR
 pub async fn create_topics(
     reader: &TopicReader,
     topics: &BTreeMap<String, u32>,
-) -> std::result::Result<(), ScenarioError> {
+) -> std::result::Result<(), CheckError> {
     let controller = bootstrap::connect_to_controller(&reader.brokers, reader.limit).await?;
     for (name, partitions) in topics {
         let topic = NewTopic {

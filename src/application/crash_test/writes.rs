@@ -15,8 +15,8 @@ use super::faults::MOMENT;
 use super::{CrashTest, Load, Result};
 use crate::fault::WriteFault;
 use crate::round::RoundStatus;
-use crate::rule::Side;
 use crate::topics::run_command;
+use chronik_model::rule::Side;
 
 /// Enough for two new connections with TLS and a password, and a transaction on each.
 pub const MAX_MESSAGES: u32 = 32;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::ErrorCode;
-use chronik_scenarios::history::Micros;
-use chronik_scenarios::report::{Axis, LEFT, RIGHT, badge, document, shorten_to_fit, svg_number};
+use chronik_model::Micros;
+use chronik_report::{Axis, LEFT, Page, RIGHT, badge, shorten_to_fit, svg_number};
 use chronik_supervisor::traffic::{FaultPeriod, IncidentKind, Traffic};
 use maud::{Markup, html};
 
@@ -28,31 +28,39 @@ type TimelinePart = (f64, Markup);
 
 /// Renders the report on the application under test as an HTML page, with the findings and a timeline.
 pub fn application_html(report: &ApplicationReport) -> String {
-    let body = html! {
-        header.top {
-            p.product { "chronik-dev" }
+    let output = report
+        .recording
+        .crash_test
+        .as_ref()
+        .map(|test| &test.output)
+        .filter(|lines| !lines.is_empty());
+    let page = Page {
+        conclusion: report.conclusion(),
+        subject: "verdict",
+        header: html! {
             h1 {
                 "Your application " (badge(report.conclusion()))
                 @if report.is_partial_pass() { " but not fully tested" }
             }
             @if let Some(headline) = report.headline() { p { (headline) } }
-        }
-        main {
+        },
+        main: html! {
             section.scenario {
                 h2 { "Findings" }
                 @for part in report.sections() { (section(&part)) }
             }
             section.scenario { h2 { "Timeline" } (timeline(report)) }
-            @if let Some(test) = report.recording.crash_test.as_ref().filter(|test| !test.output.is_empty()) {
-                section.scenario { h2 { "Output of the service" } div.scroll { pre { (test.output.join("\n")) } } }
+            @if let Some(lines) = output {
+                section.scenario { h2 { "Output of the service" } div.scroll { pre { (lines.join("\n")) } } }
             }
             section.scenario {
                 h2 { "What cannot be seen from outside" }
                 ul { @for limit in NOT_VISIBLE { li { (limit) } } }
             }
-        }
+        },
+        end: html! {},
     };
-    document(report.conclusion(), "verdict", &body)
+    page.render()
 }
 
 fn section(section: &Section<'_>) -> Markup {

@@ -9,7 +9,7 @@ mod rule_findings;
 
 use std::time::Duration;
 
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use chronik_supervisor::traffic::Traffic;
 use serde::Serialize;
 

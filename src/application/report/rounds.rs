@@ -7,9 +7,9 @@ use super::{Section, THIS_RUN};
 use crate::fault::{ApplicationFault, WriteFault};
 use crate::finding::{Finding, FindingKind};
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
-use crate::rule::Side;
 use crate::runner::ROUND_MARK;
 use crate::{LOG_MARK, last_error};
+use chronik_model::rule::Side;
 
 /// A line of the service's log is cut after this many characters.
 const MAX_LOG_LINE: usize = 200;

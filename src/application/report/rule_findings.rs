@@ -1,6 +1,6 @@
 //! The words for the problems of a rule.
 
-use chronik_scenarios::history::millis;
+use chronik_model::millis;
 
 use super::STUCK_ADVICE;
 use super::format::{describe_time, format_count, format_seconds, format_thousands};

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::faults::FaultDriver;
 use crate::fault::ApplicationFault;
-use crate::rule::Rule;
 use crate::runner::{CommandSpec, Runner, RunnerError};
+use chronik_model::rule::Rule;
 
 /// The exit codes of a command that SIGINT or SIGTERM has ended.
 pub const INTERRUPTED_EXIT_CODES: [i32; 2] = [130, 143];

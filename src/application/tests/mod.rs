@@ -6,7 +6,7 @@ mod rules;
 
 use chronik_model::NodeId;
 use chronik_protocol::records::Record;
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use chronik_supervisor::traffic::*;
 use chronik_supervisor::{Fault, FaultId, ProcessFault, ServiceFault};
 
@@ -269,7 +269,7 @@ fn a_failed_send_of_an_interrupted_command_is_an_error_only_if_it_exits_with_suc
 }
 
 #[test]
-fn the_checker_is_inconclusive_about_a_failed_send_if_the_topic_was_deleted() {
+fn the_checker_is_unknown_about_a_failed_send_if_the_topic_was_deleted() {
     let deleted = |run: &mut Run| run.topics.logs.clear();
     run().failed("a").with(deleted).finds(&[Undecided]);
     run()
@@ -329,7 +329,7 @@ fn the_strict_and_allow_options_change_which_findings_fail_a_run() {
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_no_traffic_or_no_requested_fault_was_observed() {
+fn the_verdict_is_unknown_if_no_traffic_or_no_requested_fault_was_observed() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
     let unharmed = run().acked("a").requests(ApplicationFault::LeaderKill);

@@ -1,6 +1,7 @@
 //! The states of inputs, and the evidence that a PASS needs.
 
 use super::*;
+use chronik_report::Conclusion;
 
 fn fetched_two(rule: &str) -> Run {
     run().expect(rule).stored("in", "ab").fetched(0, 2)
@@ -35,7 +36,8 @@ fn an_expect_rule_can_select_a_nested_json_field_as_the_record_id() {
         Some("shop.orders")
     );
     let key = |id: &str| {
-        input.id_of(
+        crate::outcome::id_of(
+            &input,
             "shop.orders",
             &record(0, &format!(r#"{{"order":{{"id": {id}}}}}"#)),
         )
@@ -121,7 +123,7 @@ fn the_exactly_once_check_reports_an_output_record_with_no_matching_input() {
 }
 
 #[test]
-fn the_at_least_once_check_is_inconclusive_if_two_input_records_have_the_same_id() {
+fn the_at_least_once_check_is_unknown_if_two_input_records_have_the_same_id() {
     let with = |rule, outputs| {
         run()
             .expect(rule)

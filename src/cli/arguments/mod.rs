@@ -184,7 +184,7 @@ Exit codes:
   4    a node exited unexpectedly
   5    a port or another precondition
   6    no such cluster, or not running
-  7    inconclusive: too little data to decide
+  7    unknown: too little data to decide
   8    the cluster directory is locked and its supervisor does not answer
   70   bug in chronik-dev
   130  interrupted

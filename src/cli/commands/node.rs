@@ -3,7 +3,10 @@
 
 use std::path::PathBuf;
 
+use chronik_client::BrokerProfile;
+use chronik_client::admin::BrokerAddresses;
 use chronik_model::{NodeExit, NodeSpec, unseal};
+use chronik_registry::client::RegistryClient;
 
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
@@ -45,12 +48,23 @@ pub fn run(_: &Printer, args: &Args) -> CommandResult {
     if args.by_hand {
         spec.parent_pid = None;
     }
-    let exit = chronik_node::run(&spec, chronik_search::start);
+    let exit = run_with_search_and_page(&spec);
     let outcome = Outcome::already_printed();
     Ok(match exit {
         NodeExit::Left => outcome,
         other => outcome.with_exit(Exit::Child(other.code())),
     })
+}
+
+/// Search and the browser page are Kafka clients. The node only lends them its search port.
+fn run_with_search_and_page(spec: &NodeSpec) -> NodeExit {
+    let name = &spec.cluster_name;
+    let brokers =
+        BrokerAddresses::direct(&spec.all_ports, &BrokerProfile::secured_by(&spec.security));
+    let registry = RegistryClient::of(&spec.all_ports);
+    let page = chronik_browser::router(name, brokers.clone(), registry, &spec.search_ports());
+    let search = chronik_search::router(name, brokers, registry, &spec.settings);
+    chronik_node::run(spec, search.merge(page))
 }
 
 fn wrong_spec(message: String) -> Failure {

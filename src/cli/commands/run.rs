@@ -8,7 +8,7 @@ use chronik_application::run::{CommandRun, FinishedRun, INTERRUPTED_EXIT_CODES};
 use chronik_application::{CommandSpec, RunnerError, VerdictOptions};
 use chronik_model::{Capability, ClusterSpec, Engine, defaults};
 use chronik_project::Project;
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use chronik_supervisor::{
     ClusterDir, ClusterEvent, LaunchRequest, ProcessGroup, StdoutTarget, SupervisorProcess,
     UserCommand, find, has_terminal, remove_abandoned,
@@ -54,7 +54,7 @@ STEP is produce, fetch, offset-commit, txn-offset-commit or end-txn.
 
 Exit codes: that of CMD, or 128 + its signal. If that is 0:
   1    the verdict found an error
-  7    inconclusive: no traffic, or something could not be read
+  7    unknown: no traffic, or something could not be read
 If CMD did not run:
   3    the cluster was not ready in time
   4    a node exited while starting

@@ -3,22 +3,22 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use chronik_application::CheckError;
 use chronik_application::finding::{FindingKind, Severity};
 use chronik_application::report::{
     ApplicationReport, NOT_VISIBLE, application_html, application_junit,
 };
-use chronik_application::rule::Rule;
 use chronik_application::{Recording, VerdictOptions, verdict};
+use chronik_model::rule::Rule;
 use chronik_model::{defaults, parse_duration};
-use chronik_scenarios::ScenarioError;
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 
@@ -38,7 +38,7 @@ Exit codes:
   1  an error was found
   5  the cluster runs without --client-links
   6  no such cluster, or not running
-  7  inconclusive: no traffic, or something could not be read
+  7  unknown: no traffic, or something could not be read
 
 Example:
   chronik-dev verdict --expect 'orders.id => invoices.order_id' --strict --report out"
@@ -153,8 +153,8 @@ pub async fn check(
 ) -> Result<ApplicationReport, Failure> {
     let report = verdict(&cluster.connect().await?, &cluster.spec()?, options).await;
     report.map_err(|error| match error {
-        ScenarioError::Control(error) => error.into(),
-        other => Failure::new(Exit::Inconclusive, "INCONCLUSIVE", other.to_string()).hint(format!(
+        CheckError::Control(error) => error.into(),
+        other => Failure::new(Exit::Unknown, "UNKNOWN", other.to_string()).hint(format!(
             "{} shows what is not healed",
             cluster.command_line("faults")
         )),
@@ -182,10 +182,8 @@ pub fn outcome(
         }
         Err(failure) => outcome.warnings.push(failure.message),
     }
-    let (exit, code) = match report.conclusion() {
-        Conclusion::Pass => return Ok(outcome),
-        Conclusion::Fail => (Exit::Failed, "APPLICATION_FAILED"),
-        _ => (Exit::Inconclusive, "INCONCLUSIVE"),
+    let Some((exit, code)) = error_of(report.conclusion(), "APPLICATION_FAILED") else {
+        return Ok(outcome);
     };
     let headline = report.headline().unwrap_or_default();
     Ok(outcome.with_error(Failure::new(exit, code, headline)))

@@ -3,15 +3,13 @@
 use std::fs::File;
 use std::path::PathBuf;
 
-use chronik_scenarios::checker::{
-    CheckReport, InvariantReport, InvariantResult, Verdict, check_history,
-};
+use chronik_scenarios::checker::{CheckReport, InvariantReport, InvariantResult, check_history};
 use chronik_scenarios::history::{History, millis, read_history};
 use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
 use super::verdict;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
 
@@ -47,12 +45,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 fn error(history: &History, judgment: &CheckReport) -> Option<Failure> {
-    let (exit, code) = match judgment.verdict {
-        Verdict::Passed => return None,
-        Verdict::Failed => (Exit::Failed, "LAW_BROKEN"),
-        Verdict::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
-        Verdict::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
-    };
+    let (exit, code) = error_of(judgment.verdict, "LAW_BROKEN")?;
     let of = |result| {
         let invariants = judgment.invariants.iter();
         let invariants =

@@ -42,8 +42,6 @@ pub struct Target {
     /// A directory on the disk of the nodes, for measuring how long a sync takes. The temporary
     /// directory if the disk of the nodes is unknown.
     pub disk: PathBuf,
-    /// Whether the target is a chronik-dev cluster without search.
-    pub searchless: bool,
     /// See [`Capability::ReadyTopics`]. False with `--bootstrap`.
     pub has_ready_topics: bool,
     /// See [`Capability::OwnSettings`]. False with `--bootstrap`.
@@ -82,7 +80,6 @@ impl TargetArgs {
             addresses: BrokerAddresses::Bootstrap(brokers.clone()),
             brokers,
             disk: environment::temp_dir(),
-            searchless: false,
             has_ready_topics: false,
             has_own_settings: false,
             registry: None,
@@ -119,7 +116,6 @@ impl Target {
             disk: data
                 .filter(|data| data.is_dir())
                 .unwrap_or_else(environment::temp_dir),
-            searchless: spec.ports.0.iter().all(|ports| ports.search.is_none()),
             has_ready_topics: spec.engine.has(Capability::ReadyTopics),
             has_own_settings: spec.engine.has(Capability::OwnSettings),
             registry: RegistryClient::of(&spec.ports.0),

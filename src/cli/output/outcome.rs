@@ -3,6 +3,7 @@
 //! Exit codes and error codes are a stable interface. `render` prints a failure once, as text on
 //! stderr or as the field `error` of the JSON output.
 
+use chronik_report::Conclusion;
 use chronik_supervisor::TerminationSignals;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -22,7 +23,7 @@ pub enum Exit {
     /// The cluster does not exist or is not running.
     NoCluster,
     /// A check had too little data for a verdict.
-    Inconclusive,
+    Unknown,
     /// The cluster directory is locked and its supervisor does not answer.
     Locked,
     /// A bug in chronik-dev.
@@ -44,13 +45,25 @@ impl Exit {
             Self::NodeDied => 4,
             Self::Precondition => 5,
             Self::NoCluster => 6,
-            Self::Inconclusive => 7,
+            Self::Unknown => 7,
             Self::Locked => 8,
             Self::Bug => 70,
             Self::Interrupted => 130,
             Self::Child(code) => code,
         }
     }
+}
+
+/// The exit code and the error code of a test with this conclusion. `None` for a pass. Each command has its own error code
+/// for a failed check.
+pub fn error_of(conclusion: Conclusion, failed: &'static str) -> Option<(Exit, &'static str)> {
+    Some(match conclusion {
+        Conclusion::Pass => return None,
+        Conclusion::Unknown => (Exit::Unknown, "UNKNOWN"),
+        Conclusion::Interrupted => (Exit::Interrupted, "INTERRUPTED"),
+        Conclusion::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
+        Conclusion::Fail => (Exit::Failed, failed),
+    })
 }
 
 pub type CommandResult = Result<Outcome, Failure>;

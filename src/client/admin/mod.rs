@@ -193,7 +193,7 @@ impl Admin {
         self.connection.call(request, self.timeout).await
     }
 
-    fn check(&self, code: i16, message: Option<&StrBytes>) -> Result<(), CallError> {
+    pub(crate) fn check(&self, code: i16, message: Option<&StrBytes>) -> Result<(), CallError> {
         ErrorCode::check(code).map_err(|code| CallError::Broker {
             addr: self.addr(),
             code,
@@ -202,7 +202,7 @@ impl Admin {
     }
 
     /// Returns the only element of a response about one item.
-    fn only<T>(&self, answers: impl IntoIterator<Item = T>) -> Result<T, ClientError> {
+    pub(crate) fn only<T>(&self, answers: impl IntoIterator<Item = T>) -> Result<T, ClientError> {
         let mut answers = answers.into_iter();
         match (answers.next(), answers.next()) {
             (Some(only), None) => Ok(only),

@@ -7,6 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Admin, topic_name, view};
 use crate::BrokerAddress;
+use crate::consumer::Isolation;
 use crate::error::{CallError, ClientError};
 
 /// Which offset of a partition to look up.
@@ -16,6 +17,8 @@ pub enum OffsetSpec {
     Earliest,
     /// The high watermark: the offset after the last committed record.
     Latest,
+    /// The last stable offset: the first offset of an open transaction, or else the high watermark.
+    LastStable,
     /// The first record at or after this Unix time in ms; -1 if there is none.
     Time(i64),
 }
@@ -24,7 +27,7 @@ impl OffsetSpec {
     fn timestamp(self) -> i64 {
         match self {
             Self::Earliest => -2,
-            Self::Latest => -1,
+            Self::Latest | Self::LastStable => -1,
             Self::Time(ms) => ms,
         }
     }
@@ -86,7 +89,12 @@ impl Admin {
         let topic = ListOffsetsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![wanted]);
+        let isolation = match spec {
+            OffsetSpec::LastStable => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        };
         let request = ListOffsetsRequest::default()
+            .with_isolation_level(isolation as i8)
             .with_replica_id((-1).into())
             .with_topics(vec![topic]);
         let topic = self.only(self.call(request).await?.topics)?;

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chronik_protocol::records::{BatchHeader, Record, records, split, verify};
-use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::{AbortedBatches, Isolation, TIMEOUT};
 use crate::admin::{Admin, OffsetSpec, topic_name};
@@ -137,6 +137,26 @@ pub fn fetch_request(topic: &str, positions: &[Position], options: FetchOptions)
         .with_max_bytes(options.most.saturating_mul(MAX_FULL_PARTITIONS))
         .with_session_epoch(-1)
         .with_topics(vec![topic])
+}
+
+/// Returns the requested partition of a fetch response, or the error code of the partition or of the
+/// whole response.
+pub fn partition_data(
+    response: FetchResponse,
+    topic: &str,
+    partition: u32,
+) -> Result<PartitionData, i16> {
+    ErrorCode::check(response.error_code).map_err(|code| code.0)?;
+    let topic = response
+        .responses
+        .into_iter()
+        .find(|one| one.topic.as_str() == topic);
+    let mut partitions = topic.into_iter().flat_map(|topic| topic.partitions);
+    let data = partitions.find(|data| u32::try_from(data.partition_index) == Ok(partition));
+    // Apache Kafka's client treats a response without the partition as this error.
+    let data = data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR.0)?;
+    ErrorCode::check(data.error_code).map_err(|code| code.0)?;
+    Ok(data)
 }
 
 /// The records from `at` on. Brokers return whole batches, so the response may begin earlier.

@@ -15,7 +15,9 @@ use std::time::{Duration, Instant};
 
 use chronik_model::NodeId;
 use chronik_protocol::records::{BatchHeader, Record};
-pub use fetch::{FETCH_BYTES, FetchOptions, FetchedPartition, Position, fetch, fetch_request};
+pub use fetch::{
+    FETCH_BYTES, FetchOptions, FetchedPartition, Position, fetch, fetch_request, partition_data,
+};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 pub use isolation::{AbortedBatches, Isolation};

@@ -48,7 +48,6 @@ fn each_cluster_setting_becomes_the_default_of_the_broker_config_with_the_same_n
         "offsets.retention.minutes=13",
         "offsets.topic.num.partitions=5",
         "offsets.topic.replication.factor=1",
-        "search.default=true",
         "storage.sync=os",
         "storage.wal.bytes=4194305",
         "transaction.state.log.min.isr=2",

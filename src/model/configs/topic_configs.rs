@@ -138,12 +138,4 @@ impl<'a> TopicConfigs<'a> {
         let value = self.value("compression.type");
         value.map_or("producer", String::as_str)
     }
-
-    /// Whether the topic is indexed for search: `searchable.enabled`, or else the cluster's default.
-    pub fn is_searchable(&self) -> bool {
-        self.value("searchable.enabled")
-            .map_or(self.settings.search_default(), |value| {
-                value.eq_ignore_ascii_case("true")
-            })
-    }
 }

@@ -219,13 +219,6 @@ pub const TOPIC: &[ConfigKey] = &[
     )
     .defaulting_if_set("log.retention.ms"),
     ConfigKey::new(
-        "searchable.enabled",
-        (Boolean, AllowedValues::Boolean),
-        Computed(|scope| scope.settings.search_default().to_string()),
-        "Whether the topic's records can be searched.",
-    )
-    .defaulting_to("search.default"),
-    ConfigKey::new(
         "segment.bytes",
         (Int, AllowedValues::Between(14, INT_MAX)),
         Computed(|scope| scope.settings.segment_bytes().to_string()),

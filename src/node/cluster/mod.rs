@@ -124,11 +124,6 @@ impl Cluster {
         &self.links
     }
 
-    /// The tracker on which to spawn this node's background tasks, such as the search indexer.
-    pub fn tasks(&self) -> &TaskTracker {
-        &self.tasks
-    }
-
     /// The last announced leader of each Raft group.
     pub fn leaders(&self) -> &LeaderTable {
         &self.context.leaders

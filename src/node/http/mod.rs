@@ -1,7 +1,6 @@
 //! HTTP endpoints on the metrics port: health, status and metrics. Loopback only, read only.
 
 mod metrics;
-mod serve;
 mod status;
 
 use std::sync::Arc;
@@ -12,22 +11,17 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
-use chronik_ports::http_guard;
 use metrics::Format;
 use tokio::sync::watch;
 
-pub use self::serve::serve_router;
 use super::broker::BrokerStats;
 use super::cluster::{Cluster, Readiness};
-use super::search::SearchService;
 
 /// Shared state of the routes: the components that status and metrics are read from.
 #[derive(Clone)]
 pub struct StatusSources {
     pub cluster: Cluster,
     pub broker: Arc<BrokerStats>,
-    /// `None` if search is off.
-    pub search: Option<Arc<dyn SearchService>>,
     pub ready: watch::Receiver<Readiness>,
     pub leaving: watch::Receiver<bool>,
     pub started: Instant,
@@ -40,7 +34,6 @@ pub fn router(sources: StatusSources) -> Router {
         .route("/status", get(status))
         .route("/metrics", get(metrics))
         .route("/wake", get(wake))
-        .layer(axum::middleware::map_request(http_guard::local_only))
         .with_state(sources)
 }
 

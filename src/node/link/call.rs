@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Channel, LinkError, Links, PeerMethod};
 
-/// A request to a node. Raft messages, Kafka frames and searches use [`Links::call`] instead: they are large, so
+/// A request to a node. Raft messages and Kafka frames use [`Links::call`] instead: they are large, so
 /// their callers decide what is copied and on which thread.
 pub trait PeerCall: Serialize + DeserializeOwned {
     const METHOD: PeerMethod;
@@ -22,8 +22,6 @@ pub trait PeerCall: Serialize + DeserializeOwned {
 pub enum PeerError {
     #[error("this node is still starting")]
     Starting,
-    #[error("search is off or not ready on this node")]
-    NoSearch,
     #[error("too many requests in flight")]
     Busy,
     #[error("this node does not have the requested replica of {0}")]
@@ -42,7 +40,7 @@ pub enum PeerError {
     TooLarge(usize),
     #[error("invalid message: {0}")]
     Malformed(String),
-    /// An error of storage, Raft or search, as text for the caller's log.
+    /// An error of storage or Raft, as text for the caller's log.
     #[error("{0}")]
     Failed(String),
 }

@@ -77,7 +77,7 @@ pub struct Ping {
 pub enum Channel {
     /// For small, urgent messages.
     Control = 0,
-    /// For large messages: snapshots and searches.
+    /// For large messages: snapshots.
     Bulk = 1,
 }
 impl Channel {
@@ -157,8 +157,6 @@ pub enum PeerMethod {
     Repair = 8,
     /// Returns when the receiving node knows a change of a topic, and a leader of each new partition.
     Await = 9,
-    /// Searches the partitions that the receiving node leads. Sent on the bulk connection.
-    Search = 10,
     /// Asks whether the receiving node can take over partitions: it has disk space for records, and
     /// none of its replicas is recovering.
     CanLead = 11,
@@ -197,7 +195,6 @@ impl PeerMethod {
             Self::Propose => "PROPOSE",
             Self::Repair => "REPAIR",
             Self::Await => "AWAIT",
-            Self::Search => "SEARCH",
             Self::CanLead => "CAN_LEAD",
             Self::Quorum => "QUORUM",
             Self::Elect => "ELECT",
@@ -222,7 +219,6 @@ impl PeerMethod {
             "PROPOSE" => Some(Self::Propose),
             "REPAIR" => Some(Self::Repair),
             "AWAIT" => Some(Self::Await),
-            "SEARCH" => Some(Self::Search),
             "CAN_LEAD" => Some(Self::CanLead),
             "QUORUM" => Some(Self::Quorum),
             "ELECT" => Some(Self::Elect),

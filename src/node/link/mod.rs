@@ -1,7 +1,7 @@
 //! Connects the nodes of a cluster.
 //!
 //! Each node opens a gRPC stream to every other node, for requests and one-way messages. A second
-//! connection to the same peer is for bulk data (snapshots and searches), so that a large batch
+//! connection to the same peer is for bulk data (snapshots), so that a large batch
 //! never delays a vote. A third one carries the pings. When a stream opens, both nodes send a HELLO
 //! with their node id and the cluster secret. A peer is identified by its node id, not by its
 //! address. This module has no knowledge of Raft.

@@ -29,13 +29,12 @@ pub use self::applier::PartitionApplier;
 use self::applier::{AppliedState, SharedProducers};
 pub use self::compaction::CompactionThread;
 use self::last_rejection::LastRejection;
-pub use self::producers::{
-    AbortedTransaction, BatchKey, ProducerState, ProducerTable, TransactionGuard,
-};
+pub use self::producers::{AbortedTransaction, ProducerState, TransactionGuard};
+#[cfg(test)]
+pub use self::producers::{BatchKey, ProducerTable};
 use self::proposer::{AppendRequest, Proposer};
 pub use self::replica::NodeContext;
 use self::replica::Replica;
-pub use self::transactions::AbortedTransactions;
 use self::transactions::BatchSource;
 use crate::leadership::LeaderTable;
 use crate::metadata::{MetadataImage, RecordLoss, TopicImage};

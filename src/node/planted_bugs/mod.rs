@@ -344,29 +344,10 @@ pub fn readable_end(high_watermark: i64, log_end: i64) -> i64 {
     }
 }
 
-/// Returns the offset up to which records are indexed for search, normally `last_stable`. The planted bug
-/// `index-ahead-of-log` raises it to `log_end`, and `index-behind` lowers it by 10.
-pub fn searchable_end_offset(last_stable: i64, log_end: i64) -> i64 {
-    const MISSING: i64 = 10;
-    if planted(Bug::IndexAheadOfLog) {
-        log_end
-    } else if planted(Bug::IndexBehind) {
-        (last_stable - MISSING).max(0)
-    } else {
-        last_stable
-    }
-}
-
-/// Whether a deliberately planted bug (`index-ahead-of-log` or `ack-without-majority`) lets a leader keep appending
-/// when it cannot reach a majority. Clients then see records that no other replica has.
+/// Whether the planted bug `ack-without-majority` lets a leader keep appending when it cannot reach a majority. Clients
+/// then see records that no other replica has.
 pub fn appends_without_majority() -> bool {
-    planted(Bug::IndexAheadOfLog) || planted(Bug::AckWithoutMajority)
-}
-
-/// Returns whether to discard a newly built segment of the search index, to simulate the bug `split-dropped`.
-pub fn loses_split() -> bool {
-    static SPLITS: TriggerCounter = TriggerCounter::new();
-    planted(Bug::SplitDropped) && SPLITS.count_event(3)
+    planted(Bug::AckWithoutMajority)
 }
 
 /// Returns the high watermark to put in a fetch response. If the planted bug `high-watermark-regresses` is active,

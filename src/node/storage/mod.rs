@@ -214,12 +214,7 @@ pub struct GroupLog {
     inner: Arc<LogInner>,
 }
 
-impl GroupLog {
-    /// Whether both handles refer to the same log. A Raft group that is removed and created again has a different log.
-    pub fn is_same_log(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.inner, &other.inner)
-    }
-}
+impl GroupLog {}
 
 /// The storage of one node. Clones share it. If the last clone and the last [`GroupLog`] are
 /// dropped without [`Storage::close`], the storage stops as if the process had been killed.

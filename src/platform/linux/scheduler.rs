@@ -47,6 +47,7 @@ fn read_thread(dir: &Path) -> Option<ThreadTimes> {
         running: times.next()?,
         run_queue: times.next()?,
         waits_for_disk: after_name.starts_with('D'),
+        niceness: after_name.split(' ').nth(16)?.parse().ok()?,
     })
 }
 
@@ -78,12 +79,17 @@ mod tests {
     fn the_name_of_a_thread_is_not_taken_for_its_state() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("schedstat"), "5000 70000 3\n").unwrap();
-        std::fs::write(dir.path().join("stat"), "42 (a) S b) D 1 42\n").unwrap();
+        std::fs::write(
+            dir.path().join("stat"),
+            "42 (a) S b) D 1 42 42 0 -1 64 5 0 0 0 1 2 0 0 30 10 4\n",
+        )
+        .unwrap();
         let expected = ThreadTimes {
             id: 42,
             running: Duration::from_micros(5),
             run_queue: Duration::from_micros(70),
             waits_for_disk: true,
+            niceness: 10,
         };
         assert_eq!(read_thread(dir.path()), Some(expected));
     }

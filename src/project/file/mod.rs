@@ -12,12 +12,12 @@ use std::num::{NonZeroU16, NonZeroU32};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use chronik_application::rule::{Rule, Side};
 use chronik_client::admin::NewTopic;
 use chronik_model::configs::{
     ConfigEffect, ConfigError, DynamicConfigs, TopicConfigs, check_setting, check_topic_config,
 };
 use chronik_model::engine::BUILT_IN;
+use chronik_model::rule::{Rule, Side};
 use chronik_model::{Engine, Settings, defaults};
 use chronik_protocol::topic::check_name;
 use chronik_supervisor::ClusterName;

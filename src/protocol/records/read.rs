@@ -33,6 +33,22 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
+impl Record {
+    /// The key, the value, and the name and value of each header, without those that are null.
+    pub fn parts(&self) -> impl Iterator<Item = &Bytes> {
+        let headers = self
+            .headers
+            .iter()
+            .flat_map(|(name, value)| std::iter::once(name).chain(value));
+        self.key.iter().chain(&self.value).chain(headers)
+    }
+
+    /// The bytes of all [parts](Self::parts).
+    pub fn size(&self) -> usize {
+        self.parts().map(Bytes::len).sum()
+    }
+}
+
 /// Reads all records of one complete batch. Fails if the batch is malformed or cannot be decompressed.
 pub fn records(batch: &Bytes) -> Result<Vec<Record>, RecordError> {
     let records = Records::of(batch)?;

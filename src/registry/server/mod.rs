@@ -13,22 +13,20 @@ mod subjects;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitStatus;
 
 use axum::Router;
-use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chronik_client::BrokerProfile;
 use chronik_client::admin::BrokerAddresses;
 use chronik_model::{ClientListener, ClusterSpec};
-use chronik_ports::{BindError, bind_address, bind_loopback, http_guard};
-use futures::future::join_all;
+use chronik_ports::http::{self, Access, BodyError};
+use chronik_ports::{BindError, bind_address, bind_loopback};
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -36,12 +34,10 @@ use tokio::sync::{mpsc, oneshot};
 use self::error::RegistryError;
 use self::request::ApiRequest;
 use self::store::Store;
-use crate::schema::{MAX_SCHEMA_BYTES, STACK_BYTES};
+use crate::schema::STACK_BYTES;
 
 /// With this many requests waiting, the bodies of further ones are not read.
 const MAX_QUEUED: usize = 64;
-/// A schema grows when it is quoted as a JSON string.
-const MAX_BODY_BYTES: usize = 2 * MAX_SCHEMA_BYTES;
 
 type Result<T> = std::result::Result<T, RegistryError>;
 
@@ -76,20 +72,12 @@ pub fn start(
         .name("schema-registry".into())
         .stack_size(STACK_BYTES)
         .spawn(move || runtime.block_on(work(store, requests)))?;
-    let container_hosts = spec.containers.as_ref().map(ClientListener::hosts);
-    let router = Router::new()
-        .fallback(respond)
-        .layer(axum::middleware::map_request_with_state(
-            container_hosts,
-            check_host,
-        ))
-        .with_state(queue);
-    let servers = join_all(
-        listeners
-            .into_iter()
-            .map(|listener| axum::serve(listener, router.clone()).into_future()),
-    );
-    Ok(Some(async { drop(servers.await) }))
+    let access = Access {
+        container_hosts: spec.containers.as_ref().map(ClientListener::hosts),
+        ..Access::default()
+    };
+    let routes = Router::new().fallback(respond).with_state(queue);
+    Ok(Some(http::serve(listeners, routes, access)))
 }
 
 fn listen(spec: &ClusterSpec, local_port: u16) -> std::result::Result<Vec<TcpListener>, BindError> {
@@ -103,18 +91,6 @@ fn listen(spec: &ClusterSpec, local_port: u16) -> std::result::Result<Vec<TcpLis
         }
     }
     Ok(listeners)
-}
-
-/// The names of containers count on loopback too, because Docker Desktop forwards their connections to it.
-async fn check_host(
-    State(container_hosts): State<Option<BTreeSet<String>>>,
-    request: Request,
-) -> std::result::Result<Request, (StatusCode, String)> {
-    if container_hosts.is_some_and(|hosts| http_guard::is_from_container(request.headers(), &hosts))
-    {
-        return Ok(request);
-    }
-    http_guard::local_only(request).await
 }
 
 async fn respond(State(queue): State<mpsc::Sender<QueuedRequest>>, request: Request) -> Response {
@@ -134,10 +110,10 @@ async fn respond(State(queue): State<mpsc::Sender<QueuedRequest>>, request: Requ
 async fn submit(queue: &mpsc::Sender<QueuedRequest>, request: Request) -> Result<Value> {
     let (head, body) = request.into_parts();
     let place = queue.reserve().await.map_err(|_| RegistryError::Internal)?;
-    let body = tokio::time::timeout(store::REQUEST_TIMEOUT, to_bytes(body, MAX_BODY_BYTES))
-        .await
-        .map_err(|_| RegistryError::Malformed("the body is incomplete".into()))?
-        .map_err(|_| RegistryError::TooLarge)?;
+    let body = http::read_body(body).await.map_err(|error| match error {
+        BodyError::TooLarge => RegistryError::TooLarge,
+        BodyError::Incomplete => RegistryError::Malformed(error.to_string()),
+    })?;
     let (sender, response) = oneshot::channel();
     place.send(QueuedRequest {
         request: ApiRequest::parse(head.method.as_str(), &head.uri, &body)?,

@@ -4,9 +4,10 @@
 //! and the outage must stay within the limit.
 
 use chronik_model::{NodeId, defaults};
+use chronik_supervisor::wait::unmet;
 
 use super::load_orders;
-use crate::error::{ScenarioError, unmet};
+use crate::error::ScenarioError;
 use crate::history::{
     Expectation, FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange, Phase,
     TopicPartition, millis,

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use chronik_client::admin::{Admin, ConfigEntry};
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 
 use super::PARTITIONS;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::history::{Event, FaultKind, MinimumEvidence, Phase};
 use crate::runner::{Scenario, ScenarioRun};
 use crate::workload::{LoadProfile, LoadTopic, committed_offsets};
@@ -114,6 +115,7 @@ async fn remember(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedStat
         async || ask(run, orders).await,
     )
     .await
+    .map_err(ScenarioError::from)
 }
 
 async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, Unmet> {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use chronik_client::{ErrorCode, admin};
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{unmet, until_sync};
 
 use super::load_orders;
-use crate::error::{ScenarioError, unmet, until_sync};
+use crate::error::ScenarioError;
 use crate::history::{
     FaultKind, History, Micros, MinimumEvidence, Phase, ProduceOutcome, TopicPartition,
 };

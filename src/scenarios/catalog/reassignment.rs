@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use chronik_client::ErrorCode;
 use chronik_model::{Capability, NodeId};
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 use kafka_protocol::ResponseError;
 
 use super::PARTITIONS;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::history::{FaultKind, MinimumEvidence, Phase};
 use crate::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;

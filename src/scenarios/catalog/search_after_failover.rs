@@ -1,8 +1,9 @@
-//! `search-after-failover`: kills and isolates leaders while their records are indexed.
+//! `search-after-failover`: kills and isolates leaders while their records are searched.
 //!
 //! First a leader is killed, then another one is isolated from the majority. Searches run on every
-//! node all the time. Every record that a search returns must be in the log at the end, and every
-//! node must then find every acked record exactly once.
+//! node all the time. Every record that a search returns must be in the log at the end, and a search
+//! that calls itself complete must find the newest acked record. At the end, every node must find
+//! every acked record exactly once.
 
 use std::time::Duration;
 
@@ -29,8 +30,7 @@ pub const SCENARIO: Scenario = Scenario {
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
-    let searchable = [("searchable.enabled", "true")];
-    let logs = run.create_topic("logs", PARTITIONS, &searchable).await?;
+    let logs = run.create_topic("logs", PARTITIONS, &[]).await?;
     run.start_searchers(&logs)?;
     run.start_load(&logs, LoadProfile::FullLoad).await?;
     run.begin_initial_phase().await?;

@@ -7,8 +7,9 @@
 use std::time::Duration;
 
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{unmet, until_sync};
 
-use crate::error::{ScenarioError, unmet, until_sync};
+use crate::error::ScenarioError;
 use crate::history::{FaultKind, MinimumEvidence, PartitionSeen, Phase, TopicPartition};
 use crate::runner::{Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
@@ -116,6 +117,7 @@ async fn wait_for_metadata(
         })
     })
     .await
+    .map_err(ScenarioError::from)
 }
 
 async fn wait_for_answers(run: &ScenarioRun, leader: NodeId) -> Result<(), ScenarioError> {
@@ -138,4 +140,5 @@ async fn wait_for_answers(run: &ScenarioRun, leader: NodeId) -> Result<(), Scena
         },
     )
     .await
+    .map_err(ScenarioError::from)
 }

@@ -7,9 +7,10 @@
 use std::collections::HashSet;
 
 use super::facts::{HistoryIndex, PresenceOnReplicas};
-use super::{CheckReport, Counts, InvariantResult, Verdict, check_strictly};
+use super::{CheckReport, Counts, InvariantResult, check_strictly};
 use crate::Invariant;
 use crate::history::{History, Phase, ProduceOutcome};
+use chronik_report::Conclusion;
 
 /// Checks `history` a second time, now tolerating the loss of acked records, because some engines are allowed to lose
 /// them during faults. The returned report marks the loss as expected. `strict_counts` has the record counts from the
@@ -39,8 +40,8 @@ pub fn check(history: &History, strict_counts: Counts) -> Option<CheckReport> {
         }
     }
     // Like a violation, a loss counts even if other checks lack evidence. Their reasons stay.
-    if report.verdict != Verdict::Failed {
-        report.verdict = Verdict::ExpectedLoss;
+    if report.verdict != Conclusion::Fail {
+        report.verdict = Conclusion::ExpectedLoss;
         report.reasons.insert(0, reason);
     }
     Some(report)
@@ -121,7 +122,7 @@ mod tests {
         let report = checked(killed(losing()), may_lose());
         assert_eq!(
             (report.verdict, report.counts.lost),
-            (Verdict::ExpectedLoss, Some(1)),
+            (Conclusion::ExpectedLoss, Some(1)),
             "{:?}",
             report.reasons
         );
@@ -140,7 +141,7 @@ mod tests {
             (killed(losing()).event(healed), may_lose()),
             (killed(losing()).read(1, 24, &[(1, 2)]), may_lose()),
         ] {
-            assert_eq!(checked(history, engine).verdict, Verdict::Failed);
+            assert_eq!(checked(history, engine).verdict, Conclusion::Fail);
         }
     }
 

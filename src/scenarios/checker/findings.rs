@@ -3,29 +3,13 @@
 
 use std::ops::Range;
 
+use chronik_report::Conclusion;
 use serde::{Serialize, Serializer};
 
 use super::facts::HistoryIndex;
 use super::related_events;
 use crate::Invariant;
 use crate::history::{Expectation, History, Micros, ReplicaRead, TopicPartition, ValueId};
-
-/// The overall result of a scenario.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
-pub enum Verdict {
-    /// Every invariant held, and the evidence is sufficient.
-    #[serde(rename = "pass")]
-    Passed,
-    /// An invariant was violated.
-    #[serde(rename = "fail")]
-    Failed,
-    /// There is no violation, but too little evidence for "passed".
-    #[serde(rename = "unknown")]
-    Unknown,
-    /// Faults lost acked records, as the engine's settings allow. There is no other violation.
-    #[serde(rename = "expected-loss")]
-    ExpectedLoss,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -42,6 +26,17 @@ pub enum InvariantResult {
 }
 
 impl InvariantResult {
+    /// `None` if the invariant does not apply.
+    pub fn conclusion(self) -> Option<Conclusion> {
+        match self {
+            Self::Passed => Some(Conclusion::Pass),
+            Self::Failed => Some(Conclusion::Fail),
+            Self::Unknown => Some(Conclusion::Unknown),
+            Self::ExpectedLoss => Some(Conclusion::ExpectedLoss),
+            Self::NotApplicable => None,
+        }
+    }
+
     /// The lowercase name for reports, such as `expected loss`.
     pub fn name(self) -> &'static str {
         match self {
@@ -129,7 +124,7 @@ pub struct Counts {
 /// The result of all checks of a history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct CheckReport {
-    pub verdict: Verdict,
+    pub verdict: Conclusion,
     /// Why the verdict is not "passed", one line each.
     pub reasons: Vec<String>,
     pub invariants: Vec<InvariantReport>,

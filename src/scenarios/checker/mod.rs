@@ -11,7 +11,6 @@
 //! history has the scenario's minimum evidence. A single violation makes it "failed". Everything
 //! else is "unknown".
 
-mod conclusion;
 mod expected_loss;
 mod facts;
 mod findings;
@@ -21,11 +20,11 @@ mod related_events;
 #[cfg(test)]
 pub(super) mod tests;
 
-pub use conclusion::Conclusion;
+use chronik_report::Conclusion;
 use facts::{HistoryIndex, PresenceOnReplicas};
 use findings::ViolationLog;
 pub use findings::{
-    CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Verdict, Violation,
+    CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Violation,
 };
 
 use super::Invariant;
@@ -54,9 +53,9 @@ fn check_strictly(history: &History) -> CheckReport {
     };
     CheckReport {
         verdict: match (failed, reasons.is_empty()) {
-            (true, _) => Verdict::Failed,
-            (false, true) => Verdict::Passed,
-            (false, false) => Verdict::Unknown,
+            (true, _) => Conclusion::Fail,
+            (false, true) => Conclusion::Pass,
+            (false, false) => Conclusion::Unknown,
         },
         reasons,
         counts: counts(&facts, &invariants),

@@ -161,7 +161,7 @@ impl History {
 }
 
 impl LostTime {
-    /// The reason for an inconclusive result. `missed` describes the limit that was missed.
+    /// The reason for an unknown result. `missed` describes the limit that was missed.
     pub fn explain(self, missed: &str) -> String {
         format!("the machine was too slow to judge, with {self}: {missed}")
     }

@@ -32,13 +32,14 @@ use std::ops::Range;
 
 pub use check::EventError;
 use chronik_model::NodeId;
+pub use chronik_model::{Micros, millis};
 pub use delays::{
     DelaySource, LoadReduction, LostTime, MachineDelay, Timeliness, time_limit_extension,
 };
 pub use event::{
     ClientId, EndReason, Event, Expectation, ExpectationResult, Healed, LogEnd, MetadataSeen,
-    Micros, Milestone, NO_EPOCH, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark,
-    ScenarioEnd, StartCondition, Topic, TopicDeleted, TopicPartition, TopicSeen, millis,
+    Milestone, NO_EPOCH, NodeChange, NodeEvent, PartitionSeen, Phase, PhaseMark, ScenarioEnd,
+    StartCondition, Topic, TopicDeleted, TopicPartition, TopicSeen,
 };
 pub use fault::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, RecordedFault};
 pub use file::{HistoryError, Recording, RecordingError, read_history};

@@ -324,7 +324,7 @@ impl ReplicaRead {
 /// The records of one partition that a search on one node returned.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SearchRead {
-    /// The node that received the search. It also queries the other nodes.
+    /// The node that received the search.
     pub node: NodeId,
     pub partition: TopicPartition,
     /// When the first request of the search was sent.
@@ -333,7 +333,7 @@ pub struct SearchRead {
     /// All records below this offset had to be found. `None` for searches before the final checks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<i64>,
-    /// Why the node had not returned all records below `goal` at the deadline.
+    /// Why the search did not reach its end. `None` if the node called the result complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unread: Option<String>,
     /// The hits, sorted by offset. A record that was found twice is listed twice.

@@ -16,12 +16,13 @@ use chronik_model::defaults::FAULT_COMMAND_TIMEOUT;
 use chronik_model::template::{LineError, Template, parse_toml, time_limit};
 use chronik_model::{Engine, NodeId, show_duration};
 use chronik_platform::sync_time::unnamed_file;
+use chronik_supervisor::wait::{poll_until, unmet};
 use chronik_supervisor::{ExitWatcher, escape, run_shell_command};
 use futures::future::join_all;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use crate::error::{ScenarioError, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::history::FaultKind;
 use crate::workload::Brokers;
 
@@ -248,6 +249,7 @@ impl RemoteNodes {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// The command of a fault and its undo, for one node.

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use chronik_model::NodeId;
 use chronik_model::defaults::PROGRESS_TIMEOUT;
+use chronik_supervisor::wait::{poll_until, unmet};
 use chronik_supervisor::{
     ActiveFault, ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId,
     HealScope, LinkFault, NodeAction, ProcessFault, Selector,
 };
 pub use commands::{FaultCommands, RemoteNodes};
 
-use super::error::{ScenarioError, poll_until, unmet};
+use super::error::ScenarioError;
 use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
 use super::workload::RunContext;
 use crate::history::Event;
@@ -399,6 +400,7 @@ impl Nemesis {
             down.map_or(Ok(()), |node| Err(unmet!("{node} is not running")))
         })
         .await
+        .map_err(ScenarioError::from)
     }
 
     async fn links_answer(

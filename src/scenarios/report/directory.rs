@@ -16,10 +16,10 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use chronik_model::NodeId;
+use chronik_report::Conclusion;
 
 use super::model::{Report, RunReport};
 use super::{full_report, html, junit};
-use crate::checker::Conclusion;
 
 /// The files that [`write()`] creates.
 pub const REPORT_FILES: [&str; 4] = ["report.json", "junit.xml", "report.html", "history.jsonl"];

@@ -5,10 +5,10 @@
 //! not measured is null, never 0. Interrupted scenarios are counted as unknown, those with an
 //! expected loss as failed.
 
+use chronik_report::Conclusion;
 use serde_json::{Map, Value, json};
 
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
-use crate::checker::Conclusion;
 use crate::history::{Micros, RecordedFault, millis};
 use crate::metrics::{ExceptedTime, Interval, Metric, Unit};
 

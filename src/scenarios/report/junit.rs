@@ -1,111 +1,106 @@
-//! Renders the report as JUnit XML. Each run of a scenario is a test suite, each invariant is a
-//! test case, and each metric is a property. A violated invariant is a failure.
-//!
-//! An invariant that does not apply is skipped. An unknown result is an error, because it must not
-//! count as passed.
+//! The report as JUnit XML. Each run of a scenario is a test suite, each invariant is a test case, and each metric is a
+//! property. An invariant that does not apply is skipped.
 
 use std::fmt::Write as _;
-use std::time::Duration;
 
-use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
+use chronik_report::Conclusion;
+use chronik_report::junit::{self, Case, Suite};
 
-use super::model::{Report, RunReport, ScenarioReport};
-use crate::checker::{Conclusion, InvariantReport, InvariantResult, Violation};
+use super::model::{Report, RunReport};
+use crate::checker::{InvariantReport, InvariantResult, Violation};
 use crate::metrics::Metric;
 
-/// Renders the report as JUnit XML, with one test suite per scenario run.
 pub fn junit(report: &Report) -> String {
-    let mut document = quick_junit::Report::new("chronik-dev scenario");
-    let took: Duration = report
-        .scenarios
-        .iter()
-        .map(ScenarioReport::total_duration)
-        .sum();
-    document.set_time(took);
+    let mut suites = Vec::new();
     for scenario in &report.scenarios {
         for (number, run) in (1..).zip(&scenario.runs) {
             let name = match scenario.runs.len() {
                 1 => scenario.name.clone(),
                 all => format!("{} (run {number} of {all})", scenario.name),
             };
-            document.add_test_suite(suite(&name, run));
+            suites.push(suite(name, run));
         }
     }
     if report.interrupted && report.number_of(Conclusion::Interrupted) == 0 {
-        let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-        status.set_message("the command has not completed all its runs");
-        let mut remaining = TestSuite::new("remaining runs");
-        remaining.add_test_case(TestCase::new("verdict", status));
-        document.add_test_suite(remaining);
+        let verdict = Case {
+            name: "verdict".into(),
+            conclusion: Some(Conclusion::Interrupted),
+            message: "the command has not completed all its runs".into(),
+            ..Case::default()
+        };
+        suites.push(Suite {
+            name: "remaining runs".into(),
+            cases: vec![verdict],
+            ..Suite::default()
+        });
     }
-    document.to_string().expect("writing to memory cannot fail")
+    junit::write("chronik-dev scenario", suites)
 }
 
-fn suite(name: &str, run: &RunReport) -> TestSuite {
-    let mut suite = TestSuite::new(name);
-    suite.set_time(run.took);
-    suite.add_properties([
-        ("seed", run.header.seed.to_string().as_str()),
-        ("target", &run.header.target),
-        ("repeat", &run.header.repeat),
-        ("verdict", run.conclusion.name()),
-    ]);
-    suite.add_properties(run.settings().map(|(name, value)| (name, value)));
-    for metric in Metric::ALL {
-        if let Some(value) = run.metrics.value(metric) {
-            suite.add_property((metric.key(), value.to_string().as_str()));
-        }
-    }
-    for invariant in &run.check.invariants {
-        let mut case = TestCase::new(invariant.invariant.name(), status(invariant));
-        case.set_classname(&run.header.scenario);
-        case.set_assertions(invariant.examined as usize);
-        if invariant.result == InvariantResult::Passed && !invariant.remarks.is_empty() {
-            case.set_system_out(invariant.remarks.join("\n"));
-        }
-        suite.add_test_case(case);
-    }
-    // An unknown or interrupted verdict is an additional test case with all reasons.
+fn suite(name: String, run: &RunReport) -> Suite {
+    let mut cases: Vec<Case> = run.check.invariants.iter().map(case).collect();
+    // No single invariant may show why the verdict is unknown or interrupted.
     if matches!(
         run.conclusion,
         Conclusion::Unknown | Conclusion::Interrupted
     ) {
-        let word = run.conclusion.name();
-        let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-        status.set_type(word);
-        status.set_message(format!("the verdict is {word}"));
-        status.set_description(run.check.reasons.join("\n"));
-        let mut case = TestCase::new("verdict", status);
-        case.set_classname(&run.header.scenario);
-        suite.add_test_case(case);
+        cases.push(Case {
+            name: "verdict".into(),
+            conclusion: Some(run.conclusion),
+            message: format!("the verdict is {}", run.conclusion.name()),
+            details: run.check.reasons.join("\n"),
+            ..Case::default()
+        });
     }
-    suite
+    for case in &mut cases {
+        case.class = Some(run.header.scenario.clone());
+    }
+    Suite {
+        name,
+        took: Some(run.took),
+        properties: properties(run),
+        cases,
+    }
 }
 
-fn status(invariant: &InvariantReport) -> TestCaseStatus {
-    let remark = invariant.remarks.first().map_or("", String::as_str);
-    match invariant.result {
-        InvariantResult::Passed => TestCaseStatus::success(),
-        InvariantResult::Failed => {
-            let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
-            status.set_type("invariant");
-            status.set_message(violations(invariant));
-            let shown: Vec<String> = invariant.anomalies.iter().map(violation_text).collect();
-            status.set_description(shown.join("\n"));
-            status
-        }
-        InvariantResult::Unknown | InvariantResult::ExpectedLoss => {
-            let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-            status.set_type(invariant.result.name());
-            status.set_message(remark);
-            status.set_description(invariant.remarks.join("\n"));
-            status
-        }
-        InvariantResult::NotApplicable => {
-            let mut status = TestCaseStatus::skipped();
-            status.set_message(remark);
-            status
-        }
+fn properties(run: &RunReport) -> Vec<(String, String)> {
+    let facts = [
+        ("seed", run.header.seed.to_string()),
+        ("target", run.header.target.clone()),
+        ("repeat", run.header.repeat.clone()),
+        ("verdict", run.conclusion.name().to_owned()),
+    ];
+    let settings = run
+        .settings()
+        .map(|(name, value)| (name.as_str(), value.clone()));
+    let metrics = Metric::ALL
+        .into_iter()
+        .filter_map(|metric| Some((metric.key(), run.metrics.value(metric)?.to_string())));
+    facts
+        .into_iter()
+        .chain(settings)
+        .chain(metrics)
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
+}
+
+fn case(invariant: &InvariantReport) -> Case {
+    let first_remark = invariant.remarks.first().cloned().unwrap_or_default();
+    let (message, details) = match invariant.result {
+        InvariantResult::Failed => (
+            violations(invariant),
+            invariant.anomalies.iter().map(violation_text).collect(),
+        ),
+        InvariantResult::NotApplicable => (first_remark, Vec::new()),
+        _ => (first_remark, invariant.remarks.clone()),
+    };
+    Case {
+        name: invariant.invariant.name().to_owned(),
+        conclusion: invariant.result.conclusion(),
+        message,
+        details: details.join("\n"),
+        assertions: Some(invariant.examined as usize),
+        ..Case::default()
     }
 }
 

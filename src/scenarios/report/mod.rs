@@ -19,7 +19,7 @@ mod text;
 mod timeline_data;
 
 pub use directory::{NodeFiles, REPORT_FILES, create_history, save_node_files, write};
-pub use html::{Axis, LEFT, RIGHT, badge, document, html, shorten_to_fit, svg_number};
+pub use html::html;
 pub use json::{full_report, json_summary};
 pub use junit::junit;
 pub use model::{Report, RunReport, ScenarioReport, SkippedScenario};

@@ -5,9 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::timeline_data::TimelineData;
-use crate::checker::{CheckReport, Conclusion, Counts, Violation};
-use crate::history::{Expectation, Header, History, LoadReduction, RecordedFault, UntestedSetting};
+use crate::checker::{CheckReport, Counts, Violation};
+use crate::history::{
+    EndReason, Expectation, Header, History, LoadReduction, RecordedFault, UntestedSetting,
+};
 use crate::metrics::{Distribution, ExceptedTime, Metric, Metrics, allowed_stall_times};
+use chronik_report::Conclusion;
 
 #[derive(Debug, Clone)]
 pub struct RunReport {
@@ -44,7 +47,7 @@ impl RunReport {
     ) -> Self {
         Self {
             header: history.header.clone(),
-            conclusion: Conclusion::of(history, check.verdict),
+            conclusion: conclusion(history, check.verdict),
             check,
             timeline: TimelineData::from_history(history, &metrics),
             metrics,
@@ -227,5 +230,13 @@ impl Report {
     pub fn number_of(&self, conclusion: Conclusion) -> usize {
         let all = self.scenarios.iter();
         all.filter(|one| one.conclusion() == conclusion).count()
+    }
+}
+
+/// An interruption replaces the checker's verdict, unless the checker has already found a violation.
+fn conclusion(history: &History, verdict: Conclusion) -> Conclusion {
+    match history.end {
+        Some(end) if end.how == EndReason::Interrupted => verdict.max(Conclusion::Interrupted),
+        _ => verdict,
     }
 }

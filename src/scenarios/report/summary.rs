@@ -5,11 +5,11 @@
 
 use chronik_model::SyncMode;
 use chronik_model::engine::Engine;
+use chronik_report::Conclusion;
 
 use super::failures::{Failures, ShownDefects};
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
 use super::text::{count_with_noun, distribution, format_value, one_line, seconds, title};
-use crate::checker::Conclusion;
 use crate::history::LoadReduction;
 use crate::metrics::{Metric, Unit};
 
@@ -54,12 +54,12 @@ impl Line {
     }
 }
 
-impl Conclusion {
-    fn style(self) -> SpanStyle {
-        match self {
-            Self::Pass => SpanStyle::Good,
-            Self::Fail => SpanStyle::Bad,
-            Self::Unknown | Self::Interrupted | Self::ExpectedLoss => SpanStyle::Doubt,
+fn style_of(conclusion: Conclusion) -> SpanStyle {
+    match conclusion {
+        Conclusion::Pass => SpanStyle::Good,
+        Conclusion::Fail => SpanStyle::Bad,
+        Conclusion::Unknown | Conclusion::Interrupted | Conclusion::ExpectedLoss => {
+            SpanStyle::Doubt
         }
     }
 }
@@ -118,7 +118,7 @@ fn overall(report: &Report) -> [Line; 3] {
     [
         Line::styled(SpanStyle::Info, result),
         Line::default(),
-        Line::styled(conclusion.style(), last),
+        Line::styled(style_of(conclusion), last),
     ]
 }
 
@@ -149,10 +149,10 @@ fn closing(report: &Report, conclusion: Conclusion) -> String {
         Conclusion::ExpectedLoss => {
             format!("{} LOST RECORDS, AS THE SETTINGS ALLOW", some(conclusion))
         }
-        Conclusion::Unknown if all == 0 => String::from("INCONCLUSIVE: nothing ran"),
+        Conclusion::Unknown if all == 0 => String::from("UNKNOWN: nothing ran"),
         Conclusion::Unknown => {
             let unknown = some(Conclusion::Unknown);
-            format!("INCONCLUSIVE: {unknown} COULD NOT BE JUDGED")
+            format!("UNKNOWN: {unknown} COULD NOT BE JUDGED")
         }
         Conclusion::Interrupted => String::from("INTERRUPTED: results so far are above"),
     }
@@ -172,7 +172,7 @@ fn scenario(scenario: &ScenarioReport, failures: &Failures) -> Vec<Line> {
         Conclusion::Pass => passed(scenario),
         _ => why(scenario, failures),
     };
-    let first = Line::styled(conclusion.style(), verdict)
+    let first = Line::styled(style_of(conclusion), verdict)
         .and(SpanStyle::Plain, " - ")
         .and(SpanStyle::Header, title(&scenario.name))
         .and(SpanStyle::Plain, format!(" ({says})"));

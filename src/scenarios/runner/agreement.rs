@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use chronik_client::BrokerAddress;
 use chronik_client::admin::{ClusterView, PartitionView, TopicView};
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{Unmet, unmet};
 
-use crate::error::{Unmet, unmet};
 use crate::history::NO_EPOCH;
 
 /// Checks that all nodes describe `topic` alike in `views`, their Metadata responses. Fails if they differ, the

@@ -10,10 +10,11 @@ use chronik_client::admin::ClusterView;
 use chronik_client::http;
 use chronik_model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
 use chronik_supervisor::has_all_kinds;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
 
 use super::agreement;
 use super::scenario_run::ScenarioRun;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::error::ScenarioError;
 use crate::history::{ClientKind, TopicPartition};
 use crate::workload::{LoadTopic, Replica, Workload};
 
@@ -46,6 +47,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Waits until `node` has a non-empty file of every kind that a disk fault can damage, including a sealed log
@@ -185,6 +187,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Returns the log start offset of a partition's replica on `node`. If this scenario lets no records expire, that
@@ -257,6 +260,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Each node's `/status`. Fails if a node gives no valid response in time.
@@ -327,6 +331,7 @@ impl ScenarioRun {
             in_sync,
         )
         .await
+        .map_err(ScenarioError::from)
     }
 }
 

@@ -6,10 +6,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chronik_model::Capability;
+use chronik_supervisor::wait::TimedOut;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
 use futures::future::{try_join, try_join_all};
 
 use super::scenario_run::ScenarioRun;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::error::ScenarioError;
 use crate::history::{
     ClientKind, Event, Expectation, ExpectationResult, GapException, LoadClient, Micros,
     ProduceAttempt, Timeliness, TopicPartition, millis,
@@ -58,7 +60,7 @@ impl ScenarioRun {
         wait_result: Result<(), ScenarioError>,
     ) -> Result<(), ScenarioError> {
         match wait_result {
-            Err(ScenarioError::TimedOut { what, within, last }) => {
+            Err(ScenarioError::TimedOut(TimedOut { what, within, last })) => {
                 self.record(missed_deadline(self.now(), &what, within, last).into());
                 Ok(())
             }
@@ -120,7 +122,7 @@ impl ScenarioRun {
                 settled
             }
             Ok((times, _settled)) => times.into_iter().fold(since, Micros::max),
-            Err(late) => return self.expect_in_time(Err(late)),
+            Err(late) => return self.expect_in_time(Err(late.into())),
         };
         let limits = recorder.with_history(|history| history.header.limits);
         let status = format!("last status: {}", last.borrow());
@@ -134,7 +136,7 @@ impl ScenarioRun {
     }
 
     /// Waits until the running groups have ended their rebalances, and returns that time.
-    async fn groups_settle(&self) -> Result<Micros, ScenarioError> {
+    async fn groups_settle(&self) -> Result<Micros, TimedOut> {
         until_sync(
             "a new member joins the running group",
             self.progress_timeout(),

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use chronik_client::admin::ClusterView;
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{poll_until, unmet};
 use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::agreement::{addresses_to_probe, check_same_topic};
 use super::moves::Placement;
 use super::scenario_run::ScenarioRun;
-use crate::error::{ScenarioError, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::history::{Event, History, ReadAnswer, TopicPartition};
 use crate::workload::{
     LoadTopic, Replica, Searcher, Workload, abort, committed_offsets, group_of, metadata_event,
@@ -127,6 +128,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// The topics that were not deleted.

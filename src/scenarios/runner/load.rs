@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use chronik_client::Connection;
 use chronik_client::transactions::TransactionProtocol;
+use chronik_supervisor::wait::TimedOut;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
 use kafka_protocol::messages::EndTxnRequest;
 use tokio::time::Instant;
 
 use super::load_control::{LoadControl, LoadDecision};
 use super::scenario_run::ScenarioRun;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::error::ScenarioError;
 use crate::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
 use crate::metrics::{OffsetAtTime, is_source_down, reached_offsets, readable_offsets};
 use crate::workload::{LoadProfile, LoadTopic, Workload};
@@ -89,6 +91,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Triggers a rebalance by adding a member to each running consumer group.
@@ -122,7 +125,7 @@ impl ScenarioRun {
             },
         )
         .await;
-        self.expect_in_time(settled)
+        self.expect_in_time(settled.map_err(ScenarioError::from))
     }
 
     /// Tests that the cluster accepts new clients: adds a member to each running consumer group, and starts new
@@ -159,6 +162,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Waits for a condition that needs an amount of records. `limit` holds for the usual load, and grows as far as the
@@ -177,7 +181,7 @@ impl ScenarioRun {
             let at_start = divisor();
             let result = poll_until(condition, limit * at_start, &mut check).await;
             if result.is_ok() || divisor() == at_start {
-                return result;
+                return result.map_err(ScenarioError::from);
             }
         }
     }
@@ -365,11 +369,11 @@ async fn while_advancing<P: PartialEq>(
                 Some(rate) => ScenarioError::Unsupported(format!(
                     "the clients were served, but could not keep up with --rate {rate}: {last}"
                 )),
-                None => ScenarioError::TimedOut {
+                None => ScenarioError::TimedOut(TimedOut {
                     what: what.to_owned(),
                     within,
                     last,
-                },
+                }),
             });
         }
         poll_until(what, limit, async || match missing() {
@@ -417,7 +421,7 @@ mod tests {
 
     async fn given_up_after(step: u64) -> Duration {
         match wait_for_client(step, None).await {
-            ScenarioError::TimedOut { within, .. } => within,
+            ScenarioError::TimedOut(TimedOut { within, .. }) => within,
             other => panic!("{other:?}"),
         }
     }
@@ -431,7 +435,7 @@ mod tests {
     #[tokio::test]
     async fn with_a_fixed_rate_a_stall_is_a_timeout_and_a_backlog_is_not() {
         let stall = wait_for_client(0, Some(20_000)).await;
-        assert!(matches!(stall, ScenarioError::TimedOut { .. }), "{stall}");
+        assert!(matches!(stall, ScenarioError::TimedOut(_)), "{stall}");
         let backlog = wait_for_client(1, Some(20_000)).await;
         assert!(
             matches!(backlog, ScenarioError::Unsupported(_)),

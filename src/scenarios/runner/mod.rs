@@ -35,6 +35,8 @@ use std::time::{Duration, Instant};
 use chronik_client::producer::Acks;
 use chronik_model::{Capability, Engine, Invariant, NodeId, Settings, defaults};
 use chronik_ports::{PlanPolicy, RegistryPort};
+use chronik_report::Conclusion;
+use chronik_supervisor::wait::TimedOut;
 use chronik_supervisor::{
     ControlError, ControlErrorCode, Features, NodeAction, Selector, UserDirs,
 };
@@ -48,7 +50,7 @@ pub use target::Target;
 use target::TargetCluster;
 use tokio::sync::watch;
 
-use super::checker::{Conclusion, check_history};
+use super::checker::check_history;
 use super::error::ScenarioError;
 use super::history::{
     EndReason, EnginePromises, Event, Expectation, ExpectationResult, FaultKind, History,
@@ -424,7 +426,9 @@ fn give_up(
         ..Expectation::broken(at, what, why)
     };
     let failed = match error {
-        ScenarioError::TimedOut { what, within, last } => missed_deadline(at, &what, within, last),
+        ScenarioError::TimedOut(TimedOut { what, within, last }) => {
+            missed_deadline(at, &what, within, last)
+        }
         ScenarioError::Call(error) => {
             let began = if error.is_retriable() {
                 at.preceding(SHORTEST_TIMEOUT).start

@@ -5,10 +5,11 @@ use std::time::Duration;
 use chronik_client::CallError;
 use chronik_client::admin::{Admin, ClusterView};
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 
 use super::conditions::node_status;
 use super::scenario_run::ScenarioRun;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::workload::{Brokers, Recorder};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -176,7 +177,10 @@ impl ScenarioRun {
                 mover.start(broker, target).await.map_err(Unmet::from)
             })
         });
-        futures::future::try_join_all(starts).await.map(drop)
+        futures::future::try_join_all(starts)
+            .await
+            .map(drop)
+            .map_err(ScenarioError::from)
     }
 
     /// Waits until `broker` reports that all reassignments have finished, and that each partition in `targets` has its
@@ -203,6 +207,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Asks `broker` to reassign partitions to the replicas in `targets`, then waits until the new replicas are in

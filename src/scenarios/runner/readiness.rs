@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use chronik_client::{Connection, http};
 use chronik_model::{Invariant, NodeId};
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 
 use super::agreement;
 use super::conditions::ANSWER_TIMEOUT;
 use super::scenario_run::ScenarioRun;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::history::{Event, History, StartCondition, TopicPartition};
 use crate::workload::{Replica, write_probe};
 
@@ -140,6 +141,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Waits until all nodes report the same cluster id and advertise reachable broker addresses. Fails on a timeout.
@@ -159,6 +161,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Waits until every broker lists all brokers in its Metadata response. Fails on a timeout.
@@ -178,6 +181,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Waits until all nodes report the same leader of the metadata Raft group. Fails on a timeout.
@@ -190,6 +194,7 @@ impl ScenarioRun {
             async || self.same_leader().await,
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Returns the leader of the metadata Raft group, as reported by the cluster's first node. Waits until that node
@@ -205,6 +210,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     async fn same_leader(&self) -> Result<(), Unmet> {
@@ -238,5 +244,6 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use chronik_client::admin::{self, ClusterView};
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
 use tokio::task::JoinSet;
 
 use super::RunPlan;
 use super::expectations::ActiveException;
 use super::load_control::{LoadControl, MAX_DIVISOR};
 use super::target::{Target, TargetCluster};
-use crate::error::{ScenarioError, Unmet, poll_until, unmet, until_sync};
+use crate::error::ScenarioError;
 use crate::history::{
     Event, FaultNumber, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
     TopicPartition,
@@ -310,6 +311,7 @@ impl ScenarioRun {
             }
         })
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Waits until a node's metadata names a leader of the partition, and returns the leader. Fails if that
@@ -323,6 +325,7 @@ impl ScenarioRun {
             leader.ok_or_else(|| unmet!("no node reports one"))
         })
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Waits until every partition of `topic` has a leader that is not in `old_leaders`. Fails after the timeout
@@ -358,6 +361,7 @@ impl ScenarioRun {
             Ok(())
         })
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Ends a fault and waits until the affected nodes or links work again. Fails if the cluster does not
@@ -456,6 +460,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Stops the scenario's test clients and the tasks that monitor the cluster, so that they add no more events to the

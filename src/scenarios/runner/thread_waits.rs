@@ -22,6 +22,14 @@ pub struct WaitCounters {
     throttled: Duration,
 }
 
+/// Leaves out the threads of a process that have lowered their priority, such as the one for compaction. They wait for
+/// a core on purpose, and no client waits for them.
+fn without_background(mut threads: Vec<ThreadTimes>) -> Vec<ThreadTimes> {
+    let normal = threads.iter().map(|thread| thread.niceness).min();
+    threads.retain(|thread| Some(thread.niceness) == normal);
+    threads
+}
+
 impl WaitCounters {
     /// Blocks.
     pub fn read(processes: &HashMap<u32, ProcessRole>) -> Self {
@@ -32,7 +40,9 @@ impl WaitCounters {
             .flat_map(|(pid, _)| process_tree(*pid))
             .collect();
         let all: HashSet<u32> = processes.keys().chain(&nodes).copied().collect();
-        let threads = all.into_iter().flat_map(thread_times);
+        let threads = all
+            .into_iter()
+            .flat_map(|pid| without_background(thread_times(pid)));
         Self {
             nodes: nodes
                 .iter()
@@ -115,6 +125,7 @@ mod tests {
                     running: Duration::from_millis(running_ms) * seconds,
                     run_queue: Duration::from_millis(queued) * seconds,
                     waits_for_disk: true,
+                    niceness: 0,
                 };
                 (id, times)
             });
@@ -128,6 +139,17 @@ mod tests {
         after(8)
             .waits_since(&after(7), 2)
             .map(|lost| lost.length.as_millis())
+    }
+
+    #[test]
+    fn the_wait_of_a_thread_with_a_low_priority_excuses_nothing() {
+        let thread = |id, niceness| ThreadTimes {
+            id,
+            niceness,
+            ..ThreadTimes::default()
+        };
+        let threads = without_background(vec![thread(1, 5), thread(2, 10), thread(3, 5)]);
+        assert_eq!(threads, [thread(1, 5), thread(3, 5)]);
     }
 
     #[test]

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use chronik_client::admin::NewTopic;
 use chronik_client::{ErrorCode, bootstrap};
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 
 use super::scenario_run::ScenarioRun;
-use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::history::{Event, Topic, TopicDeleted};
 use crate::workload::LoadTopic;
 
@@ -193,6 +194,7 @@ impl ScenarioRun {
             }
         })
         .await
+        .map_err(ScenarioError::from)
     }
 
     async fn unlisted(&self, name: &str) -> Result<(), ScenarioError> {
@@ -206,6 +208,7 @@ impl ScenarioRun {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 
     /// Deletes the scenario's topics, and returns a message for each one that could not be deleted.

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::ClientError;
+use chronik_client::consumer::partition_data;
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use kafka_protocol::messages::FetchResponse;
 use tokio::sync::watch;
 
-use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
+use super::contents::{Bounds, decode_records, last_stable_lag};
 use super::route::BrokerRotation;
 use super::{LoadTopic, RunContext};
 use crate::history::{AssignmentId, ClientId, Event, Read, ReadAnswer, TopicPartition};

@@ -1,12 +1,10 @@
 //! Converts the records of a fetch response for the history.
 
 use bytes::Bytes;
-use chronik_client::ErrorCode;
 use chronik_client::consumer::AbortedBatches;
 use chronik_protocol::records::{
     BatchHeader, Batches, Record, Records as BatchRecords, TimestampType, verify,
 };
-use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::attributes;
@@ -28,26 +26,6 @@ pub struct FetchedRecords {
 pub struct Bounds {
     pub from: i64,
     pub to: i64,
-}
-
-/// Returns the requested partition of a fetch response, or the error code of the partition or of the
-/// whole response.
-pub fn partition_data(
-    response: FetchResponse,
-    topic: &str,
-    partition: u32,
-) -> Result<PartitionData, i16> {
-    ErrorCode::check(response.error_code).map_err(|code| code.0)?;
-    let topic = response
-        .responses
-        .into_iter()
-        .find(|one| one.topic.as_str() == topic);
-    let mut partitions = topic.into_iter().flat_map(|topic| topic.partitions);
-    let data = partitions.find(|data| u32::try_from(data.partition_index) == Ok(partition));
-    // Apache Kafka's client treats a response without the partition as this error.
-    let data = data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR.0)?;
-    ErrorCode::check(data.error_code).map_err(|code| code.0)?;
-    Ok(data)
 }
 
 /// The high watermark of a response minus its last stable offset.

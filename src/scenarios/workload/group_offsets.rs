@@ -6,9 +6,9 @@ use std::time::Duration;
 use chronik_client::admin::{Admin, CoordinatorOf};
 use chronik_client::group::offsets;
 use chronik_client::{BrokerAddress, Connection, ErrorCode};
+use chronik_supervisor::wait::Unmet;
 
 use super::{LoadTopic, Recorder};
-use crate::Unmet;
 use crate::history::{CommittedOffset, TopicPartition};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,9 +4,10 @@ use chronik_client::admin::{Admin, ProducerIdentity};
 use chronik_client::producer::Acks;
 use chronik_client::{BrokerAddress, CallError, ClientError};
 use chronik_model::defaults::PROGRESS_TIMEOUT;
+use chronik_supervisor::wait::{Unmet, poll_until};
 
 use super::{ANSWER_TIMEOUT, RunContext};
-use crate::error::{ScenarioError, Unmet, poll_until};
+use crate::error::ScenarioError;
 
 /// Gets a new producer id for an idempotent producer. Returns `None` if the test run uses acks=1, which rules out
 /// idempotence.
@@ -34,6 +35,7 @@ pub async fn new_producer_id(
     )
     .await
     .map(Some)
+    .map_err(ScenarioError::from)
 }
 
 /// Sends InitProducerId to one broker. Fails if the request fails, or returns a negative id or epoch.

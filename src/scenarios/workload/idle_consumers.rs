@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use chronik_client::consumer::partition_data;
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use chronik_client::{BrokerAddress, ClientError, Connection};
+use chronik_supervisor::wait::{poll_until, unmet};
 use tokio::task::JoinSet;
 
 use super::tasks::resume_panic;
-use super::{ANSWER_TIMEOUT, RunContext, partition_data, write_probe};
-use crate::error::{ScenarioError, poll_until, unmet};
+use super::{ANSWER_TIMEOUT, RunContext, write_probe};
+use crate::error::ScenarioError;
 
 /// Their largest responses are three times the memory that a node has for responses.
 const PER_NODE: usize = 24;
@@ -73,6 +75,7 @@ impl IdleConsumers {
             },
         )
         .await
+        .map_err(ScenarioError::from)
     }
 }
 

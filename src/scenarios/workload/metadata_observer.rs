@@ -8,7 +8,6 @@ use std::time::Duration;
 use chronik_client::admin::{Admin, ClusterView, PartitionView, TopicView};
 use chronik_client::{BrokerAddress, CallError, ErrorCode};
 use chronik_model::NodeId;
-use chronik_platform::IS_DEV_BUILD;
 
 use super::{Recorder, RunContext};
 use crate::history::{
@@ -16,7 +15,7 @@ use crate::history::{
 };
 
 /// Polling interval. Election times cannot be measured more precisely than this.
-const ASK_EVERY: Duration = Duration::from_millis(if IS_DEV_BUILD { 20 } else { 5 });
+const ASK_EVERY: Duration = Duration::from_millis(5);
 /// Timeout of a metadata request. After a timeout, the next request uses a new connection.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 

@@ -45,7 +45,6 @@ use std::time::{Duration, Instant};
 use chronik_client::transactions::TransactionProtocol;
 use chronik_model::NodeId;
 use consumer::Cursor;
-pub use contents::partition_data;
 pub use context::{LoadTopic, RunContext};
 use futures::future::try_join_all;
 pub use group_offsets::{committed_offsets, group_of};
@@ -192,7 +191,6 @@ impl Workload {
             acks: context.acks,
             size: record_size,
             timeout: ATTEMPT_TIMEOUT,
-            linger: profile.linger(),
             broker_choice: BrokerChoice::Next,
         };
         let idempotent = ProducerOptions {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use chronik_client::BrokerAddress;
 use chronik_client::group::{Member, MemberTimeouts, Membership, MembershipError};
+use chronik_supervisor::wait::{Unmet, unmet};
 
 use super::member::TIMEOUTS;
 use super::{ANSWER_TIMEOUT, LoadTopic, Recorder};
-use crate::error::{Unmet, unmet};
 use crate::history::Micros;
 
 /// The offset that the group commits for each partition.

@@ -4,12 +4,7 @@ use std::time::{Duration, Instant};
 
 /// The full load on a partition, in records per second. An idempotent and a plain producer that
 /// send to the same partition share this load.
-/// The `dev` build gets less, because the full rate would saturate two cores.
-const PER_SECOND: f64 = if chronik_platform::IS_DEV_BUILD {
-    400.0
-} else {
-    1_000.0
-};
+const PER_SECOND: f64 = 1_000.0;
 /// Maximum number of bytes a second for each partition. A laptop's disk can write this much on all
 /// replicas.
 const MAX_BYTES: f64 = 2_097_152.0;

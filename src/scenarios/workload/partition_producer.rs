@@ -16,7 +16,6 @@ use chronik_client::admin::{Admin, ProducerIdentity};
 use chronik_client::producer::{Acks, produce_request};
 use chronik_client::{ClientError, PendingResponse};
 use chronik_model::NodeId;
-use chronik_platform::IS_DEV_BUILD;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
@@ -43,7 +42,7 @@ const STAYING_PAUSE: Duration = Duration::from_millis(25);
 /// The load is reduced only if an ack takes longer than this, so a producer with this pause has a batch in flight.
 const MAX_PAUSE_AT_TARGET: Duration = Duration::from_millis(25);
 /// Interval of the check for due records.
-const TICK: Duration = Duration::from_millis(if IS_DEV_BUILD { 5 } else { 1 });
+const TICK: Duration = Duration::from_millis(1);
 /// The timeout of an attempt grows to at most four times its length.
 const MAX_DOUBLINGS: u32 = 2;
 /// Maximum size of a batch, well below Kafka's default `message.max.bytes` of 1 MiB.
@@ -77,8 +76,6 @@ pub struct ProducerOptions {
     pub size: usize,
     /// Timeout of an attempt.
     pub timeout: Duration,
-    /// The shortest time between two new batches, like `linger.ms`.
-    pub linger: Duration,
     pub broker_choice: BrokerChoice,
 }
 
@@ -196,7 +193,7 @@ impl PartitionProducer {
         }
     }
 
-    /// Puts due records into a batch, as many as fit; `None` if none are due, or while the producer lingers.
+    /// Puts due records into a batch, as many as fit; `None` if none are due, or during the pause of a reduced load.
     fn seal(&mut self) -> Option<Batch> {
         let due = self
             .config
@@ -238,9 +235,9 @@ impl PartitionProducer {
         let pause = load.pause.duration();
         // Faults aim at this partition. If they met no batch in flight, a slow broker would pass without any retry.
         if options.identity.is_some() && self.config.partition == TopicPartition(0, 0) {
-            return options.linger.max(pause.min(MAX_PAUSE_AT_TARGET));
+            return pause.min(MAX_PAUSE_AT_TARGET);
         }
-        options.linger + pause
+        pause
     }
 
     fn fill(&self, records: u32) -> Bytes {

@@ -9,19 +9,20 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_client::consumer::partition_data;
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use chronik_client::producer::{Acks, now_ms, produce_request};
 use chronik_client::{Connection, ErrorCode};
 use chronik_model::NodeId;
 use chronik_protocol::records::BatchBuilder;
+use chronik_supervisor::wait::{Unmet, unmet};
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::time::Instant;
 
-use super::contents::{Bounds, decode_records, last_stable_lag, partition_data};
+use super::contents::{Bounds, decode_records, last_stable_lag};
 use super::outcome::partition_result;
 use super::{RunContext, holds};
-use crate::error::{Unmet, unmet};
 use crate::history::{
     ClientId, Event, LogEnd, MIN_VALUE_LEN, Micros, Records, ReplicaRead, StableRead,
     TopicPartition, ValueHeader, ValueId, encode_value, topic_hash,

@@ -3,7 +3,6 @@
 //! Any node searches the whole cluster. The key of each record is its [`ValueId`], so a hit
 //! identifies the record without its value.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use chronik_client::http;
@@ -27,8 +26,8 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Time limit of a search for the newest records in [`Searcher::read_newest`]. It is longer than in
 /// the background, because the scenario waits for the result.
 const NEWEST_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a scenario waits until a node has indexed its newest records.
-const INDEXING_TIMEOUT: Duration = Duration::from_secs(12);
+/// How long [`Searcher::read_newest`] repeats a search that is not complete.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(12);
 /// The client waits for a response this much longer than the time limit of the search. A node may
 /// wait for unreachable nodes until that limit, and only then respond without them.
 const WAITS_FOR_OTHERS: Duration = Duration::from_millis(400);
@@ -36,10 +35,8 @@ const WAITS_FOR_OTHERS: Duration = Duration::from_millis(400);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of offsets in one request.
 const PAGE: usize = 5_000;
-/// Pause before a page is requested again because some of its records were not found yet.
+/// Pause before a search that was not complete is repeated.
 const AGAIN: Duration = Duration::from_millis(50);
-/// The HTTP status of a node that reaches no leader of any partition.
-const SERVICE_UNAVAILABLE: u16 = 503;
 
 #[derive(Debug, Clone)]
 pub struct Searcher {
@@ -52,18 +49,8 @@ pub struct Searcher {
 
 #[derive(Debug, Deserialize)]
 struct SearchResponse {
-    #[serde(rename = "_shards")]
-    shards: Shards,
     hits: Hits,
     timed_out: bool,
-    #[serde(rename = "_chronik", default)]
-    index: IndexProgress,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct IndexProgress {
-    /// The number of records that the node has yet to index.
-    lag: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -74,14 +61,8 @@ enum SearchError {
     Rejected { code: u16, body: String },
     #[error("invalid search response: {0}")]
     Invalid(#[from] serde_json::Error),
-    #[error("{} of {} shards failed", .0.failed, .0.total)]
-    Partial(Shards),
-}
-
-#[derive(Debug, Deserialize)]
-struct Shards {
-    total: u64,
-    failed: u64,
+    #[error("the search timed out")]
+    TimedOut,
 }
 
 #[derive(Debug, Deserialize)]
@@ -105,61 +86,79 @@ impl Searcher {
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(SAMPLE_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        for partition in self
+        let mut first_offsets: Vec<_> = self
             .topic
             .all_partitions()
-            .collect::<Vec<_>>()
-            .into_iter()
-            .cycle()
-        {
-            ticks.tick().await;
-            self.sample(partition, SAMPLE_TIMEOUT).await;
+            .map(|partition| (partition, 0))
+            .collect();
+        loop {
+            for (partition, first_offset) in &mut first_offsets {
+                ticks.tick().await;
+                if let Some(read) = self.sample(*partition, *first_offset, SAMPLE_TIMEOUT).await {
+                    // A search reads all offsets that its query allows, so it leaves out those before the last hit.
+                    let hits = read.hits.values.iter().flat_map(|run| run.pairs());
+                    *first_offset = hits.last().map_or(*first_offset, |(offset, _)| offset);
+                    self.recorder.record(Event::Search(read));
+                }
+            }
         }
     }
 
     /// Queries this searcher's node for the newest records of each partition of its topic, and adds the hits to the
-    /// history.
-    ///
-    /// Repeats each search until the node has indexed all records. Gives up silently after [`INDEXING_TIMEOUT`], or if
-    /// the node reports that search is unavailable (HTTP 503).
+    /// history. Repeats each search until it is complete, but gives up silently after [`COMPLETION_TIMEOUT`].
     pub async fn read_newest(&self) {
-        let deadline = Instant::now() + INDEXING_TIMEOUT;
+        let deadline = Instant::now() + COMPLETION_TIMEOUT;
         let read = async |partition| {
-            while self.sample(partition, NEWEST_RECORD_TIMEOUT).await && Instant::now() < deadline {
+            while Instant::now() < deadline {
+                if let Some(read) = self.sample(partition, 0, NEWEST_RECORD_TIMEOUT).await {
+                    let is_complete = read.unread.is_none();
+                    self.recorder.record(Event::Search(read));
+                    if is_complete {
+                        return;
+                    }
+                }
                 tokio::time::sleep(AGAIN).await;
             }
         };
         join_all(self.topic.all_partitions().map(read)).await;
     }
 
-    /// Searches for the newest records of a partition, and returns whether the node may have newer
-    /// ones. Errors are not recorded, because every record is searched for at the end.
-    async fn sample(&self, partition: TopicPartition, within: Duration) -> bool {
+    /// Searches for the newest records of a partition, from `first_offset` on. `None` after an error, which needs no
+    /// record, because every record is searched for at the end.
+    async fn sample(
+        &self,
+        partition: TopicPartition,
+        first_offset: i64,
+        within: Duration,
+    ) -> Option<SearchRead> {
         let sent = self.recorder.now();
-        let query = format!("_partition:{}", partition.1);
+        let query = format!(
+            "_partition:{}+AND+_offset:%3E%3D{first_offset}",
+            partition.1
+        );
         let page = format!(
             "sort=_offset:desc&size={NEWEST}&timeout={}ms",
             within.as_millis()
         );
-        let response = match self.ask(&query, &page, within + WAITS_FOR_OTHERS).await {
-            Ok(response) => response,
-            Err(SearchError::Rejected { code, .. }) => return code != SERVICE_UNAVAILABLE,
-            Err(_) => return true,
-        };
-        self.recorder.record(Event::Search(SearchRead {
+        let response = self
+            .ask(&query, &page, within + WAITS_FOR_OTHERS)
+            .await
+            .ok()?;
+        Some(SearchRead {
             node: self.node,
             partition,
             sent,
             answered: self.recorder.now(),
             goal: None,
-            unread: None,
+            unread: response
+                .timed_out
+                .then(|| SearchError::TimedOut.to_string()),
             hits: records(partition, response.hits.hits),
-        }));
-        response.timed_out || response.index.lag > 0
+        })
     }
 
-    /// Reads a partition's records below offset `end_offset` through the search API, page by page. Retries an
-    /// incomplete page until `deadline`, then returns the hits so far with the reason for stopping.
+    /// Reads a partition's records below offset `end_offset` through the search API, page by page. Retries a
+    /// page that fails or times out until `deadline`, then returns the hits so far with the reason for stopping.
     pub async fn read(
         &self,
         partition: TopicPartition,
@@ -169,7 +168,7 @@ impl Searcher {
         let sent = self.recorder.now();
         let (mut hits, mut unread) = (Vec::new(), None);
         for from in (0..end_offset).step_by(PAGE) {
-            match self.page(partition, from..end_offset, deadline).await {
+            match self.page(partition, from, deadline).await {
                 Ok(found) => hits.extend(found),
                 Err(why) => {
                     unread = Some(why.to_string());
@@ -188,27 +187,29 @@ impl Searcher {
         }
     }
 
-    /// Searches for the first [`PAGE`] offsets of a range.
+    /// Searches for [`PAGE`] offsets from `start` on. A response that calls itself complete is final, even if it lacks
+    /// records.
     async fn page(
         &self,
         partition: TopicPartition,
-        Range { start, end }: Range<i64>,
+        start: i64,
         deadline: Instant,
     ) -> Result<Vec<Hit>, SearchError> {
-        let (number, last) = (partition.1, start + PAGE as i64 - 1);
-        let query = format!("_partition:{number}+AND+_offset:%5B{start}+TO+{last}%5D");
+        let last = start + PAGE as i64 - 1;
+        let query = format!(
+            "_partition:{}+AND+_offset:%5B{start}+TO+{last}%5D",
+            partition.1
+        );
         // Ask for one hit more than there are offsets, to detect records that are found twice.
         let page = format!("sort=_offset:asc&size={}", PAGE + 1);
-        let expected = PAGE.min((end - start) as usize);
         loop {
-            let answer = self.ask(&query, &page, ANSWER_TIMEOUT).await;
-            let found = answer.and_then(|SearchResponse { shards, hits, .. }| match shards {
-                Shards { failed: 0, .. } => Ok(hits.hits),
-                _ => Err(SearchError::Partial(shards)),
-            });
-            let complete = found.as_ref().is_ok_and(|hits| hits.len() >= expected);
-            if complete || Instant::now() > deadline {
-                return found;
+            let error = match self.ask(&query, &page, ANSWER_TIMEOUT).await {
+                Ok(response) if response.timed_out => SearchError::TimedOut,
+                Ok(response) => return Ok(response.hits.hits),
+                Err(error) => error,
+            };
+            if Instant::now() > deadline {
+                return Err(error);
             }
             tokio::time::sleep(AGAIN).await;
         }

@@ -12,6 +12,7 @@ use chronik_client::group::offsets;
 use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
 use chronik_model::NodeId;
 use chronik_protocol::records::TransactionResult;
+use chronik_supervisor::wait::Unmet;
 use futures::future::join_all;
 use kafka_protocol::messages::{
     InitProducerIdResponse, OffsetFetchResponse, TransactionalId, TxnOffsetCommitResponse,
@@ -24,7 +25,6 @@ use super::output::Output;
 use super::partition_producer::Producer;
 use super::recorder::PendingEntry;
 use super::{LoadTopic, RunContext, group_of};
-use crate::error::Unmet;
 use crate::history::{
     AssignmentId, ClientId, Commit, CommitOutcome, CommittedOffset, Event, Micros, TopicPartition,
     Transaction, TransactionOutcome,

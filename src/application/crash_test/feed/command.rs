@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronik_scenarios::ScenarioError;
+use crate::CheckError;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
@@ -20,12 +20,12 @@ pub struct FeedCommand<'a> {
     running: Option<FeedRun<'a>>,
     not_before: Instant,
     /// The error of the last run.
-    pub failure: Option<ScenarioError>,
+    pub failure: Option<CheckError>,
 }
 
 struct FeedRun<'a> {
     count: u64,
-    result: LocalBoxFuture<'a, Result<String, ScenarioError>>,
+    result: LocalBoxFuture<'a, Result<String, CheckError>>,
 }
 
 impl<'a> FeedCommand<'a> {

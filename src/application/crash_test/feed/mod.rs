@@ -7,7 +7,7 @@ mod topic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 
-use chronik_scenarios::ScenarioError;
+use crate::CheckError;
 use futures::future::try_join_all;
 
 use self::command::FeedCommand;
@@ -58,7 +58,7 @@ impl<'a> Feed<'a> {
     }
 
     /// The error of the user's command, if its last run has failed.
-    pub fn take_failure(&mut self) -> Option<ScenarioError> {
+    pub fn take_failure(&mut self) -> Option<CheckError> {
         self.command.as_mut()?.failure.take()
     }
 

@@ -13,8 +13,8 @@ use chronik_client::producer::{
 use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
 use chronik_protocol::records::{BatchBuilder, TransactionResult};
 use chronik_registry::client::{EncodeError, Encoder};
-use chronik_scenarios::{Unmet, poll_until, unmet};
 use chronik_supervisor::traffic::Partition;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 use kafka_protocol::messages::TransactionalId;
 use serde_json::{Value, json};
 

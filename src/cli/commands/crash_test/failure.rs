@@ -19,8 +19,8 @@ pub fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Fa
         CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) => {
             return error.into();
         }
-        CrashTestError::Cluster(_) | CrashTestError::Check(_) => {
-            return Failure::new(Exit::Inconclusive, "INCONCLUSIVE", error.to_string());
+        CrashTestError::Cluster(_) | CrashTestError::TimedOut(_) | CrashTestError::Check(_) => {
+            return Failure::new(Exit::Unknown, "UNKNOWN", error.to_string());
         }
         CrashTestError::Feed(_) => "give JSON samples that fit the schema: --feed TOPIC=FILE",
         CrashTestError::OldOutputs(_) => {

@@ -9,17 +9,18 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
 
+use chronik_application::CommandSpec;
 use chronik_application::crash_test::{
     CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, RoundChoice, STEP_TIMEOUT,
 };
 use chronik_application::fault::ApplicationFault;
 use chronik_application::report::ApplicationReport;
 use chronik_application::round::{RoundResult, RoundStatus};
-use chronik_application::rule::Rule;
-use chronik_application::{CommandSpec, without_passwords};
+use chronik_model::rule::Rule;
+use chronik_model::without_passwords;
 use chronik_model::{Capability, defaults, parse_duration};
 use chronik_project::Project;
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use chronik_supervisor::{
     LaunchRequest, ProcessGroup, StdoutTarget, UserCommand, remove_abandoned,
 };
@@ -58,7 +59,7 @@ Exit codes:
   0  all rounds that apply have passed; the last line says if some could not be tested
   1  a round has failed
   5  the service did not start or connect
-  7  inconclusive: inputs are pending, or a fault did not hit the service
+  7  unknown: inputs are pending, or a fault did not hit the service
 
 Examples:
   chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service

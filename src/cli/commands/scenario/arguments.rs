@@ -63,7 +63,7 @@ Exit codes (the first that applies):
   130  interrupted
   70   bug in chronik-dev
   1    a scenario failed, an invariant was violated, or records were lost as the settings allow
-  7    inconclusive: too little data to decide, or the machine was too slow
+  7    unknown: too little data to decide, or the machine was too slow
   0    all passed
 Before the first scenario:
   2    usage error
@@ -205,7 +205,7 @@ impl Args {
             return 1;
         }
         // Such runs need several cores to keep their time limits.
-        let is_heavy = chronik_platform::IS_DEV_BUILD || nodes > 3 || !plan.engine.is_built_in();
+        let is_heavy = nodes > 3 || !plan.engine.is_built_in();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         match self.jobs {
             Some(jobs) => jobs.into(),

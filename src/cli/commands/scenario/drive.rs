@@ -162,7 +162,7 @@ pub fn to_failure(target: &Target, error: ScenarioError) -> Failure {
             Failure::new(Exit::Bug, "BUG", "the recorded history is inconsistent")
                 .fact(error.to_string())
         }
-        other @ (ScenarioError::TimedOut { .. } | ScenarioError::Call(_)) => {
+        other @ (ScenarioError::TimedOut(_) | ScenarioError::Call(_)) => {
             Failure::new(Exit::Bug, "BUG", other.to_string())
         }
     }

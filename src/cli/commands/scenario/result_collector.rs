@@ -1,6 +1,6 @@
 //! Collects the results of all runs, writes the reports and determines the command's outcome.
 
-use chronik_scenarios::checker::Conclusion;
+use chronik_report::Conclusion;
 use chronik_scenarios::report::{
     self, Report, RunReport, ScenarioReport, SkippedScenario, json_summary, junit,
 };
@@ -8,7 +8,7 @@ use chronik_scenarios::runner::{RunResult, Scenario};
 use serde_json::json;
 
 use super::arguments::Args;
-use crate::cli::output::outcome::{Exit, Failure, Outcome};
+use crate::cli::output::outcome::{Exit, Failure, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
 
@@ -131,7 +131,7 @@ pub fn failure_of(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
     // bug (70) has already ended the command with a [`Failure`].
-    let (exit, code) = error_codes(conclusion)?;
+    let (exit, code) = error_of(conclusion, "SCENARIO_FAILED")?;
     let reported = report.scenarios.iter();
     let reported = reported.filter(|one| one.conclusion() == conclusion);
     let message = match conclusion {
@@ -147,16 +147,6 @@ pub fn failure_of(report: &Report) -> Option<Failure> {
         "failed": names(report, Conclusion::Fail),
         "unknown": names(report, Conclusion::Unknown),
     })))
-}
-
-fn error_codes(conclusion: Conclusion) -> Option<(Exit, &'static str)> {
-    Some(match conclusion {
-        Conclusion::Pass => return None,
-        Conclusion::Interrupted => (Exit::Interrupted, "INTERRUPTED"),
-        Conclusion::Fail => (Exit::Failed, "SCENARIO_FAILED"),
-        Conclusion::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
-        Conclusion::Unknown => (Exit::Inconclusive, "INCONCLUSIVE"),
-    })
 }
 
 fn names(report: &Report, conclusion: Conclusion) -> Vec<&str> {
@@ -201,7 +191,8 @@ mod tests {
 
     #[test]
     fn each_conclusion_has_its_exit_code() {
-        let code = |conclusion| error_codes(conclusion).map(|(exit, _)| exit.code());
+        let code =
+            |conclusion| error_of(conclusion, "SCENARIO_FAILED").map(|(exit, _)| exit.code());
         assert_eq!(code(Conclusion::Interrupted), Some(130));
         assert_eq!(code(Conclusion::Fail), Some(1));
         assert_eq!(code(Conclusion::Unknown), Some(7));

@@ -208,11 +208,7 @@ async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
     }
     let outcome =
         Outcome::new(json!({ "name": topics[0]["name"], "id": topics[0]["id"], "topics": topics }));
-    Ok(outcome.with_warnings(
-        config_notes(&args.config, &target)
-            .chain(never_searched(args, &target))
-            .collect(),
-    ))
+    Ok(outcome.with_warnings(config_notes(&args.config, &target).collect()))
 }
 
 async fn create_one(
@@ -298,13 +294,6 @@ async fn with_our_defaults(topic: NewTopic, admin: &Admin) -> NewTopic {
             .or(Some(brokers.min(defaults::REPLICATION_FACTOR) as u16)),
         ..topic
     }
-}
-
-/// Warning for a searchable topic in a cluster without search.
-fn never_searched(args: &CreateArgs, target: &Target) -> Option<String> {
-    let wanted = |(key, value): &(String, String)| key == "searchable.enabled" && value == "true";
-    let why = "the cluster was created with --no-search: this topic cannot be searched";
-    (target.searchless && args.config.iter().any(wanted)).then(|| why.to_owned())
 }
 
 async fn alter(printer: &Printer, args: &AlterArgs) -> CommandResult {

@@ -36,7 +36,8 @@ pub struct SearchResponse {
     #[serde(rename = "_shards")]
     shards: Value,
     #[serde(rename = "_chronik")]
-    pub progress: IndexProgress,
+    extension: Extension,
+    timed_out: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -48,13 +49,12 @@ pub struct SearchHits {
 #[derive(Debug, Deserialize)]
 pub struct Total {
     pub value: u64,
-    relation: String,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct IndexProgress {
-    /// Committed records that were not searched.
-    pub lag: u64,
+struct Extension {
+    /// The offsets that a search which timed out has not reached.
+    unsearched: u64,
 }
 
 /// A search hit, read from a node's response and written to the JSON output.
@@ -70,8 +70,6 @@ pub struct Hit {
     offset: i64,
     #[serde(rename(deserialize = "_partition"))]
     partition: u32,
-    #[serde(rename(deserialize = "_score"))]
-    score: Option<f64>,
     #[serde(rename(deserialize = "_timestamp"))]
     timestamp: Option<i64>,
     #[serde(rename(deserialize = "_index"))]
@@ -90,9 +88,11 @@ fn compact<'de, D: Deserializer<'de>>(document: D) -> Result<Box<RawValue>, D::E
 #[derive(Serialize)]
 struct Data<'a> {
     hits: &'a [Hit],
+    /// The offsets that were not searched.
     lag: u64,
     partitions: Value,
     query: Option<&'a str>,
+    timed_out: bool,
     took_ms: u64,
     topic: &'a str,
     total: u64,
@@ -105,13 +105,14 @@ impl SearchResponse {
     pub fn to_json(&self, topic: &str, query: Option<&str>) -> Box<RawValue> {
         to_raw_json(&Data {
             hits: &self.hits.hits,
-            lag: self.progress.lag,
+            lag: self.extension.unsearched,
             partitions: json!({
                 "asked": self.shards["total"],
                 "answered": self.shards["successful"],
                 "failures": self.failures(),
             }),
             query,
+            timed_out: self.timed_out,
             took_ms: self.took_ms,
             topic,
             total: self.hits.total.value,
@@ -121,12 +122,7 @@ impl SearchResponse {
 
     /// Whether the total number of hits is exact, not a lower bound.
     pub fn is_exact(&self) -> bool {
-        self.hits.total.relation != "gte"
-    }
-
-    /// Whether every partition answered.
-    pub fn is_complete(&self) -> bool {
-        self.failures().is_empty()
+        !self.timed_out
     }
 
     fn failures(&self) -> &[Value] {
@@ -134,7 +130,8 @@ impl SearchResponse {
         failures.map_or(&[], Vec::as_slice)
     }
 
-    /// Returns warnings about partitions that did not answer, and about a sort field that no hit has.
+    /// Returns warnings about partitions that did not answer, about offsets that were not reached, and about a sort
+    /// field that no hit has.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if let Some(first) = self.failures().first() {
@@ -146,6 +143,10 @@ impl SearchResponse {
                 first["shard"],
                 escape(first["reason"]["reason"].as_str().unwrap_or_default())
             ));
+        }
+        if self.extension.unsearched > 0 {
+            let offsets = format_count(self.extension.unsearched, "offset");
+            warnings.push(format!("the search ended with {offsets} left; a clause such as _offset:<1000000 searches the older records"));
         }
         let mut values = self.hits.hits.iter().flat_map(|hit| &hit.sort).peekable();
         if values.peek().is_some() && values.all(Value::is_null) {
@@ -269,7 +270,8 @@ mod tests {
                 { "index": "orders", "shard": 1, "reason": { "reason": "the partition has no leader" } },
             ] },
             "hits": { "total": { "value": 1, "relation": "eq" }, "hits": [hit] },
-            "_chronik": { "lag": 0 },
+            "timed_out": true,
+            "_chronik": { "unsearched": 0 },
         });
         serde_json::from_str(&answer.to_string()).unwrap()
     }
@@ -278,7 +280,7 @@ mod tests {
     fn a_search_hit_is_printed_on_one_line_with_its_matches_highlighted() {
         let hit = json!({
             "_index": "orders", "_partition": 0, "_offset": 7, "_timestamp": 0, "_key": "k\u{1b}[1m",
-            "_score": 1.5, "_source": { "n": 1, "user": { "name": "ann b" } },
+            "_source": { "n": 1, "user": { "name": "ann b" } },
             "highlight": { "user.name": ["\u{e000}ann\u{e001} b"], "n": ["\u{e000}1\u{e001}"] },
         });
         let text = table(&found(&hit).hits.hits, "orders", Style::plain());

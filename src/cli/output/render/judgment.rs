@@ -2,9 +2,10 @@
 //!
 //! A history file can come from anybody, so control characters in its texts are escaped.
 
+use chronik_report::Conclusion;
 use chronik_scenarios::Invariant;
 use chronik_scenarios::checker::{
-    CheckReport, Counts, InvariantReport, InvariantResult, Verdict, Violation,
+    CheckReport, Counts, InvariantReport, InvariantResult, Violation,
 };
 use chronik_scenarios::history::Header;
 use chronik_supervisor::escape;
@@ -23,7 +24,7 @@ pub fn format_report(header: &Header, report: &CheckReport, style: Style) -> Str
         counts(&report.counts),
     ];
     parts.extend(gaps(report));
-    if report.verdict != Verdict::Passed {
+    if report.verdict != Conclusion::Pass {
         let reasons = report.reasons.iter();
         let reasons = reasons.map(|reason| format!("{} {}", style.yellow("why:"), escape(reason)));
         parts.push(reasons.collect::<Vec<_>>().join("\n"));
@@ -38,11 +39,16 @@ pub fn format_report(header: &Header, report: &CheckReport, style: Style) -> Str
 
 /// `✓ pass  leader-failover, seed 7, on dev`.
 fn headline(header: &Header, judgment: &CheckReport, style: Style) -> String {
-    let word = match judgment.verdict {
-        Verdict::Passed => style.green("✓ pass"),
-        Verdict::Failed => style.red("✗ fail"),
-        Verdict::ExpectedLoss => style.yellow("! expected loss"),
-        Verdict::Unknown => style.yellow("? unknown"),
+    let verdict = judgment.verdict;
+    let word = format!(
+        "{} {}",
+        verdict.symbol(),
+        verdict.uppercase_name().to_lowercase()
+    );
+    let word = match verdict {
+        Conclusion::Pass => style.green(&word),
+        Conclusion::Fail => style.red(&word),
+        _ => style.yellow(&word),
     };
     let (scenario, target) = (escape(&header.scenario), escape(&header.target));
     format!("{word}  {scenario}, seed {}, on {target}", header.seed)

@@ -12,6 +12,7 @@ use super::{CALL_TIMEOUT, ClusterAdmin};
 use crate::admin::{OffsetSpec, topic_name};
 use crate::consumer::{FetchedPartition, Position, fetch};
 use crate::producer::{Acks, produce_request};
+use crate::scan::PartitionScan;
 use crate::{CallError, ErrorCode};
 
 /// Offsets by partition.
@@ -66,10 +67,12 @@ impl ClusterAdmin {
         let mut newest = Vec::new();
         for (partition, range) in ranges {
             let mut sort_time = i64::MAX;
-            for record in self
-                .read_backwards(topic, *partition, range.clone(), count)
-                .await?
-            {
+            let mut scan = PartitionScan::new(topic, *partition, range.clone());
+            let mut records = Vec::new();
+            while records.len() < count && !scan.unread.is_empty() {
+                records.extend(scan.step(self).await?);
+            }
+            for record in records {
                 sort_time = sort_time.min(record.timestamp);
                 newest.push((sort_time, *partition, record));
             }
@@ -140,34 +143,6 @@ impl ClusterAdmin {
             .await?;
         let result = leader.only(leader.only(response.responses)?.partition_responses)?;
         leader.check(result.error_code, result.error_message.as_ref())
-    }
-
-    /// Transaction markers and compaction leave offsets without a record, so this reads ever larger ranges.
-    async fn read_backwards(
-        &self,
-        topic: &str,
-        partition: u32,
-        mut unread: Range<i64>,
-        count: usize,
-    ) -> Result<Vec<Record>, CallError> {
-        let (mut records, mut step) = (Vec::new(), count as i64);
-        while records.len() < count && !unread.is_empty() {
-            let start = unread.start.max(unread.end - step);
-            let (mut part, mut offset) = (Vec::new(), start);
-            while offset < unread.end {
-                let fetched = self.fetch(topic, partition, offset).await?;
-                part.extend(
-                    fetched
-                        .records
-                        .into_iter()
-                        .filter(|record| record.offset < unread.end),
-                );
-                offset = fetched.next;
-            }
-            records.extend(part.into_iter().rev());
-            (unread.end, step) = (start, step.saturating_mul(2));
-        }
-        Ok(records)
     }
 
     /// `offset` must be below the high watermark.

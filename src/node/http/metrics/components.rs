@@ -1,10 +1,9 @@
-//! Metrics of the broker, the storage and search.
+//! Metrics of the broker and the storage.
 
 use chronik_protocol::api::SUPPORTED_APIS;
 
 use super::families::{MetricFamilies, histogram};
 use crate::broker::{BrokerStats, Counter};
-use crate::search::SearchLag;
 use crate::storage::{SYNC_BOUNDS_US, StorageStats};
 
 /// Adds the metrics of Kafka connections, traffic and requests.
@@ -122,15 +121,4 @@ pub fn add_syncs(families: &mut MetricFamilies, stats: &StorageStats) {
     let syncs = histogram(&bounds, stats.syncs.iter().copied(), seconds);
     let help = "Time of one sync of the write-ahead log.";
     families.add_histograms("chronik_wal_sync_seconds", help, [([], syncs)]);
-}
-
-/// Adds a gauge per partition: the number of committed records that are not searchable yet.
-pub fn add_search_lag(families: &mut MetricFamilies, lags: Vec<SearchLag>) {
-    let help = "Committed records that searches on this node do not find yet.";
-    let lags = lags.into_iter().map(|lag| {
-        let partition = lag.partition.to_string();
-        let labels = [("topic", lag.topic), ("partition", partition)];
-        (labels, lag.records as f64)
-    });
-    families.add_all("chronik_search_lag_records", help, lags);
 }

@@ -28,9 +28,6 @@ pub fn render(sources: &StatusSources, format: Format) -> prometheus::Result<Str
     components::add_broker(&mut families, &sources.broker);
     components::add_storage(&mut families, &sources.cluster.storage.stats());
     process::add(&mut families);
-    if let Some(search) = &sources.search {
-        components::add_search_lag(&mut families, search.lags());
-    }
     let families = families.into_sorted();
     match format {
         Format::Classic => TextEncoder::new().encode_to_string(&families),

@@ -60,14 +60,8 @@ pub fn add(families: &mut MetricFamilies, sources: &StatusSources, status: &Node
 }
 
 fn add_build(families: &mut MetricFamilies) {
-    let profile = if chronik_platform::IS_DEV_BUILD {
-        "debug"
-    } else {
-        "release"
-    };
     let labels = [
         ("version", env!("CARGO_PKG_VERSION")),
-        ("profile", profile),
         ("os", std::env::consts::OS),
         ("arch", std::env::consts::ARCH),
     ];

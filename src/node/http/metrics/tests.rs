@@ -5,11 +5,10 @@ use std::time::Duration;
 use prometheus::TextEncoder;
 use prometheus::proto::MetricFamily;
 
-use super::components::{add_requests, add_search_lag, add_syncs};
+use super::components::{add_requests, add_syncs};
 use super::families::MetricFamilies;
 use super::openmetrics;
 use crate::broker::BrokerStats;
-use crate::search::SearchLag;
 use crate::storage::StorageStats;
 
 /// One family of each kind, with a label that needs escaping.
@@ -83,21 +82,4 @@ fn kafka_api_latency_histograms_are_exported_even_before_the_first_request() {
     let bounds = BrokerStats::LATENCY_BOUNDS;
     assert_eq!(bounds[bounds.len() - 1], Duration::from_millis(2_500));
     assert!(text.contains("le=\"1.0\""), "a whole bound is a float");
-}
-
-#[test]
-fn a_node_exports_search_metrics_only_if_it_has_searchable_partitions() {
-    let mut families = MetricFamilies::default();
-    add_search_lag(&mut families, Vec::new());
-    assert_eq!(families.into_sorted(), []);
-    let mut families = MetricFamilies::default();
-    let lag = SearchLag {
-        topic: "orders".to_owned(),
-        partition: 2,
-        records: 17,
-    };
-    add_search_lag(&mut families, vec![lag]);
-    let text = openmetrics::encode(&families.into_sorted());
-    let line = "chronik_search_lag_records{partition=\"2\",topic=\"orders\"} 17\n";
-    assert!(text.contains(line), "{text}");
 }

@@ -22,7 +22,6 @@ mod transfer;
 mod writer;
 
 use std::io;
-use std::ops::Range;
 use std::sync::MutexGuard;
 
 use bytes::{Buf, Bytes};
@@ -73,9 +72,6 @@ impl DirtyLog {
 }
 
 impl CompactionPlan {
-    /// The length of [`Self::encode`].
-    pub const BYTES: usize = TAG.len() + 4 * size_of::<i64>();
-
     /// Encodes the compaction plan as the payload of a Raft log entry.
     pub fn encode(&self) -> Bytes {
         let fields = [
@@ -183,16 +179,6 @@ impl GroupLog {
     pub fn compacted_upto(&self) -> (i64, i64) {
         let view = &self.inner.lock().view;
         (view.compacted_end(), view.tombstones_upto)
-    }
-
-    /// Returns a version number that grows each time compaction rewrites the part of the log that `offsets` covers. It
-    /// is 0 if that part was never compacted.
-    pub fn compaction_version(&self, offsets: &Range<i64>) -> u64 {
-        let view = &self.inner.lock().view;
-        let overlaps =
-            |one: &&Segment| one.base_offset < offsets.end && one.end_offset > offsets.start;
-        let numbers = view.compacted.iter().filter(overlaps).map(|one| one.number);
-        numbers.max().unwrap_or(0)
     }
 
     /// Returns the end offset and size of the part of the log that is ready for compaction. That part ends before the

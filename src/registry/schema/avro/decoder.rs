@@ -10,6 +10,8 @@ use crate::schema::{Result, error, require};
 
 /// A copy of so many bytes of a name counts as one step.
 const NAME_BYTES_PER_STEP: usize = 32;
+/// Limits the memory of one decoded record, however large the record is. Each step creates at most one JSON value.
+const MAX_STEPS: usize = 2_000_000;
 
 struct Decoder<'a> {
     schema: &'a AvroSchema,
@@ -27,7 +29,7 @@ impl AvroSchema {
             schema: self,
             data,
             encoder: Encoder::new(self, data.len()),
-            steps_left: BASE_STEPS + STEPS_PER_BYTE * data.len(),
+            steps_left: MAX_STEPS.min(BASE_STEPS + STEPS_PER_BYTE * data.len()),
         };
         let value = decoder
             .decode(&self.root, 0)

@@ -7,9 +7,10 @@ use chronik_client::admin::BrokerAddresses;
 use chronik_protocol::topic::SCHEMAS_TOPIC;
 use chronik_registry::client::RegistryClient;
 use chronik_registry::schema::{Format, SchemaSource};
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 use serde_json::{Value, json};
 
-use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::ScenarioError;
 use crate::runner::ScenarioRun;
 
 const REGISTER_EVERY: Duration = Duration::from_millis(200);

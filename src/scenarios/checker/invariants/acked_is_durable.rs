@@ -208,12 +208,13 @@ fn missing(facts: &HistoryIndex<'_>, partition: TopicPartition, findings: &mut V
 #[cfg(test)]
 mod tests {
     use chronik_model::NodeId;
+    use chronik_report::Conclusion;
 
     use crate::checker::findings::InvariantResult;
     use crate::checker::tests::history_builder::{
         HERE, HistoryBuilder, THERE, copy, lost, plain, read,
     };
-    use crate::checker::{Invariant, Verdict, check_history};
+    use crate::checker::{Invariant, check_history};
     use crate::history::{
         EndReason, Event, FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, LogEnd,
         Micros, ProduceOutcome, ReadAnswer, ReplicaRead, TopicPartition, ValueId, ValuesFromOffset,
@@ -238,8 +239,8 @@ mod tests {
             let history = HistoryBuilder::unhealed().acked(1, 0).acked(2, 1);
             check_history(&history.copy(1, values).ended(EndReason::GaveUp)).verdict
         };
-        assert_eq!(verdict(&[1, 2]), Verdict::Unknown);
-        assert_eq!(verdict(&[1]), Verdict::Failed);
+        assert_eq!(verdict(&[1, 2]), Conclusion::Unknown);
+        assert_eq!(verdict(&[1]), Conclusion::Fail);
     }
 
     #[test]
@@ -365,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn the_durability_check_is_inconclusive_if_the_log_of_a_replica_was_not_read() {
+    fn the_durability_check_is_unknown_if_the_log_of_a_replica_was_not_read() {
         let history = HistoryBuilder::new()
             .acked(1, 0)
             .copy(1, &[1])

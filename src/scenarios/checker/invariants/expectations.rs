@@ -6,7 +6,7 @@ use crate::checker::findings::{ViolationLocation, ViolationLog};
 use crate::history::{Expectation, ExpectationResult, History, NodeChange, NodeEvent};
 
 /// Adds a violation to `findings` for each failed assertion of the scenario. An assertion that was not evaluated, or
-/// that timed out on a slow machine, counts as inconclusive.
+/// that timed out on a slow machine, counts as unknown.
 pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     for expectation in by_importance(history) {
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_deadline_is_inconclusive_if_the_test_machine_stalled_for_most_of_the_wait() {
+    fn a_missed_deadline_is_unknown_if_the_test_machine_stalled_for_most_of_the_wait() {
         let with_delay = |length| {
             let (at, of) = (Micros(12_000_000), DelaySource::Timer);
             let missed = Expectation {

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_phantom_record_check_is_inconclusive_for_a_truncated_history() {
+    fn the_phantom_record_check_is_unknown_for_a_truncated_history() {
         let mut reported = HistoryBuilder::new()
             .acked(1, 0)
             .read(0, 50, &[(0, 1), (1, 2)])

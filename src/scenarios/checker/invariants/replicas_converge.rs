@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_convergence_check_is_inconclusive_if_replicas_differ_during_a_fault() {
+    fn the_convergence_check_is_unknown_if_replicas_differ_during_a_fault() {
         let differ = || HistoryBuilder::unhealed().copy(1, &[1, 2]).copy(2, &[1]);
         assert_eq!(result(differ()), InvariantResult::Unknown);
         let result = |history| {

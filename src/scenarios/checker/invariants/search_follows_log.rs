@@ -1,4 +1,5 @@
-//! Checks that search only finds committed records, each of them once, and all of them at the end.
+//! Checks that search only finds committed records, each of them once, and all of them at the end. A search that
+//! calls its result complete must also find the newest record that was acked before it.
 //!
 //! All search results of the run are compared with a replica that was read at the end. If a record
 //! that search found is not in that replica, it was never committed.
@@ -30,6 +31,8 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             let found = once(read, findings);
             if read.goal.is_some() {
                 everything(&log, &found, read, findings);
+            } else if read.unread.is_none() {
+                newest(facts.history, &found, read, findings);
             }
         }
     }
@@ -110,6 +113,29 @@ fn once(read: &SearchRead, findings: &mut ViolationLog<'_>) -> HashSet<i64> {
         }
     }
     found
+}
+
+/// Before the end, a search asks for the newest records of its partition.
+fn newest(
+    history: &History,
+    found: &HashSet<i64>,
+    read: &SearchRead,
+    findings: &mut ViolationLog<'_>,
+) {
+    let last_acked = history
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.partition == read.partition && attempt.answered < read.sent)
+        .filter_map(|attempt| Some(attempt.acked_offset()? + i64::from(attempt.values.1) - 1))
+        .max();
+    if let Some(offset) = last_acked.filter(|acked| found.iter().all(|offset| offset < acked)) {
+        findings.record_violation(ViolationLocation::offset(read.partition, offset), |name| {
+            format!(
+                "{}'s search at {} is complete, but ends before offset {offset} of {name}, which was acked earlier",
+                read.node, read.sent
+            )
+        });
+    }
 }
 
 fn everything(log: &Log, found: &HashSet<i64>, read: &SearchRead, findings: &mut ViolationLog<'_>) {
@@ -195,6 +221,18 @@ mod tests {
     }
 
     #[test]
+    fn a_search_may_miss_the_newest_acked_record_only_if_it_says_that_it_timed_out() {
+        let all = search(Some(2), &[(0, 1), (1, 2)]);
+        let mut stale = search(None, &[(0, 1)]);
+        assert_eq!(
+            result(vec![stale.clone(), all.clone()]),
+            InvariantResult::Failed
+        );
+        stale.unread = Some(String::from("the search timed out"));
+        assert_eq!(result(vec![stale, all]), InvariantResult::Passed);
+    }
+
+    #[test]
     fn the_check_fails_if_the_final_search_misses_a_record_or_returns_it_twice() {
         assert_eq!(
             result(vec![search(Some(2), &[(0, 1)])]),
@@ -233,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_search_check_is_inconclusive_if_search_results_or_replica_logs_are_missing() {
+    fn the_search_check_is_unknown_if_search_results_or_replica_logs_are_missing() {
         assert_eq!(result(Vec::new()), InvariantResult::Unknown);
         let history = HistoryBuilder::new().acked(1, 0);
         let history = history.event(Event::Search(search(None, &[(0, 1)])));

@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn atomicity_is_inconclusive_if_a_partial_read_misses_records_of_an_unacked_commit() {
+    fn atomicity_is_unknown_if_a_partial_read_misses_records_of_an_unacked_commit() {
         let mut history = read(first(TransactionOutcome::Committed), 200, &[0, 1]).finish();
         history.stable_reads[0].unread =
             Some(String::from("it serves records up to offset 1 only"));

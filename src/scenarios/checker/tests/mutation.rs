@@ -1,5 +1,6 @@
 //! Changes correct histories in one way each, and checks that the right invariant reports it.
 
+use chronik_report::Conclusion;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -7,7 +8,7 @@ use super::generator::{Shape, clean};
 use super::{spoil, spoil_search};
 use crate::Invariant;
 use crate::checker::check_history;
-use crate::checker::findings::{InvariantResult, Verdict};
+use crate::checker::findings::InvariantResult;
 use crate::history::{History, NodeChange};
 
 /// The seeds that each mutation is tried with.
@@ -180,7 +181,7 @@ fn each_defect_injected_into_a_valid_history_fails_the_expected_invariant_check(
             }
             spoilt += 1;
             let report = check_history(&history);
-            assert_eq!(report.verdict, Verdict::Failed, "{name}, seed {seed}");
+            assert_eq!(report.verdict, Conclusion::Fail, "{name}, seed {seed}");
             let verdict = report.invariant(invariant);
             assert_eq!(
                 verdict.result,

@@ -101,7 +101,7 @@ fn the_progress_check_fails_if_one_producer_stalls_on_one_partition() {
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_if_a_stalled_client_stops_before_its_deadline() {
+fn the_progress_check_is_unknown_if_a_stalled_client_stops_before_its_deadline() {
     let unacked = acks(&[100]).send(plain(1, ms(200).0, lost()));
     assert_eq!(result(ran(unacked, PRODUCER, 300)), Unknown);
     let behind = |until| {
@@ -132,7 +132,7 @@ fn the_progress_check_fails_if_a_consumer_reads_an_acked_record_too_late() {
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_if_a_client_has_no_recorded_request() {
+fn the_progress_check_is_unknown_if_a_client_has_no_recorded_request() {
     assert_eq!(result(ran(acks(&[100]), CONSUMER, 9_000)), Unknown);
 }
 
@@ -251,7 +251,7 @@ fn nodes_that_use_all_cores_do_not_excuse_their_own_outage() {
 }
 
 #[test]
-fn an_outage_that_the_machine_explains_is_inconclusive() {
+fn an_outage_that_the_machine_explains_is_unknown() {
     let delayed = |of, at, length| {
         let (at, length) = (ms(at), ms(length));
         result(outage().event(Event::MachineDelay(MachineDelay { at, of, length })))
@@ -303,7 +303,7 @@ fn the_progress_check_fails_if_a_consumer_group_stalls() {
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_if_a_partition_lacks_a_required_producer() {
+fn the_progress_check_is_unknown_if_a_partition_lacks_a_required_producer() {
     let needing_producers = |history: HistoryBuilder| {
         let mut history = ran(history, PRODUCER, 100).finish();
         history.header.minimum.clients = vec![(ClientKind::PlainProducer, HERE.0)];
@@ -318,7 +318,7 @@ fn the_progress_check_is_inconclusive_if_a_partition_lacks_a_required_producer()
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_if_a_consumer_stops_before_the_producers_do() {
+fn the_progress_check_is_unknown_if_a_consumer_stops_before_the_producers_do() {
     let consumer_until = |until| {
         let history = acks(&[100, 500])
             .read(0, ms(150).0, &[(0, 0)])
@@ -334,7 +334,7 @@ fn the_progress_check_is_inconclusive_if_a_consumer_stops_before_the_producers_d
 }
 
 #[test]
-fn the_progress_check_is_inconclusive_for_an_interrupted_run() {
+fn the_progress_check_is_unknown_for_an_interrupted_run() {
     assert_eq!(
         report_of(outage().ended(EndReason::Interrupted)).result,
         Unknown

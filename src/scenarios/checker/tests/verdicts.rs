@@ -4,14 +4,15 @@ use super::generator::{Shape, clean};
 use super::history_builder::{lost, skip};
 use crate::Invariant;
 use crate::checker::check_history;
-use crate::checker::findings::{Counts, InvariantResult, Verdict};
+use crate::checker::findings::{Counts, InvariantResult};
 use crate::history::{
     EndReason, Event, History, InapplicableInvariant, Phase, Recording, read_history,
 };
+use chronik_report::Conclusion;
 
 fn unknown(history: &History, reason: &str) {
     let report = check_history(history);
-    assert_eq!(report.verdict, Verdict::Unknown, "{:?}", report.reasons);
+    assert_eq!(report.verdict, Conclusion::Unknown, "{:?}", report.reasons);
     let said = report.reasons.iter().any(|said| said.contains(reason));
     assert!(said, "{reason:?} is not among {:?}", report.reasons);
 }
@@ -27,7 +28,7 @@ fn the_checker_finds_no_violation_in_randomly_generated_correct_histories() {
         let report = check_history(&clean(seed, shape));
         assert_eq!(
             report.verdict,
-            Verdict::Passed,
+            Conclusion::Pass,
             "seed {seed}: {:?}",
             report.reasons
         );
@@ -57,7 +58,7 @@ fn a_history_gets_the_same_verdict_after_it_is_written_and_read_back() {
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_too_few_records_were_acked() {
+fn the_verdict_is_unknown_if_too_few_records_were_acked() {
     let claimed = |claimed| Shape {
         claimed,
         ..Shape::SMALL
@@ -69,10 +70,10 @@ fn the_verdict_is_inconclusive_if_too_few_records_were_acked() {
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_a_run_wrote_too_few_records_to_roll_segments() {
+fn the_verdict_is_unknown_if_a_run_wrote_too_few_records_to_roll_segments() {
     let mut history = clean(1, Shape::SMALL);
     history.header.minimum.each = 1;
-    assert_eq!(check_history(&history).verdict, Verdict::Passed);
+    assert_eq!(check_history(&history).verdict, Conclusion::Pass);
     history.header.minimum.each = 100_000;
     unknown(&history, "100000 are needed to seal enough segments");
 }
@@ -97,14 +98,14 @@ fn the_checker_does_not_require_acks_during_quorum_loss() {
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_the_history_lacks_the_phase_after_the_fault() {
+fn the_verdict_is_unknown_if_the_history_lacks_the_phase_after_the_fault() {
     let mut history = clean(1, Shape::SMALL);
     history.phases.retain(|mark| mark.phase != Phase::After);
     unknown(&history, "no phase after the fault");
 }
 
 #[test]
-fn a_run_is_inconclusive_without_proof_of_a_required_fault() {
+fn a_run_is_unknown_without_proof_of_a_required_fault() {
     let mut history = clean(1, Shape::SMALL);
     history.faults[0].proven = None;
     unknown(&history, "no proof of the fault at 0.0");
@@ -121,14 +122,14 @@ fn the_verdict_is_unknown_if_a_scenario_requires_a_leader_change_and_none_is_see
 }
 
 #[test]
-fn the_verdict_is_inconclusive_if_the_run_never_ended_its_injected_faults() {
+fn the_verdict_is_unknown_if_the_run_never_ended_its_injected_faults() {
     let mut history = clean(1, Shape::SMALL);
     history.healed = None;
     unknown(&history, "the faults were not healed");
 }
 
 #[test]
-fn an_interrupted_scenario_is_inconclusive() {
+fn an_interrupted_scenario_is_unknown() {
     let mut history = clean(1, Shape::SMALL);
     if let Some(end) = &mut history.end {
         end.how = EndReason::Interrupted;
@@ -139,7 +140,7 @@ fn an_interrupted_scenario_is_inconclusive() {
 }
 
 #[test]
-fn an_invariant_check_is_inconclusive_without_relevant_events() {
+fn an_invariant_check_is_unknown_without_relevant_events() {
     let mut history = clean(1, Shape::SMALL);
     history.commits.clear();
     history.committed.clear();
@@ -152,7 +153,7 @@ fn an_invariant_check_is_inconclusive_without_relevant_events() {
         why: String::from("no group reads here"),
     });
     let report = check_history(&history);
-    assert_eq!(report.verdict, Verdict::Passed, "{:?}", report.reasons);
+    assert_eq!(report.verdict, Conclusion::Pass, "{:?}", report.reasons);
     let verdict = report.invariant(Invariant::CommittedOffsets);
     assert_eq!(verdict.result, InvariantResult::NotApplicable);
     assert_eq!(verdict.remarks, ["no group reads here"]);

@@ -1,81 +1,38 @@
-//! The web page: a whole report in one file that needs no network.
-//!
-//! `maud` escapes all text, and a content security policy in the page forbids every request. The
-//! page works without JavaScript, which only shows the exact values at the pointer.
+//! The HTML report of scenarios. It works without JavaScript, which only shows the exact values at the pointer.
 
 mod charts;
 mod reasons;
 mod timeline;
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use chronik_report::{Conclusion, Page, badge, svg_number};
+use maud::{Markup, PreEscaped, html};
 use reasons::{first_reasons, reasons};
 use timeline::timelines;
-pub use timeline::{Axis, LEFT, RIGHT, shorten_to_fit, svg_number};
 
 use super::model::{Report, RunReport, ScenarioReport};
 use super::text::{format_value, seconds, title};
-use crate::checker::{Conclusion, Counts, InvariantReport, InvariantResult, Violation};
+use crate::checker::{Counts, InvariantReport, InvariantResult, Violation};
 use crate::metrics::{Distribution, Metric, Unit};
+
+const SCRIPT: &str = include_str!("page.js");
 
 /// Renders the report as a complete HTML page.
 pub fn html(report: &Report) -> String {
-    let body = html! {
-        (head(report))
-        main {
+    let page = Page {
+        conclusion: report.conclusion(),
+        subject: "scenarios",
+        header: head(report),
+        main: html! {
             @if report.scenarios.len() > 1 { (first_reasons(report)) }
             (overview(report))
             @for scenario in &report.scenarios { (section(scenario)) }
-        }
-        footer { "chronik-dev scenario · seed " code { (report.seed) } }
-        script { (PreEscaped(SCRIPT)) }
+        },
+        end: html! {
+            footer { "chronik-dev scenario · seed " code { (report.seed) } }
+            script { (PreEscaped(SCRIPT)) }
+        },
     };
-    document(report.conclusion(), "scenarios", &body)
-}
-
-/// A whole page with the style sheet. Its title has `conclusion` and `subject`.
-pub fn document(conclusion: Conclusion, subject: &str, body: &Markup) -> String {
-    let page = page(conclusion, subject, body).into_string();
-    // HTML does not allow control characters.
-    page.replace(|c: char| c.is_control() && c != '\n', "")
-}
-
-const STYLE: &str = include_str!("page.css");
-const SCRIPT: &str = include_str!("page.js");
-/// Forbids the page to load anything.
-const POLICY: &str =
-    "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; base-uri 'none'";
-
-fn page(conclusion: Conclusion, subject: &str, body: &Markup) -> Markup {
-    html! {
-        (DOCTYPE)
-        html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta http-equiv="Content-Security-Policy" content=(POLICY);
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                meta name="color-scheme" content="light dark";
-                title { (conclusion.uppercase_name()) " · chronik-dev " (subject) }
-                style { (PreEscaped(STYLE)) }
-            }
-            body { (body) }
-        }
-    }
-}
-
-/// A result as a symbol, a word and a color.
-pub fn badge(conclusion: Conclusion) -> Markup {
-    let shape = match conclusion {
-        Conclusion::Pass => "✓",
-        Conclusion::Fail => "✗",
-        Conclusion::Unknown => "?",
-        Conclusion::ExpectedLoss => "!",
-        Conclusion::Interrupted => "■",
-    };
-    html! {
-        span class=(format!("badge {}", conclusion.name())) {
-            span aria-hidden="true" { (shape) } " " (conclusion.uppercase_name())
-        }
-    }
+    page.render()
 }
 
 fn head(report: &Report) -> Markup {
@@ -93,20 +50,17 @@ fn head(report: &Report) -> Markup {
         counts.reduce(|sum, one| sum + one)
     };
     html! {
-        header.top class=(report.conclusion().name()) {
-            p.product { "chronik-dev scenarios" }
-            h1 { (passed) " of " (all) " passed " (badge(report.conclusion())) }
-            ul.facts {
-                li { b { (seconds(took)) } " total" }
-                @if let Some(acked) = total(|counts| counts.acked) {
-                    li { b { (grouped(acked)) } " records acked" }
-                }
-                @if let Some(lost) = total(|counts| counts.lost) {
-                    li { b { (grouped(lost)) } " lost" }
-                }
-                @if let Some(duplicated) = total(|counts| counts.duplicated) {
-                    li { b { (grouped(duplicated)) } " duplicated" }
-                }
+        h1 { (passed) " of " (all) " passed " (badge(report.conclusion())) }
+        ul.facts {
+            li { b { (seconds(took)) } " total" }
+            @if let Some(acked) = total(|counts| counts.acked) {
+                li { b { (grouped(acked)) } " records acked" }
+            }
+            @if let Some(lost) = total(|counts| counts.lost) {
+                li { b { (grouped(lost)) } " lost" }
+            }
+            @if let Some(duplicated) = total(|counts| counts.duplicated) {
+                li { b { (grouped(duplicated)) } " duplicated" }
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Why a run did not pass, in the words and the order of the terminal's summary.
 
+use chronik_report::Conclusion;
 use maud::{Markup, html};
 
-use crate::checker::Conclusion;
 use crate::report::failures::ShownDefects;
 use crate::report::model::{Report, RunReport};
 use crate::report::text::title;

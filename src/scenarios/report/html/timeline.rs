@@ -1,10 +1,10 @@
 //! The timeline of a run: acks, records without an ack, nodes, leaders and latencies above one time
 //! axis. Faults, elections and leader changes are marked across all of them.
 
+use chronik_report::{Axis, LEFT, LETTER, RIGHT, shorten_to_fit, svg_number};
 use maud::{Markup, html};
 
 use super::charts;
-use crate::history::Micros;
 use crate::metrics::Interval;
 use crate::report::text::count_with_noun;
 use crate::report::timeline_data::{BIN, TimelineData, TimelineRow, TimelineState};
@@ -134,8 +134,6 @@ fn legend(data: &TimelineData) -> Markup {
 }
 
 const BAR: f64 = 15.0;
-/// Estimated width of a letter.
-const LETTER: f64 = 6.6;
 /// Leader changes that are closer together than this on the chart share a mark.
 const CLOSE: f64 = 6.0;
 
@@ -146,22 +144,11 @@ fn rows(data: &TimelineData, rows: &[TimelineRow], top: f64, axis: Axis) -> Mark
             text.lane x=(svg_number(LEFT - 8.0)) y=(svg_number(y + 11.5)) text-anchor="end" {
                 (shorten_to_fit(&row.name, LEFT - 14.0)) title { (row.name) }
             }
-            @for (state, span) in row.spans.iter().filter(|(_, span)| axis.shows(span)) {
+            @for (state, span) in row.spans.iter().filter(|(_, span)| is_on(axis, span)) {
                 (bar(data, *state, span, (y, axis)))
             }
         }
     }
-}
-
-/// Shortens a name to fit `width` pixels. Keeps the end of the name, which says more than its beginning.
-pub fn shorten_to_fit(name: &str, width: f64) -> String {
-    let letters = (width / LETTER) as usize;
-    let all = name.chars().count();
-    if all <= letters {
-        return name.to_owned();
-    }
-    let end: String = name.chars().skip(all + 1 - letters).collect();
-    format!("…{end}")
 }
 
 /// Draws a state of a node or partition as a bar, with the name of the state if there is room.
@@ -212,7 +199,7 @@ fn bands(data: &TimelineData, layout: &Layout) -> Markup {
     let elections = data.elections.iter();
     let elections = elections.map(|election| ("band election", election));
     html! {
-        @for (class, span) in faults.chain(elections).filter(|(_, span)| axis.shows(span)) {
+        @for (class, span) in faults.chain(elections).filter(|(_, span)| is_on(axis, span)) {
             @let (left, right) = (axis.x(span.from), axis.x(span.to));
             rect class=(class) x=(svg_number(left)) y=(svg_number(FLAGS)) width=(svg_number((right - left).max(1.5)))
                 height=(svg_number(layout.bottom - FLAGS))
@@ -226,7 +213,7 @@ fn bands(data: &TimelineData, layout: &Layout) -> Markup {
 /// A label for each fault and a diamond for each leader change, above the chart.
 fn flags(data: &TimelineData, layout: &Layout) -> Markup {
     let mut free = LEFT;
-    let faults = data.faults.iter().filter(|fault| layout.axis.shows(fault));
+    let faults = data.faults.iter().filter(|fault| is_on(layout.axis, fault));
     let faults = faults.map(|fault| {
         let x = layout.axis.x(fault.from);
         let width = fault.what.chars().count() as f64 * LETTER + 20.0;
@@ -265,88 +252,6 @@ fn changes(data: &TimelineData, axis: Axis) -> Vec<(f64, Vec<String>)> {
     marks
 }
 
-/// The chart's inner left and right edge, in units of its `viewBox`.
-pub const LEFT: f64 = 92.0;
-pub const RIGHT: f64 = 988.0;
-
-#[derive(Debug, Clone, Copy)]
-pub struct Axis {
-    pub from: Micros,
-    pub to: Micros,
-}
-
-impl Axis {
-    /// The x position of a time; times outside the axis are drawn at its edge.
-    pub fn x(self, at: Micros) -> f64 {
-        let (from, to) = (self.from.0 as f64, self.to.0 as f64);
-        let share = (at.0 as f64 - from) / (to - from).max(1.0);
-        LEFT + share.clamp(0.0, 1.0) * (RIGHT - LEFT)
-    }
-
-    fn shows(self, span: &Interval) -> bool {
-        span.to >= self.from && span.from <= self.to
-    }
-
-    /// The x position and label of about eight tick marks at round times.
-    pub fn ticks(self) -> Vec<(f64, String)> {
-        let (from, to) = (self.from.0 as f64, self.to.0 as f64);
-        let step = round_step((to - from) / 8.0);
-        let first = (from / step).ceil() as u64;
-        let last = (to / step).floor() as u64;
-        let ticks = (first..=last).map(|number| {
-            let micros = number as f64 * step;
-            (self.x(Micros(micros as u64)), seconds(micros, step))
-        });
-        ticks.collect()
-    }
-}
-
-fn seconds(micros: f64, step: f64) -> String {
-    let digits = match step {
-        step if step >= 1e6 => 0,
-        step if step >= 1e5 => 1,
-        _ => 2,
-    };
-    format!("{:.digits$} s", micros / 1e6)
-}
-
-/// The smallest number that is 1, 2 or 5 times a power of ten and not below `minimum`.
-pub fn round_step(minimum: f64) -> f64 {
-    let power = 10_f64.powf(minimum.max(1e-9).log10().floor());
-    let factors = [1.0, 2.0, 5.0, 10.0];
-    let fits = factors
-        .into_iter()
-        .find(|factor| factor * power >= minimum * 0.999);
-    fits.unwrap_or(10.0) * power
-}
-
-/// Formats a number for an SVG attribute. One decimal is precise enough for pixels.
-pub fn svg_number(value: f64) -> String {
-    let text = format!("{value:.1}");
-    text.strip_suffix(".0")
-        .map_or(text.clone(), ToOwned::to_owned)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn axis_steps_are_round_numbers() {
-        let steps = [0.9, 1.0, 1.1, 3.0, 70.0].map(round_step);
-        for (step, wanted) in steps.into_iter().zip([1.0, 1.0, 2.0, 5.0, 100.0]) {
-            assert!((step - wanted).abs() < 1e-9, "{step} for {wanted}");
-        }
-    }
-
-    #[test]
-    fn ticks_are_within_the_axis_and_labeled_in_seconds() {
-        let axis = Axis {
-            from: Micros(1_910_000),
-            to: Micros(2_400_000),
-        };
-        let ticks = axis.ticks();
-        assert!(ticks.iter().all(|(x, _)| (LEFT..=RIGHT).contains(x)));
-        assert_eq!(ticks[0].1, "2.0 s");
-    }
+fn is_on(axis: Axis, span: &Interval) -> bool {
+    span.to >= axis.from && span.from <= axis.to
 }

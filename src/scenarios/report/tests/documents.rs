@@ -2,10 +2,10 @@
 
 use super::wellformed::{assert_balanced, tags};
 use super::*;
-use crate::checker::{Conclusion, Verdict};
 use crate::history::{ClientId, ProduceOutcome};
 use crate::metrics::measure;
 use crate::report::timeline_data::TimelineData;
+use chronik_report::Conclusion;
 
 #[test]
 fn a_run_with_lost_records_is_reported_as_failed() {
@@ -63,7 +63,7 @@ fn the_json_report_gives_the_cause_start_and_end_of_a_measured_failover() {
 fn the_json_report_has_null_for_values_that_were_not_measured() {
     let data = json_summary(&samples::report(vec![samples::checked(
         SampleRun::interrupted(),
-        Verdict::Unknown,
+        Conclusion::Unknown,
     )]));
     let scenario = &data["scenarios"][0];
     assert_eq!(data["verdict"], "interrupted");
@@ -75,8 +75,8 @@ fn the_json_report_has_null_for_values_that_were_not_measured() {
 #[test]
 fn junit_xml_matches_its_snapshot() {
     let report = samples::report(vec![
-        samples::checked(SampleRun::good(), Verdict::Failed),
-        samples::checked(SampleRun::interrupted(), Verdict::Unknown),
+        samples::checked(SampleRun::good(), Conclusion::Fail),
+        samples::checked(SampleRun::interrupted(), Conclusion::Unknown),
     ]);
     let text = junit(&report);
     assert_balanced(&text);
@@ -129,7 +129,7 @@ fn the_html_report_contains_a_text_label_for_each_kind_of_verdict() {
 
 #[test]
 fn the_html_report_shows_at_most_twelve_runs_of_a_scenario() {
-    let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
+    let mut scenario = samples::checked(SampleRun::good(), Conclusion::Pass);
     let run = scenario.runs[0].clone();
     scenario.runs = vec![run; 40];
     let page = html(&samples::report(vec![scenario]));
@@ -138,7 +138,7 @@ fn the_html_report_shows_at_most_twelve_runs_of_a_scenario() {
 }
 
 #[test]
-fn a_report_without_any_scenario_runs_is_inconclusive() {
+fn a_report_without_any_scenario_runs_is_unknown() {
     let empty = samples::report(Vec::new());
     assert_eq!(empty.conclusion(), Conclusion::Unknown);
     assert_balanced(&html(&empty));

@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use chronik_model::NodeId;
+use chronik_report::Conclusion;
 
 use super::*;
-use crate::checker::Verdict;
 
 /// The files of a cluster after a run: a log and a data directory.
 fn leftovers(dir: &std::path::Path) -> NodeFiles {
@@ -27,7 +27,7 @@ fn leftovers(dir: &std::path::Path) -> NodeFiles {
 fn the_report_directory_contains_html_json_and_junit_reports_the_history_and_node_logs() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path().join("report");
-    let mut scenario = samples::checked(SampleRun::good(), Verdict::Failed);
+    let mut scenario = samples::checked(SampleRun::good(), Conclusion::Fail);
     let node_files = leftovers(temporary.path());
     create_history(&dir, "leader-failover", 1).unwrap();
     save_node_files(&dir, 1, &mut scenario.runs[0], &node_files).unwrap();
@@ -74,7 +74,7 @@ fn the_report_directory_contains_html_json_and_junit_reports_the_history_and_nod
 #[test]
 fn the_report_of_a_passed_run_keeps_node_logs_but_no_data_directories() {
     let temporary = tempfile::tempdir().unwrap();
-    let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
+    let mut scenario = samples::checked(SampleRun::good(), Conclusion::Pass);
     let node_files = leftovers(temporary.path());
     save_node_files(temporary.path(), 1, &mut scenario.runs[0], &node_files).unwrap();
     let kept = scenario.output_dir().unwrap();
@@ -84,7 +84,7 @@ fn the_report_of_a_passed_run_keeps_node_logs_but_no_data_directories() {
 #[test]
 fn the_error_for_a_node_log_that_cannot_be_copied_names_the_file() {
     let temporary = tempfile::tempdir().unwrap();
-    let mut scenario = samples::checked(SampleRun::good(), Verdict::Passed);
+    let mut scenario = samples::checked(SampleRun::good(), Conclusion::Pass);
     let node_files = leftovers(temporary.path());
     let in_the_way = "leader-failover/run-1/logs/node-1.log";
     fs::create_dir_all(temporary.path().join(in_the_way)).unwrap();

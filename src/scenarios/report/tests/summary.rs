@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use super::*;
+use crate::checker::check_history;
 use crate::checker::tests::history_builder::HistoryBuilder;
-use crate::checker::{Conclusion, check_history};
 use crate::history::{DelaySource, EndReason, Event, Expectation, MachineDelay, Micros};
 use crate::metrics::measure;
+use chronik_report::Conclusion;
 
 fn lines(scenarios: &[&'static str]) -> Vec<String> {
     let run = |scenario| {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_protocol::records::Record;
+use chronik_supervisor::wait::{Unmet, unmet};
 
 use super::{RETENTION_MS, Removal};
-use crate::error::{Unmet, unmet};
 
 /// What a replica has returned.
 #[derive(Debug, Default)]

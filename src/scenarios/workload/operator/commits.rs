@@ -7,9 +7,10 @@ use chronik_client::admin::{Admin, CoordinatorOf};
 use chronik_client::group::{Membership, offsets};
 use chronik_client::{CallError, Connection, ErrorCode};
 use chronik_model::NodeId;
+use chronik_supervisor::wait::{Unmet, poll_until};
 
 use super::{Operator, RequestResult, check};
-use crate::error::{ScenarioError, Unmet, poll_until};
+use crate::error::ScenarioError;
 
 /// Groups with consecutive names are in different partitions of `__consumer_offsets`, which has three by default.
 pub const GROUPS: usize = 3;

@@ -9,10 +9,11 @@ use chronik_client::consumer::{Position, fetch};
 use chronik_client::producer::now_ms;
 use chronik_model::NodeId;
 use chronik_protocol::records::TransactionResult;
+use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 
 use super::acked::ReplicaLog;
 use super::{ANSWER_TIMEOUT, KEYS, Operator, Removal, RequestResult, check};
-use crate::error::{ScenarioError, Unmet, poll_until, unmet};
+use crate::error::ScenarioError;
 
 const ACKED_RECORDS_KEPT: &str =
     "each replica has the acked records that were not removed on purpose";
@@ -65,6 +66,7 @@ impl Operator {
             Err(unmet!("a replica has all records"))
         })
         .await
+        .map_err(ScenarioError::from)
     }
 
     async fn write_to_all(&mut self) -> RequestResult {

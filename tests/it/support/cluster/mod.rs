@@ -1,6 +1,6 @@
 //! A real three-node cluster for one test, controlled by the commands that users type.
 //!
-//! At most two clusters run at the same time. Each has its own ports, directories and name.
+//! Each cluster has its own ports, directories and name.
 //! Dropping a cluster stops it, removes its data and leaves no process behind. If the test failed,
 //! the nodes' logs are kept and their path is printed.
 
@@ -14,7 +14,6 @@ use chronik_client::{BrokerAddress, BrokerProfile, bootstrap, http};
 use chronik_model::{NodeId, NodeStatus};
 use chronik_supervisor::{ClusterStatus, NodeView};
 use launched::LaunchedCluster;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::support::command::CommandResult;
 use crate::support::wait::until;
@@ -23,13 +22,8 @@ pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// Timeout for one request to one broker.
 pub(crate) const SOON: Duration = Duration::from_secs(5);
 
-/// Limits the running clusters to two, because test machines may have only two cores. At most one
-/// test may use both slots, because two such tests could deadlock.
-static SLOTS: Semaphore = Semaphore::const_new(2);
-
 pub(crate) struct Cluster {
     launched: LaunchedCluster,
-    _slot: SemaphorePermit<'static>,
 }
 
 /// Whether the data survives a stop of the cluster.
@@ -48,13 +42,8 @@ impl Cluster {
 
     /// Like [`Self::up`], with settings in the form `KEY=VALUE`.
     pub(crate) async fn up_with(data: Data, settings: &[&str]) -> Self {
-        let slot = SLOTS
-            .acquire()
-            .await
-            .expect("the semaphore is never closed");
         Self {
             launched: LaunchedCluster::begin(data, settings).await,
-            _slot: slot,
         }
     }
 

@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use chronik_model::NodeId;
+use chronik_report::Conclusion;
 use chronik_scenarios::ScenarioError;
-use chronik_scenarios::checker::Conclusion;
 use chronik_scenarios::runner::{
     CurrentRecorder, RunPlan, RunResult, Scenario, Target, run as run_to_end,
 };

@@ -72,7 +72,7 @@ fn the_check_fails_if_a_record_has_a_higher_leader_epoch_than_the_final_metadata
 }
 
 #[test]
-fn the_check_is_inconclusive_if_the_metadata_response_of_a_node_is_missing() {
+fn the_check_is_unknown_if_the_metadata_response_of_a_node_is_missing() {
     assert_eq!(
         result(nodes().into_iter().take(2)),
         InvariantResult::Unknown
@@ -129,7 +129,7 @@ fn the_checker_reports_a_broker_that_is_missing_from_the_metadata_of_one_node() 
 }
 
 #[test]
-fn the_metadata_check_is_inconclusive_if_nodes_disagree_in_an_unfinished_run() {
+fn the_metadata_check_is_unknown_if_nodes_disagree_in_an_unfinished_run() {
     let differ = || {
         let reported = [metadata(1, 2, 4), metadata(2, 2, 4), metadata(3, 1, 3)];
         reported.map(Event::Metadata)

@@ -5,15 +5,16 @@ use std::time::Duration;
 use super::{HOSTILE, KILLED, LED_AGAIN, LOAD, SampleRun, report};
 use crate::Invariant;
 use crate::checker::{
-    CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Verdict, Violation,
+    CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Violation,
 };
 use crate::history::Micros;
 use crate::metrics::measure;
 use crate::report::{Report, RunReport, ScenarioReport};
+use chronik_report::Conclusion;
 
 /// A hand-written check result with one invariant of each outcome. The documents made from it stay
 /// the same when the checker changes.
-fn check(verdict: Verdict) -> CheckReport {
+fn check(verdict: Conclusion) -> CheckReport {
     let invariant = |invariant, result, examined| InvariantReport {
         invariant,
         result,
@@ -22,7 +23,7 @@ fn check(verdict: Verdict) -> CheckReport {
         remarks: Vec::new(),
         anomalies: Vec::new(),
     };
-    let failed = verdict == Verdict::Failed;
+    let failed = verdict == Conclusion::Fail;
     let mut durable = invariant(Invariant::AckedIsDurable, InvariantResult::Passed, 14_640);
     let mut order = invariant(Invariant::Order, InvariantResult::Passed, 14_640);
     let mut absent = invariant(
@@ -36,21 +37,21 @@ fn check(verdict: Verdict) -> CheckReport {
         durable.broken = 2;
         durable.anomalies = vec![violation()];
     }
-    if verdict == Verdict::Unknown {
+    if verdict == Conclusion::Unknown {
         order.result = InvariantResult::Unknown;
         order.remarks = vec![String::from("node-3's copy was not read: time-out")];
     }
     let reasons = match verdict {
-        Verdict::Passed => Vec::new(),
-        Verdict::Failed => vec![format!("acked is durable: {}", violation().what)],
-        Verdict::Unknown | Verdict::ExpectedLoss => {
+        Conclusion::Pass => Vec::new(),
+        Conclusion::Fail => vec![format!("acked is durable: {}", violation().what)],
+        _ => {
             vec![String::from("order: node-3's copy was not read: time-out")]
         }
     };
     let counts = Counts {
         acked: Some(14_640),
-        read: (verdict != Verdict::Unknown).then_some(14_638 + 2 * u64::from(!failed)),
-        lost: (verdict != Verdict::Unknown).then_some(2 * u64::from(failed)),
+        read: (verdict != Conclusion::Unknown).then_some(14_638 + 2 * u64::from(!failed)),
+        lost: (verdict != Conclusion::Unknown).then_some(2 * u64::from(failed)),
         duplicated: Some(0),
         duplicates_allowed: Some(0),
         reordered: Some(0),
@@ -95,7 +96,7 @@ fn violation() -> Violation {
 }
 
 /// A scenario with one run of a plot and a hand-written check result.
-pub fn checked(plot: SampleRun, verdict: Verdict) -> ScenarioReport {
+pub fn checked(plot: SampleRun, verdict: Conclusion) -> ScenarioReport {
     let history = plot.history();
     let metrics = measure(&history);
     let took = Duration::from_millis(5_640);
@@ -108,24 +109,24 @@ pub fn one_of_each() -> Report {
         scenario,
         ..SampleRun::good()
     };
-    let mut several = checked(named("network-partition"), Verdict::Passed);
+    let mut several = checked(named("network-partition"), Conclusion::Pass);
     several.runs.extend(
         checked(
             SampleRun {
                 slower: 31_000,
                 ..named("network-partition")
             },
-            Verdict::Passed,
+            Conclusion::Pass,
         )
         .runs,
     );
-    let mut failed = checked(SampleRun::good(), Verdict::Failed);
+    let mut failed = checked(SampleRun::good(), Conclusion::Fail);
     failed.runs[0].kept = Some("out/leader-failover/run-1".into());
     report(vec![
-        checked(named("clean-startup"), Verdict::Passed),
+        checked(named("clean-startup"), Conclusion::Pass),
         failed,
-        checked(named("pause-leader"), Verdict::Unknown),
+        checked(named("pause-leader"), Conclusion::Unknown),
         several,
-        checked(SampleRun::interrupted(), Verdict::Unknown),
+        checked(SampleRun::interrupted(), Conclusion::Unknown),
     ])
 }

@@ -1,0 +1,201 @@
+//! The browser page at `/_ui`: topics, records, consumer groups and schemas.
+//!
+//! This crate may use `registry`, `client`, `ports` and the crates below them. It knows a cluster only through Kafka
+//! requests and the Schema Registry, so any process can serve the page, for any engine. The page's search view calls
+//! `_search` on the same port.
+
+mod cluster;
+mod page;
+mod produce;
+mod records;
+mod rows;
+mod schemas;
+
+use std::time::Duration;
+
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use chronik_client::CallError;
+use chronik_client::admin::{
+    BrokerAddresses, ClusterAdmin, ConfigEntry, ConfigSource, GroupDescription, OffsetRanges,
+};
+use chronik_ports::http::{BodyError, WorkerError, WorkerThreads};
+use chronik_registry::client::{EncodeError, RegistryCallError, RegistryClient};
+use chronik_registry::schema::STACK_BYTES;
+use serde::{Deserialize, Serialize};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
+
+/// A request that began before a node was paused ends after this time. The next one finds the new leader.
+const READ_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The state of the routes.
+#[derive(Clone)]
+struct Browser {
+    cluster_name: String,
+    brokers: BrokerAddresses,
+    registry: Option<RegistryClient>,
+    /// All origins that serve this page, such as `http://127.0.0.1:9095`.
+    origins: Vec<String>,
+    workers: WorkerThreads,
+}
+
+/// The routes of the page and its data. `page_ports` are all loopback ports that serve these routes: if its own port
+/// stops answering, an open page continues with another one.
+pub fn router(
+    cluster_name: &str,
+    brokers: BrokerAddresses,
+    registry: Option<RegistryClient>,
+    page_ports: &[u16],
+) -> Router {
+    let browser = Browser {
+        cluster_name: cluster_name.to_owned(),
+        brokers,
+        registry,
+        origins: page_ports
+            .iter()
+            .map(|port| format!("http://127.0.0.1:{port}"))
+            .collect(),
+        workers: WorkerThreads::new(STACK_BYTES),
+    };
+    Router::new()
+        .route("/_ui", get(page::page))
+        .route("/_ui/", get(page::page))
+        .route("/_ui/cluster", get(cluster::describe))
+        .route("/_ui/records", get(records::read).post(produce::produce))
+        .route("/_ui/offsets", get(offsets))
+        .route("/_ui/settings", get(settings))
+        .route("/_ui/schemas", get(schemas::list))
+        .route("/_ui/groups", get(groups))
+        .with_state(browser)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum BrowseError {
+    #[error("there is no such topic")]
+    NoTopic,
+    #[error("the topic has no partition {0}")]
+    NoPartition(u32),
+    #[error("the cluster has no Schema Registry")]
+    NoRegistry,
+    #[error("the filter is too long")]
+    LongFilter,
+    #[error("invalid record: {0}")]
+    InvalidRecord(#[from] serde_json::Error),
+    #[error(transparent)]
+    SchemaMismatch(#[from] EncodeError),
+    #[error("the record was rejected: {0}")]
+    Rejected(CallError),
+    #[error("the record was not acknowledged, but may have been written: {0}")]
+    NotAcked(CallError),
+    #[error(transparent)]
+    Broker(#[from] CallError),
+    #[error(transparent)]
+    Registry(#[from] RegistryCallError),
+    #[error("the cluster did not answer in time")]
+    Timeout(#[from] Elapsed),
+    #[error("the content type must be application/json")]
+    NotJson,
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    #[error(transparent)]
+    Worker(#[from] WorkerError),
+}
+
+type Result<T> = std::result::Result<T, BrowseError>;
+
+impl IntoResponse for BrowseError {
+    fn into_response(self) -> Response {
+        let status = match &self {
+            Self::NotJson => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::Body(error) => error.status(),
+            Self::NoTopic | Self::NoPartition(_) | Self::NoRegistry => StatusCode::NOT_FOUND,
+            Self::LongFilter
+            | Self::InvalidRecord(_)
+            | Self::SchemaMismatch(_)
+            | Self::Rejected(_) => StatusCode::BAD_REQUEST,
+            Self::NotAcked(_)
+            | Self::Broker(_)
+            | Self::Registry(_)
+            | Self::Timeout(_)
+            | Self::Worker(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, self.to_string()).into_response()
+    }
+}
+
+#[derive(Deserialize)]
+struct TopicQuery {
+    topic: String,
+}
+
+#[derive(Serialize)]
+struct Setting {
+    name: String,
+    value: Option<String>,
+    /// Where the value is set: `topic`, `broker` or `default`.
+    source: &'static str,
+}
+
+impl From<ConfigEntry> for Setting {
+    fn from(entry: ConfigEntry) -> Self {
+        Self {
+            name: entry.name,
+            value: entry.value,
+            source: match entry.source {
+                ConfigSource::Topic => "topic",
+                ConfigSource::DynamicBroker | ConfigSource::Broker => "broker",
+                ConfigSource::Default | ConfigSource::Other(_) => "default",
+            },
+        }
+    }
+}
+
+async fn settings(
+    State(browser): State<Browser>,
+    Query(query): Query<TopicQuery>,
+) -> Result<Json<Vec<Setting>>> {
+    let admin = browser.connect().await?;
+    partition_count(&admin, &query.topic)?;
+    let configs = admin
+        .controller()
+        .await?
+        .topic_configs(&query.topic)
+        .await?;
+    Ok(Json(configs.into_iter().map(Setting::from).collect()))
+}
+
+/// Omits the partitions that are offline.
+async fn offsets(
+    State(browser): State<Browser>,
+    Query(query): Query<TopicQuery>,
+) -> Result<Json<OffsetRanges>> {
+    let admin = browser.connect().await?;
+    let mut ranges = OffsetRanges::new();
+    for partition in 0..partition_count(&admin, &query.topic)? {
+        let range = timeout(READ_TIMEOUT, admin.offset_range(&query.topic, partition)).await?;
+        ranges.extend(range.map(|range| (partition, range)));
+    }
+    Ok(Json(ranges))
+}
+
+async fn groups(State(browser): State<Browser>) -> Result<Json<Vec<GroupDescription>>> {
+    let admin = browser.connect().await?;
+    Ok(Json(timeout(READ_TIMEOUT, admin.groups()).await??))
+}
+
+impl Browser {
+    async fn connect(&self) -> Result<ClusterAdmin> {
+        Ok(timeout(READ_TIMEOUT, self.brokers.connect()).await??)
+    }
+}
+
+/// At least 1. Fails if the topic does not exist.
+fn partition_count(admin: &ClusterAdmin, topic: &str) -> Result<u32> {
+    let topic = admin.view.topic(topic);
+    let count = topic.map(|topic| topic.partitions.len() as u32);
+    count.filter(|count| *count > 0).ok_or(BrowseError::NoTopic)
+}

@@ -1,0 +1,238 @@
+//! Parses Lucene's query syntax for `query_string` and `?q=`, for example:
+//! `error AND host:web-* -status:[200 TO 299] "out of memory"~2 msg:(a b) _exists_:user /ab+c/`
+//!
+//! docs/design/search.md says why this is no crate's parser.
+
+mod cursor;
+
+use serde_json::Value;
+
+use self::cursor::{Conjunction, Cursor, Word};
+use super::field::field;
+use super::leaf::{
+    Pattern, WordRule, exists_query, field_list, in_any_field, parse_operator, range_query,
+    text_query, wildcard_to_regex,
+};
+use super::object::{RequestObject, invalid, no_ranking, shorten_and_escape};
+use super::query::combine;
+use super::{ParseContext, Parsed};
+use crate::query::{Field, Query};
+
+/// Maximum bytes of a query.
+const MAX_BYTES: usize = 16 << 10;
+
+/// Parses a `query_string` query that is nested `depth` deep in other queries. Fails on a syntax error or an invalid
+/// field or option, or if the query is too long, is nested too deeply or has too many clauses.
+pub fn query_string(body: &Value, context: &mut ParseContext, depth: usize) -> Parsed<Query> {
+    const KNOWN: &str =
+        "query, default_field, fields, default_operator, minimum_should_match, lenient";
+    let object = RequestObject::new("query_string", body, KNOWN)?;
+    let fields = match (object.text("default_field")?, object.get("fields")) {
+        (Some(_), Some(_)) => {
+            return invalid("[query_string] takes [default_field] or [fields], not both");
+        }
+        (Some(name), None) => vec![field(name)?],
+        (None, _) => field_list(object)?,
+    };
+    let parser = QueryStringParser {
+        cursor: Cursor::new(object.required_text("query")?),
+        operator: parse_operator(object.text("default_operator")?)?,
+        minimum_should_match: object.get("minimum_should_match"),
+        context,
+    };
+    parser.parse(&fields, depth)
+}
+
+/// Parses the URL parameter `q`, with the parameters `df` and `default_operator`. Fails like [`query_string`].
+pub fn parse_url_query(
+    text: &str,
+    default_field: Option<&str>,
+    operator: Option<&str>,
+    context: &mut ParseContext,
+) -> Parsed<Query> {
+    let parser = QueryStringParser {
+        cursor: Cursor::new(text),
+        operator: parse_operator(operator)?,
+        minimum_should_match: None,
+        context,
+    };
+    parser.parse(&[field(default_field.unwrap_or("*"))?], 1)
+}
+
+/// In its methods, `fields` are the fields that a word without a field name is searched in.
+struct QueryStringParser<'a> {
+    cursor: Cursor<'a>,
+    /// Combines clauses that have no operator between them.
+    operator: WordRule,
+    /// Applies to the outermost group, which takes it.
+    minimum_should_match: Option<&'a Value>,
+    context: &'a mut ParseContext,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Occur {
+    Should,
+    Must,
+    Not,
+}
+
+impl QueryStringParser<'_> {
+    fn parse(mut self, fields: &[Field], depth: usize) -> Parsed<Query> {
+        if self.cursor.unread_bytes() > MAX_BYTES {
+            return invalid(format!("a query string can have at most {MAX_BYTES} bytes"));
+        }
+        let query = self.group(fields, depth)?;
+        if self.cursor.is_at_end() {
+            Ok(query)
+        } else {
+            Err(self.cursor.unexpected_input())
+        }
+    }
+
+    /// Reads clauses up to the end or a closing parenthesis. Combines them like Lucene: `AND` makes
+    /// the clauses on both sides required, `OR` makes the next clause optional, and clauses without
+    /// an operator use the default operator.
+    fn group(&mut self, fields: &[Field], depth: usize) -> Parsed<Query> {
+        self.context.enter(depth)?;
+        let minimum = self.minimum_should_match.take();
+        let is_and_default = self.operator == WordRule::Every;
+        let mut clauses: Vec<(Occur, Query)> = Vec::new();
+        loop {
+            let conjunction = self.cursor.conjunction();
+            let prefix = self.cursor.occur();
+            if matches!(self.cursor.peek(), None | Some(')')) {
+                if conjunction.is_some() || prefix.is_some() {
+                    return Err(self.cursor.syntax_error("a word"));
+                }
+                return combine_clauses(clauses, minimum);
+            }
+            match (conjunction, clauses.last_mut()) {
+                (Some(Conjunction::And), Some((last @ Occur::Should, _))) => *last = Occur::Must,
+                (Some(Conjunction::Or), Some((last @ Occur::Must, _))) if is_and_default => {
+                    *last = Occur::Should
+                }
+                _ => {}
+            }
+            let is_required = conjunction.map_or(is_and_default, |word| word == Conjunction::And);
+            let default = if is_required {
+                Occur::Must
+            } else {
+                Occur::Should
+            };
+            clauses.push((prefix.unwrap_or(default), self.clause(fields, depth)?));
+        }
+    }
+
+    fn clause(&mut self, fields: &[Field], depth: usize) -> Parsed<Query> {
+        self.context.enter(depth)?;
+        let query = match self.cursor.field() {
+            None => self.value(fields, depth)?,
+            Some(name) if name == "_exists_" => exists_query(&field(
+                &self.cursor.word("a field's name")?.literal_text()?,
+            )?),
+            Some(name) => self.value(&[field(&name)?], depth)?,
+        };
+        if self.cursor.take("^") {
+            return Err(no_ranking("^"));
+        }
+        Ok(query)
+    }
+
+    fn value(&mut self, fields: &[Field], depth: usize) -> Parsed<Query> {
+        let Self {
+            cursor, context, ..
+        } = self;
+        match cursor.peek() {
+            Some('(') => {
+                cursor.take("(");
+                let query = self.group(fields, depth + 1)?;
+                if self.cursor.take(")") {
+                    Ok(query)
+                } else {
+                    Err(self.cursor.syntax_error("[)]"))
+                }
+            }
+            Some('"') => {
+                let (text, slop) = cursor.phrase()?;
+                let text = Value::String(text);
+                in_any_field(fields, context, |field, context| {
+                    text_query(field, &text, WordRule::Phrase { slop }, context)
+                })
+            }
+            Some('/') => {
+                let pattern = Pattern {
+                    kind: "regexp",
+                    text: &cursor.regex()?,
+                    to_regex: str::to_owned,
+                    ignores_case: false,
+                };
+                in_any_field(fields, context, |field, context| {
+                    pattern.query(field, context)
+                })
+            }
+            Some(first @ ('[' | '{' | '<' | '>')) => {
+                let ends = if matches!(first, '<' | '>') {
+                    cursor.comparison()?
+                } else {
+                    cursor.range()?
+                };
+                in_any_field(fields, context, |field, context| {
+                    range_query(field, &ends, context)
+                })
+            }
+            _ => {
+                let word = cursor.word("a word")?;
+                in_any_field(fields, context, |field, context| {
+                    word_query(field, &word, context)
+                })
+            }
+        }
+    }
+}
+
+/// An empty group matches no record.
+fn combine_clauses(clauses: Vec<(Occur, Query)>, minimum: Option<&Value>) -> Parsed<Query> {
+    if clauses.is_empty() {
+        return Ok(Query::any_of([]));
+    }
+    let mut must = Vec::new();
+    let mut should = Vec::new();
+    let mut must_not = Vec::new();
+    for (occur, query) in clauses {
+        match occur {
+            Occur::Must => must.push(query),
+            Occur::Should => should.push(query),
+            Occur::Not => must_not.push(query),
+        }
+    }
+    combine(must, should, must_not, minimum)
+}
+
+/// A word such as `10.0.0.1` consists of several. It is searched as a phrase, because without ranking the records with
+/// `10.1.0.0` would hide the exact ones.
+fn word_query(field: &Field, word: &Word, context: &mut ParseContext) -> Parsed<Query> {
+    if word.0 == "*" {
+        return Ok(exists_query(field));
+    }
+    if word.has_wildcard() {
+        let pattern = Pattern {
+            kind: "wildcard",
+            text: word.0,
+            to_regex: wildcard_to_regex,
+            ignores_case: false,
+        };
+        return pattern.query(field, context);
+    }
+    if word.is_fuzzy() {
+        return invalid(format!(
+            "[{}]: fuzzy search is not supported",
+            shorten_and_escape(word.0)
+        ));
+    }
+    text_query(
+        field,
+        &word.literal_text()?.into(),
+        WordRule::Phrase { slop: 0 },
+        context,
+    )
+}

@@ -1,0 +1,200 @@
+//! Reads partitions as a `read_committed` consumer does, follows their leaders, and notes which ones it has not read to
+//! the end.
+
+use std::ops::{ControlFlow, Range};
+use std::time::Duration;
+
+use chronik_client::CallError;
+use chronik_client::admin::{BrokerAddresses, ClusterAdmin, OffsetSpec};
+use chronik_client::consumer::Isolation;
+use chronik_client::scan::{PartitionScan, ScanOrder};
+use chronik_protocol::records::Record;
+use chronik_registry::client::{Decoder, RegistryCallError};
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// A paused leader never answers. After this time the reader asks for the leader again.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The reader gives up on the remaining partitions if none of them has answered for this long.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// About as long as an election.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    #[error(transparent)]
+    Broker(#[from] CallError),
+    #[error("the records cannot be decoded: {0}")]
+    Registry(#[from] RegistryCallError),
+    #[error("the cluster did not answer in time")]
+    Timeout(#[from] Elapsed),
+}
+
+/// One partition of a search. Elasticsearch's responses call it a shard.
+#[derive(Debug)]
+pub struct Shard {
+    pub scan: PartitionScan,
+    /// Whether `scan` has been limited to the offsets that the leader has.
+    is_bounded: bool,
+    /// Why the last step has failed.
+    pub error: Option<ReadError>,
+}
+
+impl Shard {
+    /// Reads the committed records within `offsets`.
+    pub fn new(topic: &str, partition: u32, offsets: Range<i64>, order: ScanOrder) -> Self {
+        let mut scan = PartitionScan::new(topic, partition, offsets);
+        scan.order = order;
+        scan.isolation = Isolation::ReadCommitted;
+        Self {
+            scan,
+            is_bounded: false,
+            error: None,
+        }
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.scan.unread.is_empty()
+    }
+
+    fn is_readable(&self) -> bool {
+        !self.is_finished() && self.error.is_none()
+    }
+
+    /// The number of offsets that remain, or 0 if the leader has never answered.
+    pub fn unread_offsets(&self) -> u64 {
+        let Range { start, end } = self.scan.unread;
+        if self.is_bounded {
+            (end - start).max(0) as u64
+        } else {
+            0
+        }
+    }
+}
+
+pub struct ShardReader {
+    pub brokers: BrokerAddresses,
+    pub admin: ClusterAdmin,
+    pub decoder: Decoder,
+    /// How many offsets at the end of each partition are not read. Only the planted bug `search-ends-early` sets it.
+    pub skipped_offsets: i64,
+}
+
+/// The records of one step. Decoding is costly, so the receiver decodes those that it needs.
+pub struct ReadStep<'a> {
+    /// The position of the partition in the list of shards.
+    pub shard: usize,
+    /// The scan after this step. The receiver may skip further offsets.
+    pub scan: &'a mut PartitionScan,
+    pub records: &'a [Record],
+    pub decoder: &'a Decoder,
+}
+
+impl ShardReader {
+    /// Reads one step of each shard in turn, and passes it to `receive`. Returns when all shards are finished, at the
+    /// deadline, or if the remaining ones keep failing. If `receive` breaks, it returns too, and that step counts as
+    /// unread.
+    pub async fn read(
+        &mut self,
+        shards: &mut [Shard],
+        deadline: Instant,
+        mut receive: impl FnMut(ReadStep<'_>) -> ControlFlow<()>,
+    ) {
+        let mut last_progress = Instant::now();
+        while !shards.iter().all(Shard::is_finished) && last_progress.elapsed() < LEADER_TIMEOUT {
+            // Failed shards wait for the others, so that a missing leader delays no other partition.
+            let is_retry = !shards.iter().any(Shard::is_readable);
+            if is_retry {
+                sleep(RETRY_PAUSE).await;
+                if timeout_at(deadline, self.find_leaders()).await.is_err() {
+                    return;
+                }
+            }
+            let is_due = |shard: &Shard| shard.is_readable() || (is_retry && !shard.is_finished());
+            for (index, shard) in shards
+                .iter_mut()
+                .enumerate()
+                .filter(|(_, shard)| is_due(shard))
+            {
+                let Ok(result) = timeout_at(deadline, self.try_step(shard)).await else {
+                    return;
+                };
+                let Some((mut scan, records)) = result else {
+                    continue;
+                };
+                let step = ReadStep {
+                    shard: index,
+                    scan: &mut scan,
+                    records: &records,
+                    decoder: &self.decoder,
+                };
+                if receive(step).is_break() {
+                    return;
+                }
+                shard.scan = scan;
+                last_progress = Instant::now();
+                if last_progress >= deadline {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// The advanced scan and its records. `None` after an error, which is noted in the shard.
+    async fn try_step(&mut self, shard: &mut Shard) -> Option<(PartitionScan, Vec<Record>)> {
+        let stepped = timeout_at(Instant::now() + STEP_TIMEOUT, self.step(shard)).await;
+        let error = match stepped {
+            Ok(Ok(step)) => {
+                shard.error = None;
+                return Some(step);
+            }
+            Ok(Err(error)) => error,
+            Err(elapsed) => elapsed.into(),
+        };
+        let is_timeout = matches!(error, ReadError::Timeout(_));
+        shard.error = Some(error);
+        if is_timeout {
+            // Otherwise each partition of a paused node would cost the same time again.
+            self.find_leaders().await;
+        }
+        None
+    }
+
+    async fn step(&mut self, shard: &mut Shard) -> Result<(PartitionScan, Vec<Record>), ReadError> {
+        if !shard.is_bounded {
+            let PartitionScan {
+                topic,
+                partition,
+                unread,
+                ..
+            } = &mut shard.scan;
+            let start = self
+                .admin
+                .offset(topic, *partition, OffsetSpec::Earliest)
+                .await?;
+            let end = self
+                .admin
+                .offset(topic, *partition, OffsetSpec::LastStable)
+                .await?;
+            *unread = unread.start.max(start)..unread.end.min(end - self.skipped_offsets);
+            shard.is_bounded = true;
+        }
+        let mut scan = shard.scan.clone();
+        let records = if shard.is_finished() {
+            Vec::new()
+        } else {
+            scan.step(&self.admin).await?
+        };
+        self.decoder.prepare(&records).await?;
+        Ok((scan, records))
+    }
+
+    /// Keeps the old metadata if no broker answers. The next steps then fail with the reason.
+    async fn find_leaders(&mut self) {
+        if let Ok(Ok(admin)) =
+            timeout_at(Instant::now() + STEP_TIMEOUT, self.brokers.connect()).await
+        {
+            self.admin = admin;
+        }
+    }
+}

@@ -100,7 +100,7 @@ impl Recording {
 
     /// Whether the user's input-to-output rules (such as `in -> out`) name this partition's topic as an input of the
     /// application.
-    pub fn is_input(&self, partition: &Partition) -> bool {
+    pub(crate) fn is_input(&self, partition: &Partition) -> bool {
         self.options
             .rules
             .iter()
@@ -108,8 +108,11 @@ impl Recording {
     }
 
     fn is_output(&self, partition: &Partition) -> bool {
-        let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
-        outputs.any(|side| self.sides(partition).contains(side))
+        self.options
+            .rules
+            .iter()
+            .flat_map(|rule| &rule.outputs)
+            .any(|side| self.sides(partition).contains(side))
     }
 
     fn sides(&self, partition: &Partition) -> &[Side] {

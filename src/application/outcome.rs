@@ -108,7 +108,7 @@ impl PartitionLog {
     }
 
     /// Fails if a batch cannot be decoded. The topic's configs are gone, so each gap counts as compacted.
-    pub fn of_deleted(copy: &DeletedLog) -> Result<Self, RecordError> {
+    pub(crate) fn of_deleted(copy: &DeletedLog) -> Result<Self, RecordError> {
         let start = copy.offsets.start;
         let mut log = Self {
             end: start,
@@ -142,7 +142,8 @@ impl PartitionLog {
             }
         } else if !header.is_control() {
             let mut stored = self.summarize_batch(topic, &records(batch)?, decoder);
-            (stored.offset, stored.timestamp_ms) = (header.base_offset, header.base_timestamp);
+            stored.offset = header.base_offset;
+            stored.timestamp_ms = header.base_timestamp;
             if header.is_transactional() {
                 stored.state = BatchState::Open;
                 self.open
@@ -162,14 +163,15 @@ impl PartitionLog {
     }
 
     /// Summarizes `records` as a committed batch that starts at this log's end offset. Does not append the batch.
-    pub fn summarize_batch(
+    pub(crate) fn summarize_batch(
         &self,
         topic: &str,
         records: &[Record],
         decoder: &Decoder,
     ) -> StoredBatch {
-        let wanted = records.iter().filter(|_| !self.sides.is_empty());
-        let stored = wanted
+        let stored = records
+            .iter()
+            .filter(|_| !self.sides.is_empty())
             .map(|record| decoder.decode(record))
             .map(|record| StoredRecord {
                 offset: record.offset,
@@ -205,11 +207,10 @@ impl PartitionLog {
 
     /// The last stable offset: a consumer with `read_committed` gets no record from here on.
     pub fn last_stable_offset(&self) -> i64 {
-        let open = self
-            .batches
+        self.batches
             .iter()
-            .find(|batch| batch.state == BatchState::Open);
-        open.map_or(self.end, |batch| batch.offset)
+            .find(|batch| batch.state == BatchState::Open)
+            .map_or(self.end, |batch| batch.offset)
     }
 }
 
@@ -217,7 +218,7 @@ impl PartitionLog {
 /// value if `side` names one for `topic`. Returns `None` if that key or field is missing or null.
 ///
 /// Ids are compared as text, so the number 7 equals the string "7".
-pub fn id_of(side: &Side, topic: &str, record: &Record) -> Option<String> {
+pub(crate) fn id_of(side: &Side, topic: &str, record: &Record) -> Option<String> {
     let Some(path) = side.field(topic) else {
         return record.key.as_deref().map(key_text);
     };

@@ -65,7 +65,7 @@ impl RoundStatus {
 
     /// The status of a round with two parts.
     #[must_use]
-    pub fn or_worse(self, later: Self) -> Self {
+    pub(crate) fn or_worse(self, later: Self) -> Self {
         let rank = |status: &Self| {
             (
                 status.conclusion(),
@@ -106,7 +106,7 @@ impl CrashTestResult {
     /// Marks the crash test round `kill-before-produce` as `Missed` if it had passed. Call this if the application was
     /// seen to commit input offsets before producing the output. A kill between those two steps loses records, so the
     /// round passed only because its kill missed that window.
-    pub fn note_early_commit(&mut self) {
+    pub(crate) fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
             if result.round == ApplicationFault::KillBefore(FaultApi::Produce)
                 && result.status == RoundStatus::Passed
@@ -119,11 +119,10 @@ impl CrashTestResult {
 
     /// Returns the test round with the worst result, which decides the overall verdict. `None` if all rounds passed.
     pub fn worst(&self) -> Option<&RoundResult> {
-        let open = self
-            .rounds
+        self.rounds
             .iter()
-            .filter(|round| round.status.conclusion() != Conclusion::Pass);
-        open.rev()
+            .filter(|round| round.status.conclusion() != Conclusion::Pass)
+            .rev()
             .max_by_key(|round| (round.status.conclusion(), round.status.ends_the_test()))
     }
 }

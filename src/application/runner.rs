@@ -57,7 +57,7 @@ pub(crate) struct Instance {
 }
 
 impl<'a> Runner<'a> {
-    pub fn new(command: &'a CommandSpec, handle: &'a ClusterHandle) -> Self {
+    pub(crate) fn new(command: &'a CommandSpec, handle: &'a ClusterHandle) -> Self {
         Self {
             command,
             handle,
@@ -66,7 +66,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    pub fn next_number(&self) -> u32 {
+    pub(crate) fn next_number(&self) -> u32 {
         let is_free = |number: &u32| {
             self.instances
                 .iter()
@@ -78,7 +78,10 @@ impl<'a> Runner<'a> {
     }
 
     /// Starts one more instance, with `own_variables` in addition to those of the command.
-    pub async fn spawn(&mut self, own_variables: &[(&str, String)]) -> Result<(), RunnerError> {
+    pub(crate) async fn spawn(
+        &mut self,
+        own_variables: &[(&str, String)],
+    ) -> Result<(), RunnerError> {
         let spec = self.command;
         let number = self.next_number();
         let variables = [&spec.variables[..], own_variables].concat();
@@ -98,7 +101,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Sends `signal` to all processes of all instances.
-    pub async fn signal(&self, signal: Signal) -> io::Result<()> {
+    pub(crate) async fn signal(&self, signal: Signal) -> io::Result<()> {
         for instance in &self.instances {
             instance.command.signal_all(signal).await?;
         }
@@ -106,7 +109,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Sends SIGTERM to each instance, and SIGKILL after [`GRACE_PERIOD`].
-    pub async fn terminate(&mut self) -> io::Result<()> {
+    pub(crate) async fn terminate(&mut self) -> io::Result<()> {
         self.signal(Signal::SIGTERM).await?;
         for instance in &mut self.instances {
             drop(timeout(GRACE_PERIOD, instance.command.wait()).await);
@@ -115,7 +118,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Kills all instances, and records that as a fault.
-    pub async fn kill(&mut self) -> Result<FaultId, RunnerError> {
+    pub(crate) async fn kill(&mut self) -> Result<FaultId, RunnerError> {
         self.kill_and_reap().await?;
         Ok(self.record(ServiceFault::Kill).await?)
     }
@@ -129,18 +132,18 @@ impl<'a> Runner<'a> {
     }
 
     /// Adds something that happened to the command to the recording of the traffic.
-    pub async fn record(&self, fault: ServiceFault) -> Result<FaultId, ControlError> {
+    pub(crate) async fn record(&self, fault: ServiceFault) -> Result<FaultId, ControlError> {
         self.inject(Fault::Application(fault)).await
     }
 
     /// Injects a fault until it is healed, and marks it in the log.
-    pub async fn inject(&self, fault: Fault) -> Result<FaultId, ControlError> {
+    pub(crate) async fn inject(&self, fault: Fault) -> Result<FaultId, ControlError> {
         self.mark(&fault.to_string());
         Ok(self.handle.inject(fault, None).await?.id)
     }
 
     /// Adds a line to the command's log file, if it has one. It writes at once, so that the line precedes its effects.
-    pub fn mark(&self, event: &str) {
+    pub(crate) fn mark(&self, event: &str) {
         if let StdoutTarget::File(log) = &self.command.stdout {
             let seconds = (now_ms() - self.started_ms) as f64 / 1e3;
             let line = format!("{LOG_MARK} {seconds:.2} s: {event}\n");

@@ -49,7 +49,7 @@ pub enum CheckError {
     Command { command: String, why: String },
 }
 
-pub struct TopicReader {
+pub(crate) struct TopicReader {
     /// Node 1 first.
     pub brokers: Vec<BrokerAddress>,
     pub limit: Duration,
@@ -71,15 +71,16 @@ fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
 
 /// The sides of the rules that mean this topic.
 fn sides_in(rules: &[Rule], view: &ClusterView, topic: &str) -> impl Iterator<Item = Side> {
-    let sides = rules.iter().flat_map(Rule::sides);
-    sides
+    rules
+        .iter()
+        .flat_map(Rule::sides)
         .filter(move |side| side.topic(|name| view.topic(name).is_some()) == Some(topic))
         .cloned()
 }
 
 impl TopicReader {
     /// Creates a reader for the topics of the cluster that `spec` describes. Does not connect yet.
-    pub fn new(spec: &ClusterSpec, handle: &ClusterHandle) -> Self {
+    pub(crate) fn new(spec: &ClusterSpec, handle: &ClusterHandle) -> Self {
         let profile = handle.broker_profile(spec);
         let brokers = spec
             .ports
@@ -106,7 +107,7 @@ impl TopicReader {
 
     /// Returns the high watermark of each partition of the input and output topics that `rules` name. Fails if the
     /// watermarks cannot be read in time.
-    pub async fn high_watermarks(
+    pub(crate) async fn high_watermarks(
         &self,
         rules: &[Rule],
     ) -> Result<BTreeMap<Partition, i64>, CheckError> {
@@ -123,7 +124,7 @@ impl TopicReader {
 
     /// Waits until the topics named in `rules` are quiet: their high watermarks stay unchanged for [`QUIET`]. Returns
     /// `false` if `deadline` passes first. Fails if reading the high watermarks times out.
-    pub async fn wait_until_quiet(
+    pub(crate) async fn wait_until_quiet(
         &self,
         rules: &[Rule],
         deadline: Instant,
@@ -147,7 +148,7 @@ impl TopicReader {
     ///
     /// Reads offsets before records, so that an input that the application commits meanwhile does not seem to lack its
     /// output.
-    pub async fn update(
+    pub(crate) async fn update(
         &self,
         topics: &mut Topics,
         traffic: &mut Traffic,
@@ -167,16 +168,17 @@ impl TopicReader {
                     .coordinator(CoordinatorOf::Group, group)
                     .await?
                     .group_offsets(group)
-                    .await?;
-                let offsets = offsets.into_iter().map(|found| {
-                    (
-                        Partition {
-                            topic: found.topic.into(),
-                            index: found.partition,
-                        },
-                        found.offset,
-                    )
-                });
+                    .await?
+                    .into_iter()
+                    .map(|found| {
+                        (
+                            Partition {
+                                topic: found.topic.into(),
+                                index: found.partition,
+                            },
+                            found.offset,
+                        )
+                    });
                 topics.committed.insert(group.to_owned(), offsets.collect());
             }
             self.read_logs(topics, traffic, rules).await
@@ -315,19 +317,21 @@ impl TopicReader {
     ///
     /// Asking one node is not enough: a recently isolated leader may still report itself, although it lacks the newest
     /// records.
-    pub async fn fetch_metadata(&self) -> Result<ClusterView, Unmet> {
+    pub(crate) async fn fetch_metadata(&self) -> Result<ClusterView, Unmet> {
         let asked = self
             .brokers
             .iter()
             .map(|broker| admin::metadata(broker, None, self.timeout));
-        let views = join_all(asked).await.into_iter().flatten();
-        views
+        join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
             .reduce(ClusterView::merge)
             .ok_or_else(|| "no node answers".into())
     }
 
     /// Connects to the leader of a partition. Fails if the partition has no leader, or the leader does not respond.
-    pub async fn connect_to_leader(
+    pub(crate) async fn connect_to_leader(
         &self,
         view: &ClusterView,
         partition: &Partition,
@@ -337,7 +341,11 @@ impl TopicReader {
 
     /// Connects to the coordinator of `key`, which is a group id or a transactional id. Fails if the coordinator is
     /// unknown or does not respond.
-    pub async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Admin, Unmet> {
+    pub(crate) async fn coordinator(
+        &self,
+        key_type: CoordinatorOf,
+        key: &str,
+    ) -> Result<Admin, Unmet> {
         Ok(Admin::connect(
             &self.coordinator_address(key_type, key).await?,
             self.timeout,
@@ -347,7 +355,7 @@ impl TopicReader {
 
     /// Looks up the address of the coordinator for `key`, which is a group id or a transactional id. Fails if no node
     /// answers, or the coordinator is not known.
-    pub async fn coordinator_address(
+    pub(crate) async fn coordinator_address(
         &self,
         key_type: CoordinatorOf,
         key: &str,
@@ -362,8 +370,8 @@ impl TopicReader {
         partition: &Partition,
     ) -> Result<BrokerAddress, Unmet> {
         let leader = view.leader(&partition.topic, partition.index as u32);
-        let address = leader.and_then(|node| self.brokers.get(node.position()));
-        address
+        leader
+            .and_then(|node| self.brokers.get(node.position()))
             .cloned()
             .ok_or_else(|| unmet!("{partition} has no leader"))
     }
@@ -408,7 +416,7 @@ pub fn last_error<'a>(mut lines: impl DoubleEndedIterator<Item = &'a str>) -> Op
 
 /// Runs a shell command with the environment `variables` and returns its stdout. Fails if the command cannot start,
 /// exits with an error, or takes more than a minute.
-pub async fn run_command(
+pub(crate) async fn run_command(
     command: &str,
     variables: &[(&str, String)],
 ) -> Result<String, CheckError> {
@@ -416,9 +424,8 @@ pub async fn run_command(
         command: without_passwords(command),
         why: without_passwords(&why),
     };
-    let output =
-        tokio::time::timeout(Duration::from_mins(1), shell_output(command, variables)).await;
-    let output = output
+    let output = tokio::time::timeout(Duration::from_mins(1), shell_output(command, variables))
+        .await
         .map_err(|_elapsed| failed("it did not end within a minute".into()))?
         .map_err(|error| failed(error.to_string()))?;
     if !output.status.success() {

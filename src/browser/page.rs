@@ -34,7 +34,7 @@ fn policy(nonce: &str, origins: &str) -> String {
 
 /// The HTML page. It contains the credentials of the request, because a browser does not send them to the other nodes
 /// by itself.
-pub async fn page(State(browser): State<Browser>, request: HeaderMap) -> Response {
+pub(crate) async fn page(State(browser): State<Browser>, request: HeaderMap) -> Response {
     let nonce = format!("{:032x}", rand::random::<u128>());
     let credentials = request
         .get(header::AUTHORIZATION)

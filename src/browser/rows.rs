@@ -58,7 +58,7 @@ fn pattern_of(text: &str) -> String {
 
 impl RowFilter {
     /// Matches the records that have `text` in the key, the value or a header, ignoring case. Fails if it is too long.
-    pub fn new(text: &str, registry: Option<RegistryClient>) -> Result<Self> {
+    pub(crate) fn new(text: &str, registry: Option<RegistryClient>) -> Result<Self> {
         if text.len() > MAX_FILTER_BYTES {
             return Err(BrowseError::LongFilter);
         }
@@ -75,13 +75,13 @@ impl RowFilter {
         })
     }
 
-    pub async fn load_schemas(&mut self, records: &[Record]) {
+    pub(crate) async fn load_schemas(&mut self, records: &[Record]) {
         let loaded = timeout(SCHEMAS_TIMEOUT, self.decoder.prepare(records)).await;
         self.lacks_schemas |= !matches!(loaded, Ok(Ok(())));
     }
 
     /// `None` if the record does not match.
-    pub fn row(&self, partition: u32, record: &Record) -> Option<Row> {
+    pub(crate) fn row(&self, partition: u32, record: &Record) -> Option<Row> {
         let decoded = self.decoder.decode(record);
         if let Some(text) = &self.text
             && !decoded.parts().any(|bytes| text.is_match(bytes))
@@ -110,8 +110,10 @@ fn schema_id(stored: Option<&[u8]>, decoded: Option<&[u8]>) -> Option<i32> {
 fn shortened(mut record: Record) -> Record {
     let mut left = MAX_SHOWN_BYTES;
     record.headers.truncate(MAX_SHOWN_HEADERS);
-    let headers = record.headers.iter_mut();
-    let headers = headers.flat_map(|(key, value)| std::iter::once(key).chain(value));
+    let headers = record
+        .headers
+        .iter_mut()
+        .flat_map(|(key, value)| std::iter::once(key).chain(value));
     for bytes in record
         .key
         .iter_mut()

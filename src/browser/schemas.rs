@@ -2,6 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Query, State};
+use chronik_registry::client::escaped;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -26,16 +27,11 @@ pub(super) async fn list(
 ) -> Result<Json<SchemaList>> {
     let registry = browser.registry.ok_or(BrowseError::NoRegistry)?;
     let config_path = match query.subject {
-        Some(subject) => format!("/config/{}?defaultToGlobal=true", path_segment(&subject)),
+        Some(subject) => format!("/config/{}?defaultToGlobal=true", escaped(&subject)),
         None => String::from("/config"),
     };
     Ok(Json(SchemaList {
         versions: registry.get("/schemas").await?.unwrap_or_default(),
         config: registry.get(&config_path).await?,
     }))
-}
-
-fn path_segment(text: &str) -> String {
-    let encoded: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
-    encoded.replace('+', "%20")
 }

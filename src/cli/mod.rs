@@ -22,7 +22,7 @@ use self::output::printer::Printer;
 use self::output::render;
 
 /// Runs the command in this process's arguments and returns its exit code; 70 after a panic.
-pub fn main() -> ExitCode {
+pub(crate) fn main() -> ExitCode {
     let exit = catch_unwind(AssertUnwindSafe(execute)).unwrap_or(Exit::Bug.code());
     ExitCode::from(exit)
 }

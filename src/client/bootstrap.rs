@@ -71,8 +71,10 @@ pub async fn connect_any(
     bootstrap: &[BrokerAddress],
     timeout: Duration,
 ) -> Result<(Admin, ClusterView), BootstrapError> {
-    let (mut errors, mut asked) = (Vec::new(), FuturesUnordered::new());
-    let (mut left, mut second_best) = (bootstrap.iter(), None);
+    let mut errors = Vec::new();
+    let mut asked = FuturesUnordered::new();
+    let mut left = bootstrap.iter();
+    let mut second_best = None;
     loop {
         let next = left.next();
         asked.extend(next.map(|addr| view_of(addr, timeout)));

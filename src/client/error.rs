@@ -38,7 +38,7 @@ pub enum ClientError {
 
 impl ClientError {
     /// The error for a connection to `addr` that could not be established.
-    pub fn connect_failed(addr: SocketAddr, source: io::Error) -> Self {
+    pub(crate) fn connect_failed(addr: SocketAddr, source: io::Error) -> Self {
         let source = Arc::new(source);
         Self::Refused { addr, source }
     }
@@ -56,7 +56,7 @@ impl ClientError {
     }
 
     /// Builds the non-retriable error for a request that cannot be encoded.
-    pub fn unsendable(why: impl fmt::Display) -> Self {
+    pub(crate) fn unsendable(why: impl fmt::Display) -> Self {
         let why = why.to_string().into();
         Self::Unsendable { why }
     }
@@ -69,25 +69,25 @@ pub struct ErrorCode(pub i16);
 impl ErrorCode {
     pub const UNKNOWN_SERVER_ERROR: Self = Self(-1);
     /// The partition has no leader, or the broker does not know it.
-    pub const LEADER_NOT_AVAILABLE: Self = Self(5);
+    pub(crate) const LEADER_NOT_AVAILABLE: Self = Self(5);
     pub const OFFSET_OUT_OF_RANGE: Self = Self(1);
     /// The topic or partition does not exist, or this broker does not know it yet.
     pub const UNKNOWN_TOPIC: Self = Self(3);
-    pub const INVALID_CONFIG: Self = Self(40);
+    pub(crate) const INVALID_CONFIG: Self = Self(40);
     pub const POLICY_VIOLATION: Self = Self(44);
-    pub const CONCURRENT_TRANSACTIONS: Self = Self(51);
-    pub const NON_EMPTY_GROUP: Self = Self(68);
+    pub(crate) const CONCURRENT_TRANSACTIONS: Self = Self(51);
+    pub(crate) const NON_EMPTY_GROUP: Self = Self(68);
     pub const GROUP_NOT_FOUND: Self = Self(69);
     pub const TOPIC_EXISTS: Self = Self(36);
     pub const INVALID_PARTITIONS: Self = Self(37);
     pub const INVALID_REPLICATION_FACTOR: Self = Self(38);
     /// The batch is larger than the topic's `max.message.bytes`.
-    pub const MESSAGE_TOO_LARGE: Self = Self(10);
+    pub(crate) const MESSAGE_TOO_LARGE: Self = Self(10);
     /// The batch is larger than a segment.
-    pub const RECORD_LIST_TOO_LARGE: Self = Self(18);
+    pub(crate) const RECORD_LIST_TOO_LARGE: Self = Self(18);
     pub const OUT_OF_ORDER_SEQUENCE: Self = Self(45);
     /// The batch is already in the log.
-    pub const DUPLICATE_SEQUENCE: Self = Self(46);
+    pub(crate) const DUPLICATE_SEQUENCE: Self = Self(46);
 
     /// Converts an error code of a response; `None` for 0.
     pub fn of(code: i16) -> Option<Self> {

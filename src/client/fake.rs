@@ -72,7 +72,7 @@ struct State {
 type Shared = Arc<Mutex<State>>;
 
 /// A cluster of fake brokers with ids from 1.
-pub struct FakeCluster {
+pub(crate) struct FakeCluster {
     state: Shared,
     brokers: BTreeMap<i32, JoinSet<()>>,
     muted: Arc<Mutex<Vec<i32>>>,
@@ -81,7 +81,7 @@ pub struct FakeCluster {
 
 impl FakeCluster {
     /// Starts in-process fake brokers with the ids 1 to `broker_count`, on free loopback ports.
-    pub async fn start(broker_count: i32) -> Self {
+    pub(crate) async fn start(broker_count: i32) -> Self {
         let mut cluster = Self {
             state: Shared::default(),
             brokers: BTreeMap::new(),
@@ -103,7 +103,7 @@ impl FakeCluster {
         self.state.lock().unwrap()
     }
 
-    pub fn addrs(&self) -> Vec<BrokerAddress> {
+    pub(crate) fn addrs(&self) -> Vec<BrokerAddress> {
         let profile = BrokerProfile::anonymous();
         self.state()
             .addrs
@@ -113,19 +113,20 @@ impl FakeCluster {
     }
 
     /// Creates a topic. Brokers 1, 2 and so on lead its partitions in turn.
-    pub fn create_topic(&self, name: &str, partitions: i32) {
+    pub(crate) fn create_topic(&self, name: &str, partitions: i32) {
         create(&mut self.state(), name, partitions);
     }
 
     /// Makes broker `new_leader` the partition's leader, and increments the leader epoch.
-    pub fn move_leader(&self, topic: &str, partition: usize, new_leader: i32) {
+    pub(crate) fn move_leader(&self, topic: &str, partition: usize, new_leader: i32) {
         let mut state = self.state();
         let partition = &mut state.topics.get_mut(topic).unwrap()[partition];
-        (partition.leader, partition.epoch) = (new_leader, partition.epoch + 1);
+        partition.leader = new_leader;
+        partition.epoch += 1;
     }
 
     /// Makes the next Produce requests for the partition fail without appending, each with the next of `error_codes`.
-    pub fn reject_next_produces(&self, topic: &str, partition: usize, error_codes: &[i16]) {
+    pub(crate) fn reject_next_produces(&self, topic: &str, partition: usize, error_codes: &[i16]) {
         let mut state = self.state();
         state.topics.get_mut(topic).unwrap()[partition]
             .refusals
@@ -133,7 +134,7 @@ impl FakeCluster {
     }
 
     /// Makes the next ListOffsets requests for the partition fail, each with the next of `codes`.
-    pub fn refuse_offsets(&self, topic: &str, partition: usize, codes: &[i16]) {
+    pub(crate) fn refuse_offsets(&self, topic: &str, partition: usize, codes: &[i16]) {
         let mut state = self.state();
         state.topics.get_mut(topic).unwrap()[partition]
             .unplaced
@@ -141,54 +142,54 @@ impl FakeCluster {
     }
 
     /// Returns how many injected ListOffsets errors are still queued for the partition. `refuse_offsets` queues them.
-    pub fn queued_offset_errors(&self, topic: &str, partition: usize) -> usize {
+    pub(crate) fn queued_offset_errors(&self, topic: &str, partition: usize) -> usize {
         self.state().topics[topic][partition].unplaced.len()
     }
 
     /// Makes the fake brokers respond to all further InitProducerId requests with COORDINATOR_NOT_AVAILABLE.
-    pub fn refuse_producer_ids(&self) {
+    pub(crate) fn refuse_producer_ids(&self) {
         self.state().without_identities = true;
     }
 
     /// Makes all later Metadata responses report that there is no controller.
-    pub fn forget_controller(&self) {
+    pub(crate) fn forget_controller(&self) {
         self.state().without_controller = true;
     }
 
     /// Rejects batches above `max_bytes`, as the topic config `max.message.bytes` does.
-    pub fn limit_batch_size(&self, topic: &str, max_bytes: usize) {
+    pub(crate) fn limit_batch_size(&self, topic: &str, max_bytes: usize) {
         for partition in self.state().topics.get_mut(topic).unwrap() {
             partition.max_bytes = max_bytes;
         }
     }
 
     /// Makes the next Produce request for the partition append its batch, but return the error `code`.
-    pub fn append_and_refuse(&self, topic: &str, partition: usize, code: i16) {
+    pub(crate) fn append_and_refuse(&self, topic: &str, partition: usize, code: i16) {
         let mut state = self.state();
         state.topics.get_mut(topic).unwrap()[partition].append_and_refuse = Some(code);
     }
 
     /// Stops a broker and closes its sockets. Panics if it is not running.
-    pub async fn kill(&mut self, broker: i32) {
+    pub(crate) async fn kill(&mut self, broker: i32) {
         self.brokers.remove(&broker).unwrap().shutdown().await;
     }
 
     /// Simulates a hung broker: it stops reading requests, but keeps its sockets open.
-    pub fn hang(&self, broker: i32) {
+    pub(crate) fn hang(&self, broker: i32) {
         self.muted.lock().unwrap().push(broker);
     }
 
     /// Number of records in each received batch, in order of arrival.
-    pub fn batch_record_counts(&self) -> Vec<i32> {
+    pub(crate) fn batch_record_counts(&self) -> Vec<i32> {
         self.state().batches.clone()
     }
 
-    pub fn topics(&self) -> Vec<String> {
+    pub(crate) fn topics(&self) -> Vec<String> {
         self.state().topics.keys().cloned().collect()
     }
 
     /// Resets the partition's producer state, as a broker that lost acked batches would.
-    pub fn forget_producers(&self, topic: &str, partition: usize) {
+    pub(crate) fn forget_producers(&self, topic: &str, partition: usize) {
         let mut state = self.state();
         let partition = &mut state.topics.get_mut(topic).unwrap()[partition];
         for batches in partition.producers.values_mut() {
@@ -203,7 +204,8 @@ async fn listen(id: i32, listener: TcpListener, state: Shared, muted: MutedBroke
     let mut connections = JoinSet::new();
     loop {
         let (stream, _) = listener.accept().await.unwrap();
-        let (state, muted) = (Arc::clone(&state), muted.clone());
+        let state = Arc::clone(&state);
+        let muted = muted.clone();
         connections.spawn(async move {
             // Ends when the client disconnects.
             let _ = serve(id, stream, &state, &muted).await;
@@ -433,7 +435,8 @@ fn list(state: &mut State, asked: ListOffsetsRequest) -> ListOffsetsResponse {
         let mut results = Vec::new();
         for wanted in topic.partitions {
             let partition = &mut partitions[wanted.partition_index as usize];
-            let (next, code) = (partition.next, partition.unplaced.pop_front());
+            let next = partition.next;
+            let code = partition.unplaced.pop_front();
             results.push(
                 ListOffsetsPartitionResponse::default()
                     .with_partition_index(wanted.partition_index)

@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 /// Maximum size of a response body, far above any `/metrics` page of a node.
-pub const MAX_BODY: usize = 16 << 20;
+pub(crate) const MAX_BODY: usize = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
@@ -158,8 +158,10 @@ async fn ask(
     sender: &mut SendRequest<Full<Bytes>>,
     request: Request<Full<Bytes>>,
 ) -> Result<(u16, Bytes), HttpError> {
-    let response = sender.send_request(request).await;
-    let response = response.map_err(|source| HttpError::Exchange { addr, source })?;
+    let response = sender
+        .send_request(request)
+        .await
+        .map_err(|source| HttpError::Exchange { addr, source })?;
     let status = response.status().as_u16();
     Ok((status, body(addr, response.into_body()).await?))
 }

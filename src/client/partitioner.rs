@@ -1,7 +1,7 @@
 //! Chooses the partition of a key as Kafka's own clients do, so that all clients choose the same.
 
 /// The partition of a key: its murmur2 hash modulo the number of partitions.
-pub fn partition_for_key(key: &[u8], partition_count: u32) -> u32 {
+pub(crate) fn partition_for_key(key: &[u8], partition_count: u32) -> u32 {
     assert!(partition_count > 0, "a topic has a partition");
     (murmur2(key) & 0x7fff_ffff) % partition_count
 }

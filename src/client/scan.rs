@@ -15,7 +15,7 @@ use crate::{CallError, ClientError, ErrorCode};
 
 /// One step returns at most this many records, because a compressed batch can have millions.
 const MAX_STEP_RECORDS: usize = 100_000;
-/// One step decompresses no further batch once its records take this much memory.
+/// One step decompresses no further batch once its records take this much memory. A batch is at most 64 MiB.
 const MAX_STEP_BYTES: usize = 4 << 20;
 const FETCH: FetchOptions = FetchOptions {
     bytes: 1,

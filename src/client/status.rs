@@ -83,28 +83,28 @@ fn replicas_on(node: NodeId, view: &ClusterView) -> Vec<PartitionStatus> {
         let from_name = TopicId(uuid::Uuid::from_u128(
             crc32c::crc32c(topic.name.as_bytes()).into(),
         ));
-        let hosted = topic
+        topic
             .partitions
             .iter()
-            .filter(move |partition| partition.replicas.contains(&node));
-        hosted.map(move |partition| PartitionStatus {
-            topic: topic.name.clone(),
-            topic_id: topic.id.unwrap_or(from_name),
-            partition: partition.index,
-            role: if partition.leader == Some(node) {
-                ReplicaRole::Leader
-            } else {
-                ReplicaRole::Follower
-            },
-            leader: partition.leader,
-            term: u64::try_from(partition.epoch).unwrap_or(0),
-            replicas: partition.replicas.clone(),
-            isr: partition.isr.clone(),
-            log_start: 0,
-            log_end: 0,
-            high_watermark: 0,
-            voters: Vec::new(),
-        })
+            .filter(move |partition| partition.replicas.contains(&node))
+            .map(move |partition| PartitionStatus {
+                topic: topic.name.clone(),
+                topic_id: topic.id.unwrap_or(from_name),
+                partition: partition.index,
+                role: if partition.leader == Some(node) {
+                    ReplicaRole::Leader
+                } else {
+                    ReplicaRole::Follower
+                },
+                leader: partition.leader,
+                term: u64::try_from(partition.epoch).unwrap_or(0),
+                replicas: partition.replicas.clone(),
+                isr: partition.isr.clone(),
+                log_start: 0,
+                log_end: 0,
+                high_watermark: 0,
+                voters: Vec::new(),
+            })
     });
     replicas.collect()
 }

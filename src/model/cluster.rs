@@ -94,8 +94,10 @@ impl NodePorts {
 
     /// Each service of this node with its port.
     pub fn services(&self) -> impl Iterator<Item = (Service, u16)> {
-        let all = Service::ALL.into_iter().chain([Service::Registry]);
-        all.filter_map(|service| Some((service, self.of(service)?)))
+        Service::ALL
+            .into_iter()
+            .chain([Service::Registry])
+            .filter_map(|service| Some((service, self.of(service)?)))
     }
 }
 
@@ -182,11 +184,11 @@ impl ClientListener {
         if let Some(address) = self.dialed.kafka.first() {
             return address.to_string();
         }
-        let addresses = self
-            .ports
+        self.ports
             .iter()
-            .map(|port| format!("{}:{port}", self.host));
-        addresses.collect::<Vec<_>>().join(",")
+            .map(|port| format!("{}:{port}", self.host))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// The ports that any running node serves.
@@ -236,10 +238,9 @@ impl ClusterSpec {
 
     /// The environment variables for SASL, TLS and the Schema Registry, as far as these are on.
     pub fn feature_variables(&self) -> Vec<(&'static str, String)> {
-        let registry = self.ports.0[0]
+        self.ports.0[0]
             .registry_address()
-            .map(|address| ("SCHEMA_REGISTRY_URL", format!("http://{address}")));
-        registry
+            .map(|address| ("SCHEMA_REGISTRY_URL", format!("http://{address}")))
             .into_iter()
             .chain(self.security.variables())
             .collect()

@@ -25,34 +25,34 @@ pub const MAX_KAFKA_PORT: u16 = u16::MAX - WILDCARD_PORT_OFFSET;
 pub const MAX_RELAYED_NODES: usize = 16;
 
 /// The most threads that a node's runtime gets by default. More would only wake each other more often.
-pub const MAX_NODE_THREADS: usize = 4;
+pub(crate) const MAX_NODE_THREADS: usize = 4;
 
 /// As in Kafka, so that the records of an auto-created topic keep their order.
 pub const NUM_PARTITIONS: u32 = 1;
 /// Three replicas survive the loss of one node. Smaller clusters use one replica for each node.
 pub const REPLICATION_FACTOR: usize = 3;
 /// With three replicas, an acked record is on at least two.
-pub const MIN_INSYNC_REPLICAS: usize = 2;
+pub(crate) const MIN_INSYNC_REPLICAS: usize = 2;
 /// Kafka's default is 50; a development cluster starts faster with 3.
-pub const OFFSETS_PARTITIONS: u32 = 3;
+pub(crate) const OFFSETS_PARTITIONS: u32 = 3;
 /// Seven days, as in Kafka.
-pub const OFFSETS_RETENTION_MINUTES: u64 = 7 * 24 * 60;
+pub(crate) const OFFSETS_RETENTION_MINUTES: u64 = 7 * 24 * 60;
 /// Ten minutes, as in Kafka.
-pub const OFFSETS_CHECK_MS: u64 = 600_000;
+pub(crate) const OFFSETS_CHECK_MS: u64 = 600_000;
 /// Seven days, as in Kafka.
-pub const RETENTION_HOURS: i64 = 7 * 24;
+pub(crate) const RETENTION_HOURS: i64 = 7 * 24;
 /// Seven days, as in Kafka.
-pub const ROLL_HOURS: i64 = 7 * 24;
+pub(crate) const ROLL_HOURS: i64 = 7 * 24;
 /// As in Kafka: shorter sessions expire at every pause of a client.
-pub const MIN_SESSION_TIMEOUT: Duration = Duration::from_secs(6);
+pub(crate) const MIN_SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 /// As in Kafka.
-pub const MAX_SESSION_TIMEOUT: Duration = Duration::from_mins(30);
+pub(crate) const MAX_SESSION_TIMEOUT: Duration = Duration::from_mins(30);
 /// Bounds the memory of a consumer group. Members that have an id but have not joined yet count too.
 pub const MAX_GROUP_MEMBERS: usize = 1_000;
 /// As in Kafka. Consumers with `read_committed` wait this long for a producer that has crashed.
 pub const MAX_TRANSACTION_TIMEOUT: Duration = Duration::from_mins(15);
 /// Five minutes, as in Kafka, so that records with old timestamps outlast a test.
-pub const RETENTION_CHECK_MS: u64 = 300_000;
+pub(crate) const RETENTION_CHECK_MS: u64 = 300_000;
 /// Small enough for precise retention by size on a laptop, large enough to need few files.
 pub const SEGMENT_BYTES: u64 = 64 << 20;
 /// Size of a write-ahead log file. The storage fills new files with zeros, which doubles the bytes
@@ -65,7 +65,7 @@ pub const FIRST_WAL_BYTES: u64 = 4 << 20;
 /// Below this many free bytes a leader rejects new records. Followers accept them from leaders.
 pub const LOW_DISK_SPACE: u64 = 64 << 20;
 /// Kafka's `message.max.bytes`: 1 MiB plus the batch's overhead.
-pub const MESSAGE_MAX_BYTES: usize = 1_048_588;
+pub(crate) const MESSAGE_MAX_BYTES: usize = 1_048_588;
 /// The limit of `message.max.bytes`, because a message between two nodes may have 64 MiB.
 pub const MAX_BATCH_BYTES: usize = 60 << 20;
 /// Kafka's `producer.id.expiration.ms`. Without it, the state of each producer that ever wrote to a
@@ -165,10 +165,10 @@ pub const ORPHAN_RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// A cluster of our own nodes must make progress within this time whenever a quorum can communicate.
 pub const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Each time limit that an engine file does not set: the default request timeout of Kafka's clients.
-pub const ENGINE_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const ENGINE_LIMIT: Duration = Duration::from_secs(30);
 /// Default of `[limits] request`. On two busy cores, Apache Kafka answered one in fourteen requests within
 /// the 300 ms that suit our own nodes.
-pub const ENGINE_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const ENGINE_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// A scenario adapts its timeouts and limits to the round trip time of an existing cluster, within this
 /// range. Below it the plain limits are enough. Above it the cluster counts as too slow.
 pub const ADAPTED_ROUND_TRIPS: std::ops::RangeInclusive<Duration> =

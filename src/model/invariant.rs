@@ -111,7 +111,7 @@ impl Invariant {
     }
 
     /// Returns the invariant's human-readable name for messages and reports, such as `acked is durable`.
-    pub fn display_name(self) -> &'static str {
+    pub(crate) fn display_name(self) -> &'static str {
         match self {
             Self::AckedIsDurable => "acked is durable",
             Self::OneOffsetOneValue => "one offset, one value",

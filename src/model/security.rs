@@ -196,7 +196,8 @@ impl Security {
 
     /// What librdkafka needs to connect.
     pub fn librdkafka_settings(&self) -> Vec<ClientSetting> {
-        let (options, user) = (&self.options, self.users().next());
+        let options = &self.options;
+        let user = self.users().next();
         let identity = |file| options.client_certificates.then(|| self.path(file));
         let all = [
             (

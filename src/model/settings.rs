@@ -98,7 +98,8 @@ impl Settings {
             let (key, value) = word
                 .split_once('=')
                 .ok_or_else(|| SettingError::Form(word.to_owned()))?;
-            let (key, value) = (key.trim(), value.trim());
+            let key = key.trim();
+            let value = value.trim();
             match engine.file() {
                 Some(file) if !file.uses("settings") => {
                     return Err(SettingError::NoSettings(file.name.clone()));
@@ -210,10 +211,13 @@ impl Settings {
 
     fn internal_topic(&self, prefix: &str, nodes: usize) -> InternalTopicSettings {
         let key = |name| format!("{prefix}.{name}");
-        let replicas = self.number(&key("replication.factor"), defaults::REPLICATION_FACTOR);
-        let replicas = replicas.min(nodes);
-        let min_isr = self.0.get(&key("min.isr"));
-        let min_isr = min_isr.and_then(|value| value.parse().ok());
+        let replicas = self
+            .number(&key("replication.factor"), defaults::REPLICATION_FACTOR)
+            .min(nodes);
+        let min_isr = self
+            .0
+            .get(&key("min.isr"))
+            .and_then(|value| value.parse().ok());
         InternalTopicSettings {
             partitions: self.number(&key("num.partitions"), defaults::OFFSETS_PARTITIONS),
             replicas,
@@ -272,12 +276,12 @@ impl Settings {
     }
 
     /// The age at which a segment is sealed, in ms.
-    pub fn roll_ms(&self) -> i64 {
+    pub(crate) fn roll_ms(&self) -> i64 {
         let hours = self.number("log.roll.hours", defaults::ROLL_HOURS);
         self.number("log.roll.ms", hours * 3_600_000)
     }
 
-    pub fn is_cleaner_enabled(&self) -> bool {
+    pub(crate) fn is_cleaner_enabled(&self) -> bool {
         self.flag("log.cleaner.enable", true)
     }
 
@@ -344,7 +348,7 @@ impl Settings {
     }
 
     /// Maximum size of a record batch in bytes.
-    pub fn message_max_bytes(&self) -> usize {
+    pub(crate) fn message_max_bytes(&self) -> usize {
         self.number("message.max.bytes", defaults::MESSAGE_MAX_BYTES)
     }
 

@@ -61,7 +61,7 @@ pub struct Template(Spanned<String>);
 
 impl Template {
     /// The names of the `{name}` placeholders, in order of appearance.
-    pub fn placeholders(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn placeholders(&self) -> impl Iterator<Item = &str> {
         let found = PLACEHOLDER.captures_iter(self.0.get_ref());
         found.filter_map(|found| Some(found.name("name")?.as_str()))
     }

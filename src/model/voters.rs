@@ -50,19 +50,18 @@ impl Voters {
     /// for both the old and the new voters.
     pub fn have_majority(&self, predicate: impl Fn(NodeId) -> bool) -> bool {
         self.configurations.iter().all(|voters| {
-            let accepted = voters.iter().filter(|voter| predicate(**voter));
-            accepted.count() > voters.len() / 2
+            voters.iter().filter(|voter| predicate(**voter)).count() > voters.len() / 2
         })
     }
 
     /// The number of voters that form a majority. During a membership change, the old and the new voters each have such
     /// a number, and this is the smaller one.
     pub fn smallest_majority(&self) -> usize {
-        let majorities = self
-            .configurations
+        self.configurations
             .iter()
-            .map(|voters| voters.len() / 2 + 1);
-        majorities.min().unwrap_or(0)
+            .map(|voters| voters.len() / 2 + 1)
+            .min()
+            .unwrap_or(0)
     }
 }
 

@@ -3,7 +3,7 @@
 use chronik_model::NodeExit;
 
 #[derive(Debug)]
-pub struct FatalError {
+pub(crate) struct FatalError {
     pub exit: NodeExit,
     pub what: String,
     pub hint: Option<String>,
@@ -12,7 +12,7 @@ pub struct FatalError {
 impl FatalError {
     /// Creates the error for something that the node needs but cannot use, such as a port or its data directory. The
     /// node exits with [`NodeExit::Precondition`].
-    pub fn precondition(message: String) -> Self {
+    pub(crate) fn precondition(message: String) -> Self {
         Self {
             exit: NodeExit::Precondition,
             what: message,
@@ -21,7 +21,7 @@ impl FatalError {
     }
 
     /// Wraps an I/O error with the message `{context}: {error}`. The node exits with [`NodeExit::Precondition`].
-    pub fn io(context: &str, error: &std::io::Error) -> Self {
+    pub(crate) fn io(context: &str, error: &std::io::Error) -> Self {
         Self {
             exit: NodeExit::Precondition,
             what: format!("{context}: {error}"),

@@ -19,11 +19,11 @@ use super::error::FatalError;
 
 const IDENTITY: &str = "node.json";
 /// The file of [`Cluster::disk_loss`](super::cluster::Cluster::disk_loss).
-pub const DISK_LOSS: &str = "disk-loss.json";
+pub(crate) const DISK_LOSS: &str = "disk-loss.json";
 /// The file of [`Cluster::last_move`](super::cluster::Cluster::last_move).
-pub const LAST_MOVE: &str = "last-move.json";
+pub(crate) const LAST_MOVE: &str = "last-move.json";
 /// The file of [`Cluster::last_added`](super::cluster::Cluster::last_added).
-pub const LAST_ADDED: &str = "last-added.json";
+pub(crate) const LAST_ADDED: &str = "last-added.json";
 const LOCK: &str = "lock";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ struct Identity {
 /// An index of the metadata log, in a file of its own. It does not go back with the log after a kill or
 /// damage. 0 if none was stored.
 #[derive(Debug, Clone)]
-pub struct StoredIndex {
+pub(crate) struct StoredIndex {
     dir: PathBuf,
     name: &'static str,
     sync: SyncMode,
@@ -50,7 +50,7 @@ struct IndexFile {
 impl StoredIndex {
     /// Loads a saved metadata log index from the file `name` in `dir`, or from its backup copy. The index is 0 if
     /// neither file exists. Fails if a file is unreadable or neither is intact.
-    pub fn read(dir: &Path, name: &'static str, sync: SyncMode) -> Result<Self, FatalError> {
+    pub(crate) fn read(dir: &Path, name: &'static str, sync: SyncMode) -> Result<Self, FatalError> {
         let stored: Option<IndexFile> = read_sealed(dir, name)?;
         Ok(Self {
             dir: dir.to_owned(),
@@ -62,13 +62,13 @@ impl StoredIndex {
 
     /// Returns the metadata log index that was last stored on disk, or 0 if none was. The value is cached, so this does
     /// no I/O.
-    pub fn get(&self) -> u64 {
+    pub(crate) fn get(&self) -> u64 {
         self.index.load(Ordering::Acquire)
     }
 
     /// Replaces the stored value with `index`, a position in the metadata log, and syncs it to disk. Fails if the write
     /// or sync fails.
-    pub async fn set(&self, index: u64) -> std::io::Result<()> {
+    pub(crate) async fn set(&self, index: u64) -> std::io::Result<()> {
         let Self {
             dir, name, sync, ..
         } = self.clone();
@@ -81,14 +81,14 @@ impl StoredIndex {
 
 /// The lock on a data directory; released on drop.
 #[derive(Debug)]
-pub struct DataDirLock {
+pub(crate) struct DataDirLock {
     _lock: Flock<File>,
 }
 
 /// Locks the data directory, and checks that the node id and cluster id stored there match `spec`. On first use,
 /// creates the directory and stores these ids. Fails if the directory is in use, belongs to another node or cluster, or
 /// cannot be read or written.
-pub async fn lock_data_dir(spec: &NodeSpec) -> Result<DataDirLock, FatalError> {
+pub(crate) async fn lock_data_dir(spec: &NodeSpec) -> Result<DataDirLock, FatalError> {
     let dir = &spec.data_dir;
     let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     made.map_err(|error| FatalError::io(&format!("cannot make {}", dir.display()), &error))?;
@@ -111,14 +111,13 @@ pub async fn lock_data_dir(spec: &NodeSpec) -> Result<DataDirLock, FatalError> {
 async fn lock(dir: &Path) -> Result<Flock<File>, FatalError> {
     let path = dir.join(LOCK);
     let mut options = OpenOptions::new();
-    let file = options
+    let mut file = options
         .create(true)
         .truncate(false)
         .write(true)
         .mode(0o600)
-        .open(&path);
-    let mut file =
-        file.map_err(|error| FatalError::io(&format!("cannot open {}", path.display()), &error))?;
+        .open(&path)
+        .map_err(|error| FatalError::io(&format!("cannot open {}", path.display()), &error))?;
     let deadline = Instant::now() + ORPHAN_EXIT_TIMEOUT;
     loop {
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
@@ -260,7 +259,8 @@ mod tests {
     #[tokio::test]
     async fn a_node_rejects_a_data_directory_with_a_different_cluster_id() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, other) = (ClusterId::random(), ClusterId::random());
+        let one = ClusterId::random();
+        let other = ClusterId::random();
         drop(lock_data_dir(&spec(dir.path(), 1, one)).await.unwrap());
         let refused = lock_data_dir(&spec(dir.path(), 1, other))
             .await

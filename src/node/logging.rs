@@ -20,12 +20,12 @@ fn partition_names() -> MutexGuard<'static, BTreeMap<String, String>> {
 
 /// Registers a readable name for the partition with the Raft group id `id`. Log lines then show a name such as
 /// `orders/0` instead of the id.
-pub fn name_partition(id: GroupId, topic: &str) {
+pub(crate) fn name_partition(id: GroupId, topic: &str) {
     partition_names().insert(id.to_string(), format!("{topic}/{}", id.partition));
 }
 
 /// Removes the partition `id` from the table that logging uses to show partition names in place of Raft group ids.
-pub fn forget_partition(id: GroupId) {
+pub(crate) fn forget_partition(id: GroupId) {
     partition_names().remove(&id.to_string());
 }
 
@@ -54,7 +54,7 @@ impl Write for LogWriter {
 /// Logs to stderr, which the parent redirects to the node's log file. A separate thread writes the
 /// lines, because a slow disk must not delay the answers to pings. Dropping the guard flushes the
 /// log.
-pub fn start() -> WorkerGuard {
+pub(crate) fn start() -> WorkerGuard {
     let (writer, guard) = tracing_appender::non_blocking(LogWriter);
     let log = tracing_subscriber::fmt()
         .with_env_filter(log_filter())

@@ -6,7 +6,7 @@ use chronik_model::NodeReport;
 
 /// Sends `report` to the parent process as one JSON line on stdout. Write errors are ignored. They mean that the parent
 /// is gone, which the node detects anyway when its stdin closes.
-pub fn report(report: &NodeReport) {
+pub(crate) fn report(report: &NodeReport) {
     let mut line = serde_json::to_string(report).expect("a report is plain data");
     line.push('\n');
     let mut stdout = std::io::stdout().lock();

@@ -17,7 +17,7 @@ use super::raft::{self, RaftGroups};
 /// How long a request waits while this node is still starting.
 const START_WAIT: Duration = Duration::from_millis(500);
 
-pub struct PeerRequestRouter {
+pub(crate) struct PeerRequestRouter {
     pub groups: RaftGroups,
     pub gossip: GossipReceiver,
     /// `None` while the node is starting.

@@ -25,16 +25,22 @@ struct FailingWork {
 
 /// Keeps work in the list from its first failure until [`Self::end`], or until it is dropped.
 #[derive(Debug, Default)]
-pub struct Retry(Option<u64>);
+pub(crate) struct Retry(Option<u64>);
 
 impl Retry {
     /// Records that `operation` failed on a Raft group, so that the node's status can report it. `operation` is a verb
     /// phrase, such as "compact the log".
-    pub fn record_failure(&mut self, operation: &'static str, group: GroupId, error: impl Display) {
+    pub(crate) fn record_failure(
+        &mut self,
+        operation: &'static str,
+        group: GroupId,
+        error: impl Display,
+    ) {
         let id = *self
             .0
             .get_or_insert_with(|| NEXT_ID.fetch_add(1, Ordering::Relaxed));
-        let (error, mut failing) = (error.to_string(), failing());
+        let error = error.to_string();
+        let mut failing = failing();
         let since = failing
             .get(&id)
             .map_or_else(Instant::now, |work| work.since);
@@ -52,7 +58,7 @@ impl Retry {
     /// Records whether an attempt at `operation`, such as "compact the log", has failed. `failure` holds the affected
     /// Raft group and the cause, or is `None` after a success. The node's status reports the failure until an attempt
     /// succeeds.
-    pub fn record_attempt(
+    pub(crate) fn record_attempt(
         &mut self,
         operation: &'static str,
         failure: Option<(GroupId, impl Display)>,
@@ -64,7 +70,7 @@ impl Retry {
     }
 
     /// Marks the retried operation as finished: removes it from the node's list of currently failing operations.
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         if let Some(id) = self.0.take() {
             failing().remove(&id);
         }
@@ -83,7 +89,10 @@ fn failing() -> MutexGuard<'static, BTreeMap<u64, FailingWork>> {
 
 /// Lists this node's operations that have been failing for at least [`SHOWN_AFTER`], for the `status` command. `node`
 /// is this node's id, and `name_of` returns the display name of a Raft group.
-pub fn lasting_failures(node: NodeId, name_of: impl Fn(GroupId) -> String) -> Vec<LastingRetry> {
+pub(crate) fn lasting_failures(
+    node: NodeId,
+    name_of: impl Fn(GroupId) -> String,
+) -> Vec<LastingRetry> {
     let failing = failing();
     let lasting = failing
         .values()

@@ -7,7 +7,7 @@ use super::error::FatalError;
 
 /// Makes the kernel end this process when its parent exits, on platforms that support it. `parent` is the parent's pid;
 /// with `None`, nothing is done. Fails if the system call fails or the parent has already exited.
-pub fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
+pub(crate) fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
     let Some(parent) = parent else { return Ok(()) };
     chronik_platform::die_with_parent().map_err(|error| {
         FatalError::precondition(format!("cannot bind this process to its parent: {error}"))
@@ -23,7 +23,7 @@ pub fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
 
 /// How a node was asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ShutdownRequest {
+pub(crate) enum ShutdownRequest {
     /// SIGTERM or SIGINT: transfer leaderships, then stop.
     Graceful,
     /// End of stdin: the whole cluster stops, or the parent exited. Flush and stop.
@@ -32,7 +32,7 @@ pub enum ShutdownRequest {
 
 /// Waits for a request to shut down: SIGTERM, SIGINT or, if a supervisor started the node (`has_parent`), the end of
 /// stdin. Fails if a signal handler cannot be installed.
-pub async fn wait_for_shutdown(has_parent: HasParent) -> std::io::Result<ShutdownRequest> {
+pub(crate) async fn wait_for_shutdown(has_parent: HasParent) -> std::io::Result<ShutdownRequest> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::select! {
@@ -46,7 +46,10 @@ pub async fn wait_for_shutdown(has_parent: HasParent) -> std::io::Result<Shutdow
 /// if the node has a parent process, the end of stdin.
 ///
 /// If `first_request` was the end of stdin, only a signal counts, because stdin would report its end again at once.
-pub async fn wait_for_forced_shutdown(has_parent: HasParent, first_request: ShutdownRequest) {
+pub(crate) async fn wait_for_forced_shutdown(
+    has_parent: HasParent,
+    first_request: ShutdownRequest,
+) {
     let has_parent = match first_request {
         ShutdownRequest::Graceful => has_parent,
         ShutdownRequest::Immediate => HasParent::No,
@@ -58,7 +61,7 @@ pub async fn wait_for_forced_shutdown(has_parent: HasParent, first_request: Shut
 /// Whether a parent process holds the other end of stdin. If so, the end of stdin is a stop
 /// request: the parent has closed the pipe or exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HasParent {
+pub(crate) enum HasParent {
     Yes,
     /// The node was started by hand.
     No,

@@ -65,7 +65,7 @@ struct Node {
 ///    the Raft groups, sync the storage.
 ///
 /// Fails if the node cannot start, the broker stops unexpectedly, or the disk fails.
-pub async fn run_node(spec: NodeSpec, search_routes: Router) -> Result<(), FatalError> {
+pub(crate) async fn run_node(spec: NodeSpec, search_routes: Router) -> Result<(), FatalError> {
     let has_parent = if spec.parent_pid.is_some() {
         HasParent::Yes
     } else {
@@ -191,7 +191,8 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
         leader_lost: cluster.events.leader_lost.subscribe(),
         ticks: cluster.context.partition_ticks.subscribe(),
     };
-    let (gossip, groups) = (cluster.context.gossip.clone(), cluster.groups.clone());
+    let gossip = cluster.context.gossip.clone();
+    let groups = cluster.groups.clone();
     let delay = cluster.spec().settings.election_delay();
     tasks.spawn(run_elections(gossip, groups, triggers, delay));
     tasks.spawn(run_recovery(cluster.clone()));
@@ -257,7 +258,8 @@ async fn connect(
     let disk_loss = stored_index(identity::DISK_LOSS)?;
     let last_move = stored_index(identity::LAST_MOVE)?;
     let storage = open_storage(&spec)?;
-    let (groups, leaders) = (RaftGroups::default(), LeaderTable::default());
+    let groups = RaftGroups::default();
+    let leaders = LeaderTable::default();
     let requests = Arc::new(PeerRequestRouter {
         groups: groups.clone(),
         gossip: GossipReceiver {
@@ -267,8 +269,9 @@ async fn connect(
         cluster: watch::Sender::new(None),
         broker: watch::Sender::new(None),
     });
-    let links = Links::start(&spec, boot, Arc::<PeerRequestRouter>::clone(&requests)).await;
-    let links = links.map_err(|error| FatalError::io("cannot bind the peer port", &error))?;
+    let links = Links::start(&spec, boot, Arc::<PeerRequestRouter>::clone(&requests))
+        .await
+        .map_err(|error| FatalError::io("cannot bind the peer port", &error))?;
     let cluster = Cluster {
         boot,
         storage,
@@ -307,8 +310,10 @@ async fn start_metadata_group(
     cluster: &Cluster,
     applier: MetadataApplier,
 ) -> Result<(), FatalError> {
-    let log = cluster.storage.open_log(GroupId::METADATA, LogKind::Opaque);
-    let log = log.map_err(|error| storage_failed(&error))?;
+    let log = cluster
+        .storage
+        .open_log(GroupId::METADATA, LogKind::Opaque)
+        .map_err(|error| storage_failed(&error))?;
     planted_bugs::record_startup_index(log.state().last.map(|last| last.index));
     let members = GroupMembership {
         me: MemberId::new(cluster.spec.node, 0),
@@ -316,9 +321,10 @@ async fn start_metadata_group(
         // An empty log means a new cluster or a lost disk. Only the other nodes know which.
         log_loss: LogLoss::Possible,
     };
-    let group = cluster.start_group(GroupId::METADATA, members, log, Box::new(applier));
-    let group = group.await;
-    let group = group.map_err(|error| FatalError::io("cannot start the metadata group", &error))?;
+    let group = cluster
+        .start_group(GroupId::METADATA, members, log, Box::new(applier))
+        .await
+        .map_err(|error| FatalError::io("cannot start the metadata group", &error))?;
     cluster.groups.insert(group);
     Ok(())
 }

@@ -34,14 +34,16 @@ impl ProcessInfo {
     /// Reads the name, state and resource usage of a process. `None` if the process has exited, or is not visible to
     /// this user.
     pub fn of(pid: u32) -> Option<Self> {
-        let (mut system, pid) = (System::new().ok()?, Pid::from_u32(pid));
+        let mut system = System::new().ok()?;
+        let pid = Pid::from_u32(pid);
         let wanted = ProcessRefreshKind::nothing()
             .without_tasks()
             .with_memory()
             .with_cpu();
         system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), false, wanted);
         let process = system.process(pid)?;
-        let (status, name) = (process.status(), process.name().to_string_lossy());
+        let status = process.status();
+        let name = process.name().to_string_lossy();
         (status != ProcessStatus::Zombie).then(|| Self {
             name: name.chars().filter(|letter| !letter.is_control()).collect(),
             is_stopped: matches!(status, ProcessStatus::Stop | ProcessStatus::Tracing),
@@ -60,8 +62,10 @@ impl ProcessInfo {
 /// Lists this process's file descriptors from `/dev/fd`. The list is empty if that directory cannot be read. One listed
 /// descriptor is already closed: the one that was used to read the directory.
 pub fn open_files() -> Vec<std::os::fd::RawFd> {
-    let entries = std::fs::read_dir("/dev/fd").into_iter().flatten().flatten();
-    entries
+    std::fs::read_dir("/dev/fd")
+        .into_iter()
+        .flatten()
+        .flatten()
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .collect()
 }

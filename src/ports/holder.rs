@@ -23,7 +23,7 @@ pub fn holder_of(port: u16) -> Option<PortHolder> {
 }
 
 /// A running process and its name; `None` if no process has this pid.
-pub fn find_process(pid: u32) -> Option<PortHolder> {
+pub(crate) fn find_process(pid: u32) -> Option<PortHolder> {
     let name = ProcessInfo::of(pid)?.name;
     Some(PortHolder { pid, name })
 }

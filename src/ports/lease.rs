@@ -98,8 +98,9 @@ impl PortLease {
 /// process that uses it.
 pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError> {
     let available = families();
-    let reserved = wanted(&plan).map(|wanted| reserve_port(locks, wanted, available));
-    let reserved: Result<Vec<ReservedPort>, LeaseError> = reserved.collect();
+    let reserved: Result<Vec<ReservedPort>, LeaseError> = wanted(&plan)
+        .map(|wanted| reserve_port(locks, wanted, available))
+        .collect();
     Ok(PortLease {
         plan,
         reserved: reserved?,

@@ -68,7 +68,7 @@ pub fn families() -> &'static [Family] {
 
 /// Returns the IP address families on which `service` listens. Connections between nodes use only IPv4. All other
 /// services use every `available` family.
-pub fn families_of(service: Service, available: &[Family]) -> &[Family] {
+pub(crate) fn families_of(service: Service, available: &[Family]) -> &[Family] {
     match service {
         Service::Raft | Service::Replication => &[Family::V4],
         Service::Kafka
@@ -123,7 +123,7 @@ fn listen_as_owner(family: Family, address: SocketAddr) -> io::Result<Socket> {
 ///
 /// With SO_REUSEADDR, connections in TIME_WAIT do not matter. The check fails if there is a
 /// listener, or if another supervisor has reserved the port.
-pub fn probe(port: u16, family: Family) -> io::Result<()> {
+pub(crate) fn probe(port: u16, family: Family) -> io::Result<()> {
     let bind = |address: SocketAddr| {
         let socket = socket(family)?;
         socket.set_reuse_address(true)?;
@@ -138,7 +138,7 @@ pub fn probe(port: u16, family: Family) -> io::Result<()> {
 
 /// Reserves a loopback port by binding a socket without listening on it. Only this user's `SO_REUSEPORT` sockets can
 /// then bind the port, and connections are refused until one of them listens. Fails if the port is taken.
-pub fn reserve(port: u16, family: Family) -> io::Result<Socket> {
+pub(crate) fn reserve(port: u16, family: Family) -> io::Result<Socket> {
     let socket = socket(family)?;
     socket.set_reuse_port(true)?;
     match socket.bind(&family.address(port).into()) {
@@ -149,7 +149,7 @@ pub fn reserve(port: u16, family: Family) -> io::Result<Socket> {
 
 /// Reserves a port for a relay. Returns the socket that holds the port, and the port number. With port 0 the kernel
 /// chooses. Fails if the port is taken or the address is not local.
-pub fn reserve_address(ip: Ipv4Addr, port: u16) -> Result<(Socket, u16), BindError> {
+pub(crate) fn reserve_address(ip: Ipv4Addr, port: u16) -> Result<(Socket, u16), BindError> {
     let address = SocketAddr::from((ip, port));
     let reserve = || {
         let socket = socket(Family::V4)?;
@@ -188,8 +188,11 @@ fn socket(family: Family) -> io::Result<Socket> {
 pub async fn accept(listeners: &[TcpListener]) -> (TcpStream, SocketAddr) {
     loop {
         let accepted = std::future::poll_fn(|cx| {
-            let mut accepted = listeners.iter().map(|listener| listener.poll_accept(cx));
-            accepted.find(Poll::is_ready).unwrap_or(Poll::Pending)
+            listeners
+                .iter()
+                .map(|listener| listener.poll_accept(cx))
+                .find(Poll::is_ready)
+                .unwrap_or(Poll::Pending)
         });
         match accepted.await {
             Ok(accepted) => return accepted,

@@ -110,16 +110,18 @@ impl PortLayout {
 
     /// Returns whether `plan` uses a port that belongs to a stopped cluster. Ignores ports that the engine hardcodes,
     /// because choosing another base port cannot change them.
-    pub fn has_avoided_port(&self, plan: &PortPlan) -> bool {
-        let mut ports = plan.0.iter().flat_map(NodePorts::services);
-        ports.any(|(service, port)| {
-            self.moves_with_base(service, port) && self.avoided.contains(&port)
-        })
+    pub(crate) fn has_avoided_port(&self, plan: &PortPlan) -> bool {
+        plan.0
+            .iter()
+            .flat_map(NodePorts::services)
+            .any(|(service, port)| {
+                self.moves_with_base(service, port) && self.avoided.contains(&port)
+            })
     }
 
     /// Whether this `port` of `service` changes with the base port (`--port-base`). False for a port that is configured
     /// explicitly.
-    pub fn moves_with_base(&self, service: Service, port: u16) -> bool {
+    pub(crate) fn moves_with_base(&self, service: Service, port: u16) -> bool {
         self.fixed_base_port(service).is_none() && !self.is_chosen(port)
     }
 
@@ -187,10 +189,8 @@ pub fn plan(node_count: usize, base_port: u16, layout: &PortLayout) -> Result<Po
         });
     }
     let of_node = |position: u16| layout.ports(base_port, position);
-    let (plan, mut seen) = (
-        PortPlan((0..node_count).map(of_node).collect()),
-        HashSet::new(),
-    );
+    let plan = PortPlan((0..node_count).map(of_node).collect());
+    let mut seen = HashSet::new();
     let twice = plan
         .0
         .iter()
@@ -201,7 +201,7 @@ pub fn plan(node_count: usize, base_port: u16, layout: &PortLayout) -> Result<Po
 
 /// Returns the highest base port that a cluster of `nodes` nodes can use. All its ports must stay below
 /// [`PORT_CEILING`]. Fails unless `nodes` is in `1..=MAX_NODES`.
-pub fn highest_base(nodes: usize) -> Result<u16, PlanError> {
+pub(crate) fn highest_base(nodes: usize) -> Result<u16, PlanError> {
     let count = u16::try_from(nodes)
         .ok()
         .filter(|count| (1..=MAX_NODES).contains(count))

@@ -179,7 +179,8 @@ fn concurrent_launchers_get_disjoint_ports() {
             let two = scope.spawn(launch);
             (one.join().unwrap(), two.join().unwrap())
         });
-        let (mine, theirs) = (numbers(one.lease.plan()), numbers(two.lease.plan()));
+        let mine = numbers(one.lease.plan());
+        let theirs = numbers(two.lease.plan());
         assert!(mine.is_disjoint(&theirs), "{mine:?} {theirs:?}");
         assert_ne!(one.moved_by, two.moved_by);
         for acquired in [&one, &two] {

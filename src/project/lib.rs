@@ -157,8 +157,9 @@ fn is_low_replication_factor(setting: &str, value: &str) -> bool {
 ///
 /// Fails if the file cannot be read as TOML, or the name is invalid or belongs to another project.
 pub fn cluster_name(user_dirs: &UserDirs, path: &Path) -> Result<ClusterName, ProjectError> {
-    let name = ProjectFile::read(path.to_owned())?.name()?;
-    let name = name.unwrap_or_else(|| ClusterName::of_project(path));
+    let name = ProjectFile::read(path.to_owned())?
+        .name()?
+        .unwrap_or_else(|| ClusterName::of_project(path));
     refuse_other_project(user_dirs, &name, path)?;
     Ok(name)
 }

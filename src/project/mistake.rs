@@ -47,7 +47,7 @@ pub fn json_error_message(error: &serde_json::Error) -> String {
 
 /// Rewrites serde's "unknown field" error message to suggest the valid key with the most similar spelling. Returns
 /// `message` unchanged if it is about another error, or if no key is similar.
-pub fn with_nearest_key(message: &str) -> String {
+pub(crate) fn with_nearest_key(message: &str) -> String {
     let mut quoted = message.split('`').skip(1).step_by(2);
     let unknown = quoted
         .next()

@@ -70,8 +70,9 @@ fn take_topics(bytes: &mut Bytes) -> Result<Vec<String>, MalformedMessage> {
     let torn = MalformedMessage("a subscription");
     bytes.try_get_i16().map_err(|_| torn)?;
     let count = bytes.try_get_i32().map_err(|_| torn)?;
-    let topics = (0..count).map(|_| text(bytes, torn));
-    let topics = topics.collect::<Result<_, _>>()?;
+    let topics = (0..count)
+        .map(|_| text(bytes, torn))
+        .collect::<Result<_, _>>()?;
     skip_user_data(bytes, torn).map(|()| topics)
 }
 
@@ -166,7 +167,8 @@ pub fn assign_ranges(
             .collect();
         let mut next = 0;
         for (at, member) in readers.iter().enumerate() {
-            let (each, over) = (*count / readers.len() as u32, *count % readers.len() as u32);
+            let each = *count / readers.len() as u32;
+            let over = *count % readers.len() as u32;
             let end = next + each + u32::from((at as u32) < over);
             if let Some(share) = shares.get_mut(*member).filter(|_| next < end) {
                 share.insert(topic.clone(), (next..end).collect());

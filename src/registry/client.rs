@@ -43,7 +43,8 @@ struct SchemaIdResponse {
 #[derive(Debug, Clone, Copy)]
 pub struct RegistryClient(SocketAddr);
 
-fn escaped(subject: &str) -> impl std::fmt::Display {
+/// A subject as one segment of a URL's path.
+pub fn escaped(subject: &str) -> impl std::fmt::Display {
     utf8_percent_encode(subject, NON_ALPHANUMERIC)
 }
 
@@ -231,7 +232,11 @@ impl Decoder {
             .collect();
         for id in ids {
             if let std::collections::hash_map::Entry::Vacant(entry) = self.schemas.entry(id) {
-                entry.insert(registry.schema(id).await?);
+                entry.insert(match registry.schema(id).await {
+                    // The records of a schema that cannot be parsed stay as they are.
+                    Err(RegistryCallError::Schema(_)) => None,
+                    other => other?,
+                });
             }
         }
         Ok(())

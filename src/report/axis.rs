@@ -17,14 +17,16 @@ pub struct Axis {
 impl Axis {
     /// The x position of a time; times outside the axis are drawn at its edge.
     pub fn x(self, at: Micros) -> f64 {
-        let (from, to) = (self.from.0 as f64, self.to.0 as f64);
+        let from = self.from.0 as f64;
+        let to = self.to.0 as f64;
         let share = (at.0 as f64 - from) / (to - from).max(1.0);
         LEFT + share.clamp(0.0, 1.0) * (RIGHT - LEFT)
     }
 
     /// The x position and label of about eight tick marks at round times.
     pub fn ticks(self) -> Vec<(f64, String)> {
-        let (from, to) = (self.from.0 as f64, self.to.0 as f64);
+        let from = self.from.0 as f64;
+        let to = self.to.0 as f64;
         let step = round_step((to - from) / 8.0);
         let first = (from / step).ceil() as u64;
         let last = (to / step).floor() as u64;
@@ -49,10 +51,11 @@ fn seconds(micros: f64, step: f64) -> String {
 pub fn round_step(minimum: f64) -> f64 {
     let power = 10_f64.powf(minimum.max(1e-9).log10().floor());
     let factors = [1.0, 2.0, 5.0, 10.0];
-    let fits = factors
+    factors
         .into_iter()
-        .find(|factor| factor * power >= minimum * 0.999);
-    fits.unwrap_or(10.0) * power
+        .find(|factor| factor * power >= minimum * 0.999)
+        .unwrap_or(10.0)
+        * power
 }
 
 /// Formats a number for an SVG attribute. One decimal is precise enough for pixels.

@@ -47,8 +47,10 @@ impl Page<'_> {
             }
         };
         // HTML does not allow control characters.
-        page.into_string()
-            .replace(|letter: char| letter.is_control() && letter != '\n', "")
+        page.into_string().replace(
+            |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t'),
+            "",
+        )
     }
 }
 

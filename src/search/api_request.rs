@@ -20,7 +20,7 @@ const MEDIA_ERROR: &str = "media_type_header_exception";
 const MAJORS: [&str; 2] = ["8", "9"];
 
 #[derive(Debug, Clone)]
-pub struct ApiRequest {
+pub(crate) struct ApiRequest {
     pub method: Method,
     pub uri: Uri,
     topics: Option<String>,
@@ -75,41 +75,41 @@ impl ApiRequest {
     }
 
     /// The topic names in the path, separated by commas and possibly with wildcards. `None` if the route has none.
-    pub fn topics(&self) -> Option<&str> {
+    pub(crate) fn topics(&self) -> Option<&str> {
         self.topics.as_deref()
     }
 
     /// The query string: what follows the `?`. Empty if there is none.
-    pub fn query_string(&self) -> &str {
+    pub(crate) fn query_string(&self) -> &str {
         self.uri.query().unwrap_or_default()
     }
 
     /// The body as JSON; null if it is empty. Fails if the JSON is invalid or nested too deeply.
-    pub fn json(&self) -> Result<Value, ErrorResponse> {
+    pub(crate) fn json(&self) -> Result<Value, ErrorResponse> {
         parse_json(&self.body)
     }
 
     /// A JSON response with status 200.
-    pub fn reply(&self, value: &impl Serialize) -> Response {
+    pub(crate) fn reply(&self, value: &impl Serialize) -> Response {
         self.reply_with_status(StatusCode::OK, value)
     }
 
     /// A JSON response with the status and body of the error.
-    pub fn error_response(&self, error: &ErrorResponse) -> Response {
+    pub(crate) fn error_response(&self, error: &ErrorResponse) -> Response {
         self.reply_with_status(error.status, &error.body())
     }
 
-    pub fn reply_with_status(&self, status: StatusCode, value: &impl Serialize) -> Response {
+    pub(crate) fn reply_with_status(&self, status: StatusCode, value: &impl Serialize) -> Response {
         (status, self.reply_with_bytes(self.to_json(value).into())).into_response()
     }
 
     /// A response with status 200, whose body is JSON already.
-    pub fn reply_with_bytes(&self, json: Bytes) -> Response {
+    pub(crate) fn reply_with_bytes(&self, json: Bytes) -> Response {
         ([(header::CONTENT_TYPE, self.media.clone())], json).into_response()
     }
 
     /// Indents the JSON if the request has the parameter `pretty`.
-    pub fn to_json(&self, value: &impl Serialize) -> Vec<u8> {
+    pub(crate) fn to_json(&self, value: &impl Serialize) -> Vec<u8> {
         let is_pretty = form_urlencoded::parse(self.query_string().as_bytes())
             .any(|(key, value)| key == "pretty" && value != "false");
         let json = if is_pretty {
@@ -158,24 +158,29 @@ fn accepted(headers: &HeaderMap) -> Result<HeaderValue, ErrorResponse> {
 }
 
 fn major(media: &str) -> Result<&'static str, ErrorResponse> {
-    let mut parts = media.split(';').skip(1).map(str::trim);
-    let named = parts.find_map(|part| part.strip_prefix("compatible-with="));
-    let named = named.unwrap_or(MAJORS[0]);
-    let known = MAJORS.into_iter().find(|major| *major == named);
-    known.ok_or_else(|| {
-        let media = shorten_and_escape(media);
-        let majors = MAJORS.join(" or ");
-        let reason = format!("[{media}] is not supported: compatible-with must be {majors}");
-        ErrorResponse::new(StatusCode::BAD_REQUEST, MEDIA_ERROR, reason)
-    })
+    let named = media
+        .split(';')
+        .skip(1)
+        .map(str::trim)
+        .find_map(|part| part.strip_prefix("compatible-with="))
+        .unwrap_or(MAJORS[0]);
+    MAJORS
+        .into_iter()
+        .find(|major| *major == named)
+        .ok_or_else(|| {
+            let media = shorten_and_escape(media);
+            let majors = MAJORS.join(" or ");
+            let reason = format!("[{media}] is not supported: compatible-with must be {majors}");
+            ErrorResponse::new(StatusCode::BAD_REQUEST, MEDIA_ERROR, reason)
+        })
 }
 
-/// Requires a JSON content type. A form on another website cannot send this type, so other websites
-/// cannot run queries.
+/// Requires a JSON content type, as Elasticsearch does. Without one, a body is more likely a mistake than a query.
 fn check_type(headers: &HeaderMap) -> Result<(), ErrorResponse> {
     const PLAIN: [&str; 2] = ["application/json", "application/x-ndjson"];
-    let given = headers.get(header::CONTENT_TYPE);
-    let given = given.map_or("", |value| value.to_str().unwrap_or_default());
+    let given = headers
+        .get(header::CONTENT_TYPE)
+        .map_or("", |value| value.to_str().unwrap_or_default());
     let media = given.split(';').next().unwrap_or_default().trim();
     if media == VENDOR || media == VENDOR_LINES {
         return major(given).map(drop);

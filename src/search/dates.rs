@@ -28,14 +28,14 @@ const MAX_STEPS: usize = 16;
 
 /// The first and the last ms since the epoch that a date in a query means, such as a whole day. `now_ms` is the value of
 /// `now`. Four digits are a year, and any other integer is ms. `None` if the text is no date.
-pub fn period(text: &str, now_ms: i64) -> Option<RangeInclusive<i64>> {
+pub(crate) fn period(text: &str, now_ms: i64) -> Option<RangeInclusive<i64>> {
     let first = expression(text, now_ms, Rounding::Down)?;
     let last = expression(text, now_ms, Rounding::Up)?;
     Some(first..=last.max(first))
 }
 
 /// The ms since the epoch of a text in a record, if it is a date with or without a time. The default zone is UTC.
-pub fn instant(text: &str) -> Option<i64> {
+pub(crate) fn instant(text: &str) -> Option<i64> {
     // This runs for many texts, so most of them must fail at once.
     if text.as_bytes().get(7) != Some(&b'-') {
         return None;

@@ -2,6 +2,7 @@
 //!
 //! The JSON of a record is visited, not stored, so a wide or deep record needs no more memory than its own bytes.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::ControlFlow;
 
@@ -11,13 +12,13 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 use crate::scalar::{Number, Scalar};
 
 /// The path of a value that is not a JSON object.
-pub const MESSAGE: &str = "message";
+pub(crate) const MESSAGE: &str = "message";
 /// The path of a document's own time. If the document lacks it, the record's timestamp counts.
-pub const DATE: &str = "@timestamp";
+pub(crate) const DATE: &str = "@timestamp";
 
 /// Where in a record a value is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place<'a> {
+pub(crate) enum Place<'a> {
     /// The names of the enclosing JSON fields, joined by dots. The items of an array have the array's path.
     Path(&'a str),
     Key,
@@ -30,7 +31,7 @@ pub enum Place<'a> {
 }
 
 /// Receives the values of a record.
-pub trait ValueSink {
+pub(crate) trait ValueSink {
     /// `Break` ends the visit.
     fn value(&mut self, place: Place<'_>, value: Scalar<'_>) -> ControlFlow<()>;
 
@@ -39,9 +40,9 @@ pub trait ValueSink {
 }
 
 /// Passes all values of a decoded record to the sink, except nulls. Invalid UTF-8 is replaced, as by `consume`.
-pub fn visit(partition: u32, record: &Record, sink: &mut dyn ValueSink) -> ControlFlow<()> {
+pub(crate) fn visit(partition: u32, record: &Record, sink: &mut dyn ValueSink) -> ControlFlow<()> {
     let has_date = match &record.value {
-        Some(value) => visit_value(value, sink)?.has_date,
+        Some(value) => visit_value(&to_text(value), sink)?.has_date,
         None => false,
     };
     if let Some(key) = &record.key {
@@ -70,7 +71,7 @@ pub fn visit(partition: u32, record: &Record, sink: &mut dyn ValueSink) -> Contr
 }
 
 /// The document of a record's value as JSON text. An object keeps its exact text, with all digits of its numbers.
-pub fn source(value: Option<&[u8]>) -> String {
+pub(crate) fn source(value: Option<&[u8]>) -> String {
     struct Ignore;
     impl ValueSink for Ignore {
         fn value(&mut self, _: Place<'_>, _: Scalar<'_>) -> ControlFlow<()> {
@@ -82,11 +83,16 @@ pub fn source(value: Option<&[u8]>) -> String {
     let Some(value) = value else {
         return String::from("null");
     };
-    let text = String::from_utf8_lossy(value);
-    match visit_value(value, &mut Ignore) {
+    let text = to_text(value);
+    match visit_value(&text, &mut Ignore) {
         ControlFlow::Continue(shape) if shape.is_object => text.trim().to_owned(),
         _ => serde_json::json!({ MESSAGE: text }).to_string(),
     }
+}
+
+/// `from_utf8` checks valid text several times faster than `from_utf8_lossy`.
+fn to_text(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 #[derive(Default)]
@@ -95,11 +101,8 @@ struct ValueShape {
     has_date: bool,
 }
 
-fn visit_value(value: &[u8], sink: &mut dyn ValueSink) -> ControlFlow<(), ValueShape> {
-    if let Some(text) = str::from_utf8(value)
-        .ok()
-        .filter(|text| text.trim_start().starts_with('{'))
-    {
+fn visit_value(text: &str, sink: &mut dyn ValueSink) -> ControlFlow<(), ValueShape> {
+    if text.trim_start().starts_with('{') {
         let mut walk = JsonWalk {
             sink,
             path: String::new(),
@@ -122,10 +125,7 @@ fn visit_value(value: &[u8], sink: &mut dyn ValueSink) -> ControlFlow<(), ValueS
         }
         sink.restart();
     }
-    sink.value(
-        Place::Path(MESSAGE),
-        Scalar::Text(&String::from_utf8_lossy(value)),
-    )?;
+    sink.value(Place::Path(MESSAGE), Scalar::Text(text))?;
     ControlFlow::Continue(ValueShape::default())
 }
 

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use chronik_ports::http::{BodyError, WorkerError};
 
 /// The type of the error for a partition that does not answer.
-pub const NO_SHARD: &str = "no_shard_available_action_exception";
+pub(crate) const NO_SHARD: &str = "no_shard_available_action_exception";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ErrorResponse {
+pub(crate) struct ErrorResponse {
     pub status: StatusCode,
     kind: &'static str,
     reason: String,
@@ -18,7 +18,7 @@ pub struct ErrorResponse {
 
 impl ErrorResponse {
     /// Creates an error; `kind` is Elasticsearch's error type.
-    pub fn new(status: StatusCode, kind: &'static str, reason: impl Into<String>) -> Self {
+    pub(crate) fn new(status: StatusCode, kind: &'static str, reason: impl Into<String>) -> Self {
         Self {
             status,
             kind,
@@ -28,12 +28,12 @@ impl ErrorResponse {
     }
 
     /// A 400 `parsing_exception`: the body or a parameter is invalid.
-    pub fn parsing(reason: impl Into<String>) -> Self {
+    pub(crate) fn parsing(reason: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "parsing_exception", reason)
     }
 
     /// A 400 `illegal_argument_exception`: the request is not supported, or an argument is invalid.
-    pub fn illegal_argument(reason: impl Into<String>) -> Self {
+    pub(crate) fn illegal_argument(reason: impl Into<String>) -> Self {
         Self::new(
             StatusCode::BAD_REQUEST,
             "illegal_argument_exception",
@@ -42,7 +42,7 @@ impl ErrorResponse {
     }
 
     /// A 404 `index_not_found_exception`: the topic does not exist.
-    pub fn no_topic(topic: &str) -> Self {
+    pub(crate) fn no_topic(topic: &str) -> Self {
         let reason = format!("no such index [{topic}]");
         Self {
             topic: Some(topic.to_owned()),
@@ -51,12 +51,12 @@ impl ErrorResponse {
     }
 
     /// A 503 error: the brokers or the leaders of the partitions do not answer.
-    pub fn unavailable(reason: impl Into<String>) -> Self {
+    pub(crate) fn unavailable(reason: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, NO_SHARD, reason)
     }
 
-    /// A 429 error: the limit of concurrent searches was reached, and none finished in time.
-    pub fn busy() -> Self {
+    /// A 429 error: too many searches are running, or too many of their responses have not been read.
+    pub(crate) fn busy() -> Self {
         Self::new(
             StatusCode::TOO_MANY_REQUESTS,
             "es_rejected_execution_exception",
@@ -65,12 +65,12 @@ impl ErrorResponse {
     }
 
     #[cfg(test)]
-    pub fn reason(&self) -> &str {
+    pub(crate) fn reason(&self) -> &str {
         &self.reason
     }
 
     /// The JSON body of the response, in Elasticsearch's error format.
-    pub fn body(&self) -> Value {
+    pub(crate) fn body(&self) -> Value {
         let mut cause = json!({ "type": self.kind, "reason": self.reason });
         if let Some(topic) = &self.topic {
             cause["index"] = json!(topic);

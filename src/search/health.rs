@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::api_request::ApiRequest;
 use crate::parse::{Params, TOPICS, parse_timeout, wrong_value};
-use crate::topics::TopicSelection;
+use crate::topics::select_topics;
 use crate::{Reply, SearchApi};
 
 /// How long a request waits for the status that it asks for, unless it sets a timeout.
@@ -42,7 +42,7 @@ struct HealthBody<'a> {
 
 /// `GET /_cluster/health`: reports the health once it is `wait_for_status` or better. Responds with HTTP 408 if
 /// `timeout` expires first. Fails on an unknown or invalid parameter, on an unknown topic, or if no broker answers.
-pub async fn health(api: SearchApi, request: ApiRequest) -> Reply {
+pub(crate) async fn health(api: SearchApi, request: ApiRequest) -> Reply {
     let params = Params::parse(
         request.query_string(),
         &["wait_for_status, timeout, local", TOPICS],
@@ -51,13 +51,12 @@ pub async fn health(api: SearchApi, request: ApiRequest) -> Reply {
     let wanted: Health = serde_json::from_value(wanted.into())
         .map_err(|_unknown| wrong_value("wait_for_status", "green, yellow or red", wanted))?;
     let deadline = Instant::now() + parse_timeout(params.get("timeout"), DEFAULT_TIMEOUT)?;
-    let selection = TopicSelection::new(request.topics(), &params)?;
     loop {
         let view = api.connect().await?.view;
         let mut body = summarize(
             &api.cluster_name,
             view.brokers.len(),
-            &selection.resolve(&view)?,
+            &select_topics(request.topics(), &params, &view)?,
         );
         if view.controller.is_none() {
             body.status = Health::Red;

@@ -13,7 +13,7 @@ use crate::scalar::Scalar;
 const MAX_MARKS: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Highlight {
+pub(crate) struct Highlight {
     pub fields: Vec<Field>,
     /// The tags around each match.
     pub before: String,
@@ -21,10 +21,10 @@ pub struct Highlight {
 }
 
 /// By path, the whole texts that have a match, with the tags inserted.
-pub type MarkedTexts = BTreeMap<String, Vec<String>>;
+pub(crate) type MarkedTexts = BTreeMap<String, Vec<String>>;
 
 impl Highlight {
-    pub fn apply(&self, query: &Query, partition: u32, record: &Record) -> MarkedTexts {
+    pub(crate) fn apply(&self, query: &Query, partition: u32, record: &Record) -> MarkedTexts {
         let mut marker = Marker {
             highlight: self,
             conditions: wanted_conditions(query),

@@ -14,11 +14,11 @@ use crate::document;
 use crate::error::{ErrorResponse, NO_SHARD};
 use crate::highlight::MarkedTexts;
 use crate::order::{Hit, SortValue};
-use crate::parse::{SearchRequest, TotalFormat};
+use crate::parse::SearchRequest;
 use crate::reader::Shard;
 
 /// How much of its partitions a search has read.
-pub struct Coverage {
+pub(crate) struct Coverage {
     partitions: usize,
     has_unread_offsets: bool,
     /// The partitions whose last step has failed, by their position among the shards.
@@ -39,7 +39,7 @@ struct FailureReason {
 }
 
 #[derive(Serialize)]
-pub struct ShardCounts {
+pub(crate) struct ShardCounts {
     total: usize,
     successful: usize,
     skipped: usize,
@@ -49,7 +49,7 @@ pub struct ShardCounts {
 }
 
 impl Coverage {
-    pub fn of(shards: &[Shard]) -> Self {
+    pub(crate) fn of(shards: &[Shard]) -> Self {
         let mut coverage = Self {
             partitions: shards.len(),
             has_unread_offsets: false,
@@ -60,7 +60,7 @@ impl Coverage {
     }
 
     /// Adds another pass over the same partitions.
-    pub fn add(&mut self, shards: &[Shard]) {
+    pub(crate) fn add(&mut self, shards: &[Shard]) {
         for (position, shard) in shards
             .iter()
             .enumerate()
@@ -81,12 +81,17 @@ impl Coverage {
         }
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         !self.has_unread_offsets
     }
 
+    pub(crate) fn total(&self, value: u64) -> Total {
+        let relation = if self.is_complete() { "eq" } else { "gte" };
+        Total { value, relation }
+    }
+
     /// Fails if no partition has answered, or if the result is partial although the request forbids that.
-    pub fn check(&self, request: &SearchRequest) -> Result<(), ErrorResponse> {
+    pub(crate) fn check(&self, request: &SearchRequest) -> Result<(), ErrorResponse> {
         let failed = self.failures.len();
         if self.is_complete() || (request.allows_partial_results && failed < self.partitions) {
             return Ok(());
@@ -110,7 +115,7 @@ impl Coverage {
         )))
     }
 
-    pub fn into_counts(self) -> ShardCounts {
+    pub(crate) fn into_counts(self) -> ShardCounts {
         ShardCounts {
             total: self.partitions,
             successful: self.partitions - self.failures.len(),
@@ -122,39 +127,22 @@ impl Coverage {
 }
 
 #[derive(Serialize)]
-pub struct HitList {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub total: Option<Total>,
+pub(crate) struct HitList {
+    pub total: Total,
     /// Always null, because search has no ranking. Typed clients expect the field.
     pub max_score: Option<f32>,
     pub hits: Vec<Box<RawValue>>,
 }
 
 #[derive(Serialize)]
-#[serde(untagged)]
-pub enum Total {
-    Number(u64),
-    /// The relation is `eq`, or `gte` if there may be more hits.
-    Object {
-        value: u64,
-        relation: &'static str,
-    },
-}
-
-impl Total {
-    /// `None` if the request does not want the total.
-    pub fn new(value: u64, request: &SearchRequest, coverage: &Coverage) -> Option<Self> {
-        let relation = if coverage.is_complete() { "eq" } else { "gte" };
-        match request.total_format {
-            TotalFormat::Omitted => None,
-            TotalFormat::Number => Some(Self::Number(value)),
-            TotalFormat::Object => Some(Self::Object { value, relation }),
-        }
-    }
+pub(crate) struct Total {
+    value: u64,
+    /// `eq`, or `gte` if there may be more hits.
+    relation: &'static str,
 }
 
 #[derive(Serialize)]
-pub struct HitBody<'a> {
+pub(crate) struct HitBody<'a> {
     #[serde(rename = "_index")]
     topic: &'a str,
     /// `PARTITION-OFFSET`.
@@ -183,7 +171,7 @@ pub struct HitBody<'a> {
 
 impl<'a> HitBody<'a> {
     /// `record` must be decoded.
-    pub fn new(
+    pub(crate) fn new(
         scan: &'a PartitionScan,
         record: &'a Record,
         hit: &'a Hit,
@@ -211,7 +199,7 @@ impl<'a> HitBody<'a> {
         }
     }
 
-    pub fn to_json(&self) -> Box<RawValue> {
+    pub(crate) fn to_json(&self) -> Box<RawValue> {
         serde_json::value::to_raw_value(self).expect("all keys of a hit are strings")
     }
 }

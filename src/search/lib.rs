@@ -46,7 +46,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use self::api_request::ApiRequest;
 use self::error::ErrorResponse;
 use self::parse::{Params, TOPICS, shorten_and_escape};
-use self::topics::TopicSelection;
+use self::topics::select_topics;
 
 /// The reported version of Elasticsearch; the official clients check it.
 const ELASTICSEARCH_VERSION: &str = "8.15.0";
@@ -217,7 +217,7 @@ async fn about(api: SearchApi, request: ApiRequest) -> Reply {
 async fn topic_exists(api: SearchApi, request: ApiRequest) -> Reply {
     let params = Params::parse(request.query_string(), &[TOPICS])?;
     let view = api.connect().await?.view;
-    let found = TopicSelection::new(request.topics(), &params)?.resolve(&view)?;
+    let found = select_topics(request.topics(), &params, &view)?;
     let status = if found.is_empty() {
         StatusCode::NOT_FOUND
     } else {
@@ -230,11 +230,11 @@ async fn topic_exists(api: SearchApi, request: ApiRequest) -> Reply {
 async fn unsupported(request: ApiRequest) -> Response {
     let path = request.uri.path();
     let is_served = |name: &&str| ["_all", "_search", "_count"].contains(name);
-    let endpoint = path
+    let what = path
         .split('/')
         .filter(|name| !is_served(name))
-        .find(|name| name.starts_with('_'));
-    let what = endpoint.map_or_else(|| format!("{} {path}", request.method), str::to_owned);
+        .find(|name| name.starts_with('_'))
+        .map_or_else(|| format!("{} {path}", request.method), str::to_owned);
     let mut error = ErrorResponse::illegal_argument(format!(
         "[{}] is not supported: this API is read-only, and serves _search, _count and _cluster/health",
         shorten_and_escape(&what)

@@ -13,7 +13,7 @@ use crate::scalar::Scalar;
 /// a large query busy for minutes.
 const WORK_PER_CLOCK_CHECK: usize = 100_000;
 
-pub struct Matcher<'q> {
+pub(crate) struct Matcher<'q> {
     query: &'q Query,
     /// The conditions of the query from left to right, and whether a value of the current record has satisfied each.
     conditions: Vec<(&'q Condition, bool)>,
@@ -22,7 +22,7 @@ pub struct Matcher<'q> {
 }
 
 impl<'q> Matcher<'q> {
-    pub fn new(query: &'q Query, deadline: Instant) -> Self {
+    pub(crate) fn new(query: &'q Query, deadline: Instant) -> Self {
         let mut conditions = Vec::new();
         collect_conditions(query, &mut conditions);
         Self {
@@ -34,7 +34,7 @@ impl<'q> Matcher<'q> {
     }
 
     /// Whether a decoded record matches. `Break` if the deadline has passed.
-    pub fn matches(&mut self, partition: u32, record: &Record) -> ControlFlow<(), bool> {
+    pub(crate) fn matches(&mut self, partition: u32, record: &Record) -> ControlFlow<(), bool> {
         self.restart();
         if !self.conditions.is_empty() {
             document::visit(partition, record, self)?;
@@ -53,9 +53,7 @@ impl ValueSink for Matcher<'_> {
             self.work += 1;
             if !*is_satisfied && condition.applies_to(place) {
                 *is_satisfied = condition.is_satisfied_by(value);
-                if let Scalar::Text(text) = value {
-                    self.work += text.len();
-                }
+                self.work += condition.cost(value);
             }
             if self.work >= WORK_PER_CLOCK_CHECK {
                 self.work = 0;

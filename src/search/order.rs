@@ -15,13 +15,13 @@ use crate::scalar::{Number, Scalar};
 const MAX_SORTED_TEXT_BYTES: usize = 512;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SortKey {
+pub(crate) struct SortKey {
     pub field: Field,
     pub direction: Direction,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Direction {
+pub(crate) enum Direction {
     Ascending,
     Descending,
 }
@@ -29,7 +29,7 @@ pub enum Direction {
 /// A date counts as its ms since the epoch, and a boolean as 0 or 1. Numbers come before texts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(untagged)]
-pub enum SortValue {
+pub(crate) enum SortValue {
     Number(Number),
     Text(String),
 }
@@ -63,7 +63,7 @@ impl<T> Directed<T> {
 
 /// A matching record. It holds only the position of the record, so that large records cost no memory here.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Hit {
+pub(crate) struct Hit {
     keys: Vec<Directed<SortValue>>,
     /// Timestamp and offset decide between equal keys.
     age: Directed<(i64, i64)>,
@@ -74,13 +74,13 @@ pub struct Hit {
 
 impl Hit {
     /// One value for each sort key; `None` if the record lacks the field.
-    pub fn sort_values(&self) -> impl Iterator<Item = Option<&SortValue>> {
+    pub(crate) fn sort_values(&self) -> impl Iterator<Item = Option<&SortValue>> {
         self.keys.iter().map(Directed::value)
     }
 }
 
 /// Counts hits, and keeps the first ones in the order of the sort keys.
-pub struct TopHits<'s> {
+pub(crate) struct TopHits<'s> {
     sort: &'s [SortKey],
     limit: usize,
     /// The last of the kept hits is at the top.
@@ -91,7 +91,7 @@ pub struct TopHits<'s> {
 impl<'s> TopHits<'s> {
     /// Without sort keys, the newest hits come first. Hits with equal keys follow the direction of the first key: the
     /// oldest come first if it ascends.
-    pub fn new(sort: &'s [SortKey], limit: usize) -> Self {
+    pub(crate) fn new(sort: &'s [SortKey], limit: usize) -> Self {
         Self {
             sort,
             limit,
@@ -100,7 +100,7 @@ impl<'s> TopHits<'s> {
         }
     }
 
-    pub fn add(&mut self, shard: usize, partition: u32, record: &Record) {
+    pub(crate) fn add(&mut self, shard: usize, partition: u32, record: &Record) {
         self.total += 1;
         if self.limit == 0 {
             return;
@@ -129,7 +129,7 @@ impl<'s> TopHits<'s> {
         }
     }
 
-    pub fn into_sorted(self) -> Vec<Hit> {
+    pub(crate) fn into_sorted(self) -> Vec<Hit> {
         self.kept.into_sorted_vec()
     }
 }

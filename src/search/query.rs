@@ -12,7 +12,7 @@ use crate::document::{DATE, Place};
 use crate::scalar::{Operand, Scalar};
 
 #[derive(Debug, Clone)]
-pub enum Query {
+pub(crate) enum Query {
     /// True if any value of the record satisfies the condition.
     Any(Condition),
     Bool {
@@ -25,13 +25,13 @@ pub enum Query {
 }
 
 #[derive(Debug, Clone)]
-pub struct Condition {
+pub(crate) struct Condition {
     pub field: Field,
     pub predicate: Predicate,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Field {
+pub(crate) enum Field {
     /// The document, the key and the headers.
     Everything,
     /// A path in the document. Its texts consist of words.
@@ -46,7 +46,7 @@ pub enum Field {
 }
 
 #[derive(Debug, Clone)]
-pub enum Predicate {
+pub(crate) enum Predicate {
     Exists,
     /// The whole value equals one of these.
     OneOf(Vec<Operand>),
@@ -66,7 +66,7 @@ pub enum Predicate {
 }
 
 impl Query {
-    pub fn on(field: &Field, predicate: Predicate) -> Self {
+    pub(crate) fn on(field: &Field, predicate: Predicate) -> Self {
         Self::Any(Condition {
             field: field.clone(),
             predicate,
@@ -74,7 +74,7 @@ impl Query {
     }
 
     /// Matches every record if there are no queries.
-    pub fn all_of(queries: impl IntoIterator<Item = Self>) -> Self {
+    pub(crate) fn all_of(queries: impl IntoIterator<Item = Self>) -> Self {
         Self::Bool {
             must: queries.into_iter().collect(),
             should: Vec::new(),
@@ -84,7 +84,7 @@ impl Query {
     }
 
     /// Matches no record if there are no queries.
-    pub fn any_of(queries: impl IntoIterator<Item = Self>) -> Self {
+    pub(crate) fn any_of(queries: impl IntoIterator<Item = Self>) -> Self {
         Self::Bool {
             must: Vec::new(),
             should: queries.into_iter().collect(),
@@ -94,7 +94,7 @@ impl Query {
     }
 
     /// A range that includes the offset of each match in this partition. A search reads only that range.
-    pub fn offsets_in(&self, partition: u32) -> Range<i64> {
+    pub(crate) fn offsets_in(&self, partition: u32) -> Range<i64> {
         const ALL: Range<i64> = 0..i64::MAX;
         match self {
             Self::Any(condition) => match condition.field {
@@ -128,7 +128,7 @@ impl Query {
 }
 
 /// The smallest range that includes all of these.
-fn enclosing(ranges: impl Iterator<Item = Range<i64>>) -> Range<i64> {
+pub(crate) fn enclosing(ranges: impl Iterator<Item = Range<i64>>) -> Range<i64> {
     ranges
         .filter(|range| !range.is_empty())
         .reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
@@ -137,7 +137,7 @@ fn enclosing(ranges: impl Iterator<Item = Range<i64>>) -> Range<i64> {
 
 impl Field {
     /// Whether the value at `place` belongs to this field.
-    pub fn has(&self, place: Place<'_>) -> bool {
+    pub(crate) fn has(&self, place: Place<'_>) -> bool {
         match (self, place) {
             (Self::Path(own) | Self::Keyword(own), Place::Path(name))
             | (Self::Header(own), Place::Header(name)) => own == name,
@@ -153,14 +153,14 @@ impl Field {
 
     /// Whether texts are split into words and may stand for numbers and dates. In other fields they count only as a
     /// whole, and with their case.
-    pub fn is_analyzed(&self) -> bool {
+    pub(crate) fn is_analyzed(&self) -> bool {
         matches!(self, Self::Everything | Self::Path(_))
     }
 }
 
 impl Condition {
     /// Whether the condition is about the value at `place`. An object exists if a value inside it does.
-    pub fn applies_to(&self, place: Place<'_>) -> bool {
+    pub(crate) fn applies_to(&self, place: Place<'_>) -> bool {
         if let (Predicate::Exists, Field::Path(own), Place::Path(path)) =
             (&self.predicate, &self.field, place)
         {
@@ -171,7 +171,7 @@ impl Condition {
         self.field.has(place)
     }
 
-    pub fn is_satisfied_by(&self, value: Scalar<'_>) -> bool {
+    pub(crate) fn is_satisfied_by(&self, value: Scalar<'_>) -> bool {
         match (&self.predicate, value) {
             (Predicate::Exists, _) => true,
             (Predicate::Range { lower, upper }, _) => {
@@ -208,16 +208,14 @@ impl Condition {
 
     /// The first part of a text that satisfies the condition and begins at byte `from` or later. Ranges and `exists`
     /// have no such part.
-    pub fn find(&self, text: &str, from: usize) -> Option<Range<usize>> {
+    pub(crate) fn find(&self, text: &str, from: usize) -> Option<Range<usize>> {
         let whole = |is_match: bool| is_match.then_some(0..text.len());
         let first_word = |is_match: &dyn Fn(&str) -> bool| {
             words(text, from).find(|word| is_match(&text[word.clone()]))
         };
         match &self.predicate {
             Predicate::Exists | Predicate::Range { .. } => None,
-            Predicate::OneOf(operands) => {
-                whole(from == 0 && operands.iter().any(|operand| self.equals(operand, text)))
-            }
+            Predicate::OneOf(operands) => whole(from == 0 && self.is_one_of(operands, text)),
             Predicate::AnyWord(wanted) => {
                 first_word(&|word| wanted.contains(lowercase(word).as_ref()))
             }
@@ -235,11 +233,27 @@ impl Condition {
 
     /// A date also equals each time within it. A text is not read as a number here: the postal code `01234` is not
     /// `1234`.
-    fn equals(&self, operand: &Operand, text: &str) -> bool {
-        let period = operand.period.as_ref().filter(|_| self.field.is_analyzed());
-        operand.text == text
-            || period
-                .is_some_and(|period| dates::instant(text).is_some_and(|ms| period.contains(&ms)))
+    fn is_one_of(&self, operands: &[Operand], text: &str) -> bool {
+        let time = dates::instant(text)
+            .filter(|_| self.field.is_analyzed())
+            .map(Scalar::Time);
+        operands.iter().any(|operand| {
+            operand.text == text
+                || time.is_some_and(|time| operand.locate(time) == Some(Ordering::Equal))
+        })
+    }
+
+    /// A rough measure of the work for testing one value.
+    pub(crate) fn cost(&self, value: Scalar<'_>) -> usize {
+        let bytes = if let Scalar::Text(text) = value {
+            text.len()
+        } else {
+            0
+        };
+        match &self.predicate {
+            Predicate::OneOf(operands) => bytes + operands.len(),
+            _ => bytes,
+        }
     }
 }
 
@@ -269,7 +283,7 @@ impl Predicate {
 }
 
 /// The words of a text from byte `from` on, as byte ranges. Each character that is no letter or digit separates words.
-pub fn words(text: &str, mut from: usize) -> impl Iterator<Item = Range<usize>> {
+pub(crate) fn words(text: &str, mut from: usize) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
         let start = from + text[from..].find(char::is_alphanumeric)?;
         let length = text[start..].find(|letter: char| !letter.is_alphanumeric());
@@ -279,7 +293,7 @@ pub fn words(text: &str, mut from: usize) -> impl Iterator<Item = Range<usize>> 
 }
 
 /// Most words are in lower case already, and need no copy.
-pub fn lowercase(word: &str) -> Cow<'_, str> {
+pub(crate) fn lowercase(word: &str) -> Cow<'_, str> {
     if word
         .bytes()
         .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())

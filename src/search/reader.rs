@@ -11,7 +11,7 @@ use chronik_client::scan::{PartitionScan, ScanOrder};
 use chronik_protocol::records::Record;
 use chronik_registry::client::{Decoder, RegistryCallError};
 use tokio::time::error::Elapsed;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// A paused leader never answers. After this time the reader asks for the leader again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,7 +21,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
-pub enum ReadError {
+pub(crate) enum ReadError {
     #[error(transparent)]
     Broker(#[from] CallError),
     #[error("the records cannot be decoded: {0}")]
@@ -32,7 +32,7 @@ pub enum ReadError {
 
 /// One partition of a search. Elasticsearch's responses call it a shard.
 #[derive(Debug)]
-pub struct Shard {
+pub(crate) struct Shard {
     pub scan: PartitionScan,
     /// Whether `scan` has been limited to the offsets that the leader has.
     is_bounded: bool,
@@ -42,7 +42,7 @@ pub struct Shard {
 
 impl Shard {
     /// Reads the committed records within `offsets`.
-    pub fn new(topic: &str, partition: u32, offsets: Range<i64>, order: ScanOrder) -> Self {
+    pub(crate) fn new(topic: &str, partition: u32, offsets: Range<i64>, order: ScanOrder) -> Self {
         let mut scan = PartitionScan::new(topic, partition, offsets);
         scan.order = order;
         scan.isolation = Isolation::ReadCommitted;
@@ -53,7 +53,7 @@ impl Shard {
         }
     }
 
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.scan.unread.is_empty()
     }
 
@@ -62,17 +62,17 @@ impl Shard {
     }
 
     /// The number of offsets that remain, or 0 if the leader has never answered.
-    pub fn unread_offsets(&self) -> u64 {
+    pub(crate) fn unread_offsets(&self) -> u64 {
         let Range { start, end } = self.scan.unread;
         if self.is_bounded {
-            (end - start).max(0) as u64
+            end.saturating_sub(start).max(0) as u64
         } else {
             0
         }
     }
 }
 
-pub struct ShardReader {
+pub(crate) struct ShardReader {
     pub brokers: BrokerAddresses,
     pub admin: ClusterAdmin,
     pub decoder: Decoder,
@@ -81,7 +81,7 @@ pub struct ShardReader {
 }
 
 /// The records of one step. Decoding is costly, so the receiver decodes those that it needs.
-pub struct ReadStep<'a> {
+pub(crate) struct ReadStep<'a> {
     /// The position of the partition in the list of shards.
     pub shard: usize,
     /// The scan after this step. The receiver may skip further offsets.
@@ -94,17 +94,20 @@ impl ShardReader {
     /// Reads one step of each shard in turn, and passes it to `receive`. Returns when all shards are finished, at the
     /// deadline, or if the remaining ones keep failing. If `receive` breaks, it returns too, and that step counts as
     /// unread.
-    pub async fn read(
+    pub(crate) async fn read(
         &mut self,
         shards: &mut [Shard],
         deadline: Instant,
         mut receive: impl FnMut(ReadStep<'_>) -> ControlFlow<()>,
     ) {
         let mut last_progress = Instant::now();
-        while !shards.iter().all(Shard::is_finished) && last_progress.elapsed() < LEADER_TIMEOUT {
+        while !shards.iter().all(Shard::is_finished) {
             // Failed shards wait for the others, so that a missing leader delays no other partition.
             let is_retry = !shards.iter().any(Shard::is_readable);
             if is_retry {
+                if last_progress.elapsed() >= LEADER_TIMEOUT {
+                    return;
+                }
                 sleep(RETRY_PAUSE).await;
                 if timeout_at(deadline, self.find_leaders()).await.is_err() {
                     return;
@@ -140,27 +143,31 @@ impl ShardReader {
         }
     }
 
-    /// The advanced scan and its records. `None` after an error, which is noted in the shard.
+    /// The advanced scan and its records, whose schemas the decoder then knows. `None` after an error, which is noted in
+    /// the shard.
     async fn try_step(&mut self, shard: &mut Shard) -> Option<(PartitionScan, Vec<Record>)> {
-        let stepped = timeout_at(Instant::now() + STEP_TIMEOUT, self.step(shard)).await;
-        let error = match stepped {
-            Ok(Ok(step)) => {
-                shard.error = None;
-                return Some(step);
+        let error = match timeout(STEP_TIMEOUT, self.step(shard)).await {
+            Ok(Ok((scan, records))) => {
+                shard.error = self
+                    .decoder
+                    .prepare(&records)
+                    .await
+                    .err()
+                    .map(ReadError::from);
+                return shard.error.is_none().then_some((scan, records));
             }
-            Ok(Err(error)) => error,
-            Err(elapsed) => elapsed.into(),
+            Ok(Err(error)) => error.into(),
+            Err(elapsed) => {
+                // Otherwise each partition of a paused node would cost the same time again.
+                self.find_leaders().await;
+                elapsed.into()
+            }
         };
-        let is_timeout = matches!(error, ReadError::Timeout(_));
         shard.error = Some(error);
-        if is_timeout {
-            // Otherwise each partition of a paused node would cost the same time again.
-            self.find_leaders().await;
-        }
         None
     }
 
-    async fn step(&mut self, shard: &mut Shard) -> Result<(PartitionScan, Vec<Record>), ReadError> {
+    async fn step(&self, shard: &mut Shard) -> Result<(PartitionScan, Vec<Record>), CallError> {
         if !shard.is_bounded {
             let PartitionScan {
                 topic,
@@ -185,15 +192,12 @@ impl ShardReader {
         } else {
             scan.step(&self.admin).await?
         };
-        self.decoder.prepare(&records).await?;
         Ok((scan, records))
     }
 
     /// Keeps the old metadata if no broker answers. The next steps then fail with the reason.
     async fn find_leaders(&mut self) {
-        if let Ok(Ok(admin)) =
-            timeout_at(Instant::now() + STEP_TIMEOUT, self.brokers.connect()).await
-        {
+        if let Ok(Ok(admin)) = timeout(STEP_TIMEOUT, self.brokers.connect()).await {
             self.admin = admin;
         }
     }

@@ -10,7 +10,7 @@ use crate::dates;
 
 /// One value of a record.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Scalar<'a> {
+pub(crate) enum Scalar<'a> {
     Text(&'a str),
     Number(Number),
     Bool(bool),
@@ -20,7 +20,7 @@ pub enum Scalar<'a> {
 
 impl Scalar<'_> {
     /// Reads a text that is a number or a date as one. JSON has no dates, and Protobuf writes a 64-bit integer as text.
-    pub fn typed(self) -> Self {
+    pub(crate) fn typed(self) -> Self {
         match self {
             Self::Text(text) if let Some(number) = Number::parse(text) => Self::Number(number),
             Self::Text(text) if let Some(ms) = dates::instant(text) => Self::Time(ms),
@@ -31,7 +31,7 @@ impl Scalar<'_> {
 
 /// A JSON number. Integers of up to 64 bits compare exactly, also with fractions.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Number {
+pub(crate) struct Number {
     /// The nearest double. It is finite.
     rounded: f64,
     /// What an integer has lost by that rounding.
@@ -39,7 +39,7 @@ pub struct Number {
 }
 
 impl Number {
-    pub fn integer(value: impl Into<i128>) -> Self {
+    pub(crate) fn integer(value: impl Into<i128>) -> Self {
         let value = value.into();
         let rounded = value as f64;
         Self {
@@ -48,7 +48,7 @@ impl Number {
         }
     }
 
-    pub fn fraction(value: f64) -> Self {
+    pub(crate) fn fraction(value: f64) -> Self {
         // The addition turns -0 into 0.
         Self {
             rounded: value + 0.0,
@@ -57,7 +57,7 @@ impl Number {
     }
 
     /// `None` unless the text is a finite number, such as `404` or `-1.5e3`.
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let signed = || text.parse::<i64>().ok().map(Self::integer);
         let unsigned = || text.parse::<u64>().ok().map(Self::integer);
         let fraction = || {
@@ -70,7 +70,7 @@ impl Number {
     }
 
     /// `None` for a fraction, and for an integer that does not fit.
-    pub fn as_i64(self) -> Option<i64> {
+    pub(crate) fn as_i64(self) -> Option<i64> {
         let whole = (self.rounded.fract() == 0.0).then_some(self.rounded as i128)?;
         (whole + i128::from(self.remainder)).try_into().ok()
     }
@@ -112,7 +112,7 @@ impl Serialize for Number {
 
 /// A value in a query, with each way to read it. `2026` is a text, a number and a year.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Operand {
+pub(crate) struct Operand {
     pub text: String,
     pub number: Option<Number>,
     /// The first and the last ms that it means as a date. They differ for a whole day, for example.
@@ -121,7 +121,7 @@ pub struct Operand {
 
 impl Operand {
     /// Whether a value is before, within or after this operand. `None` if they have no type in common.
-    pub fn locate(&self, value: Scalar<'_>) -> Option<Ordering> {
+    pub(crate) fn locate(&self, value: Scalar<'_>) -> Option<Ordering> {
         match (value, self.number) {
             (Scalar::Text(text), _) => Some(text.cmp(&self.text)),
             (Scalar::Bool(flag), _) => Some(flag.cmp(&self.text.parse().ok()?)),
@@ -136,7 +136,7 @@ impl Operand {
     }
 
     /// Whether it is neither a number nor a date.
-    pub fn is_only_text(&self) -> bool {
+    pub(crate) fn is_only_text(&self) -> bool {
         self.number.is_none() && self.period.is_none()
     }
 }

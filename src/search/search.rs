@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use axum::body::Bytes;
+use chronik_client::admin::TopicView;
 use chronik_client::producer::now_ms;
 use chronik_client::scan::ScanOrder;
 use chronik_registry::client::Decoder;
@@ -17,16 +18,17 @@ use tokio::time::Instant;
 
 use crate::api_request::ApiRequest;
 use crate::error::ErrorResponse;
-use crate::hits::{Coverage, HitBody, HitList, ShardCounts, Total};
+use crate::hits::{Coverage, HitBody, HitList, ShardCounts};
 use crate::matcher::Matcher;
 use crate::order::{Hit, TopHits};
 use crate::parse::{SearchRequest, count_params, count_request, search_params, search_request};
+use crate::query::enclosing;
 use crate::reader::{Shard, ShardReader};
-use crate::topics::TopicSelection;
+use crate::topics::select_topics;
 use crate::{Reply, SearchApi};
 
-/// The time for reading the page, if the first pass has left less.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The second pass gets the search's timeout again, but at least this. Otherwise a search that times out would have no hits.
+const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most bytes of all hits in one response.
 const MAX_PAGE_BYTES: usize = 64 << 20;
 
@@ -58,24 +60,23 @@ struct CountBody {
 
 /// `GET|POST /{topics}/_search`. Fails if the request is invalid, a topic does not exist, or no partition answers. If the
 /// request forbids partial results, it also fails if the search does not reach the end.
-pub async fn search(api: SearchApi, request: ApiRequest) -> Reply {
+pub(crate) async fn search(api: SearchApi, request: ApiRequest) -> Reply {
     let began = Instant::now();
     let params = search_params(request.query_string())?;
     let search = search_request(&request.json()?, &params, now_ms())?;
-    let topics = TopicSelection::new(request.topics(), &params)?;
     let deadline = began + search.timeout;
     let mut reader = open_reader(&api).await?;
-    let mut shards = shards_of(&reader, &topics, &search)?;
+    let topics = select_topics(request.topics(), &params, &reader.admin.view)?;
+    let mut shards = shards_of(&topics, &search);
 
     let found = find(&mut reader, &mut shards, &search, deadline).await;
     let mut coverage = Coverage::of(&shards);
     coverage.check(&search)?;
-    let total = Total::new(found.total, &search, &coverage);
+    let total = coverage.total(found.total);
     let page: Vec<Hit> = found.into_sorted().into_iter().skip(search.from).collect();
 
     let mut page_shards = shards_of_page(&shards, &page);
-    let deadline = deadline.max(Instant::now() + PAGE_TIMEOUT);
-    let hits = read_page(&mut reader, &mut page_shards, &page, &search, deadline).await?;
+    let hits = read_page(&mut reader, &mut page_shards, &page, &search).await?;
     coverage.add(&page_shards);
     coverage.check(&search)?;
     let body = SearchBody {
@@ -96,13 +97,13 @@ pub async fn search(api: SearchApi, request: ApiRequest) -> Reply {
 }
 
 /// `GET|POST /{topics}/_count`. Its response has no field `timed_out`, so it fails if it does not reach the end.
-pub async fn count(api: SearchApi, request: ApiRequest) -> Reply {
+pub(crate) async fn count(api: SearchApi, request: ApiRequest) -> Reply {
     let params = count_params(request.query_string())?;
     let search = count_request(&request.json()?, &params, now_ms())?;
-    let topics = TopicSelection::new(request.topics(), &params)?;
     let deadline = Instant::now() + search.timeout;
     let mut reader = open_reader(&api).await?;
-    let mut shards = shards_of(&reader, &topics, &search)?;
+    let topics = select_topics(request.topics(), &params, &reader.admin.view)?;
+    let mut shards = shards_of(&topics, &search);
 
     let found = find(&mut reader, &mut shards, &search, deadline).await;
     let coverage = Coverage::of(&shards);
@@ -123,13 +124,9 @@ async fn open_reader(api: &SearchApi) -> Result<ShardReader, ErrorResponse> {
 }
 
 /// The newest records are read first, so that a search which times out has the most relevant hits.
-fn shards_of(
-    reader: &ShardReader,
-    topics: &TopicSelection,
-    search: &SearchRequest,
-) -> Result<Vec<Shard>, ErrorResponse> {
+fn shards_of(topics: &[&TopicView], search: &SearchRequest) -> Vec<Shard> {
     let mut shards = Vec::new();
-    for topic in topics.resolve(&reader.admin.view)? {
+    for topic in topics {
         for partition in &topic.partitions {
             let offsets = search.query.offsets_in(partition.index);
             shards.push(Shard::new(
@@ -140,7 +137,7 @@ fn shards_of(
             ));
         }
     }
-    Ok(shards)
+    shards
 }
 
 async fn find<'s>(
@@ -166,22 +163,19 @@ async fn find<'s>(
 
 /// The same partitions as `searched`, each limited to the offsets from its first to its last hit on the page.
 fn shards_of_page(searched: &[Shard], page: &[Hit]) -> Vec<Shard> {
-    let mut shards: Vec<Shard> = searched
-        .iter()
-        .map(|shard| {
-            Shard::new(
-                &shard.scan.topic,
-                shard.scan.partition,
-                i64::MAX..0,
-                ScanOrder::Oldest,
-            )
-        })
-        .collect();
-    for hit in page {
-        let offsets = &mut shards[hit.shard].scan.unread;
-        *offsets = offsets.start.min(hit.offset)..offsets.end.max(hit.offset + 1);
-    }
-    shards
+    let limited = |(position, shard): (usize, &Shard)| {
+        let offsets = page
+            .iter()
+            .filter(|hit| hit.shard == position)
+            .map(|hit| hit.offset..hit.offset + 1);
+        Shard::new(
+            &shard.scan.topic,
+            shard.scan.partition,
+            enclosing(offsets),
+            ScanOrder::Oldest,
+        )
+    };
+    searched.iter().enumerate().map(limited).collect()
 }
 
 /// The JSON of each hit, in the order of `page`. Leaves out a record that retention or compaction has deleted since the
@@ -191,8 +185,8 @@ async fn read_page(
     shards: &mut [Shard],
     page: &[Hit],
     search: &SearchRequest,
-    deadline: Instant,
 ) -> Result<Vec<Box<RawValue>>, ErrorResponse> {
+    let deadline = Instant::now() + search.timeout.max(MIN_PAGE_TIMEOUT);
     let ranks: BTreeMap<(usize, i64), usize> = page
         .iter()
         .enumerate()

@@ -34,7 +34,7 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Polls a node with Metadata requests until a response lists at least `min_brokers`. Reports the broker counts and
 /// errors to `events`.
-pub async fn wait_for_brokers(
+pub(crate) async fn wait_for_brokers(
     process_id: NodeProcessId,
     broker: BrokerAddress,
     min_brokers: usize,
@@ -52,7 +52,7 @@ pub async fn wait_for_brokers(
 
 /// Polls a node's `/health/ready` until it returns 200. Reports failures and the final success to `events`, tagged with
 /// `process_id`.
-pub async fn poll_until_ready(
+pub(crate) async fn poll_until_ready(
     process_id: NodeProcessId,
     ports: NodePorts,
     events: mpsc::Sender<impl From<ProcessEvent>>,
@@ -87,13 +87,16 @@ async fn repeat<F: Future<Output = (NodeEvent, bool)>>(
 
 /// The Metadata response of the broker for these topics. Fails if the broker does not respond in
 /// time.
-pub async fn metadata(broker: &BrokerAddress, topics: &[&str]) -> Result<ClusterView, CallError> {
+pub(crate) async fn metadata(
+    broker: &BrokerAddress,
+    topics: &[&str],
+) -> Result<ClusterView, CallError> {
     admin::metadata(broker, Some(topics), ANSWER_TIMEOUT).await
 }
 
 /// Queries the running nodes and adds their details to `status`: partition statistics, operations being retried, data
 /// losses and leaderless partitions. Skips nodes that do not respond in time.
-pub async fn add_node_details(status: &mut ClusterStatus, profile: &BrokerProfile) {
+pub(crate) async fn add_node_details(status: &mut ClusterStatus, profile: &BrokerProfile) {
     let answers = node_statuses(status, profile).await;
     for answer in &answers {
         let load = load(answer, &answers);
@@ -104,28 +107,39 @@ pub async fn add_node_details(status: &mut ClusterStatus, profile: &BrokerProfil
     let newest = answers.iter().max_by_key(|node| node.metadata.applied);
     status.losses = newest.map(|node| node.losses.clone()).unwrap_or_default();
     status.retries = answers.into_iter().flat_map(|node| node.retries).collect();
-    let ready = status.nodes.iter().filter(|node| node.is_ready());
-    let brokers: Vec<_> = ready
+    let brokers: Vec<_> = status
+        .nodes
+        .iter()
+        .filter(|node| node.is_ready())
         .map(|node| profile.on_loopback(node.ports.kafka))
         .collect();
     status.leaderless_partitions = leaderless_partitions(&brokers, None, STATUS_TIMEOUT).await;
 }
 
 /// Makes idle nodes ping at their normal pace again, and waits until they do. Ignores nodes that do not respond in time.
-pub async fn end_idle_state(status: &ClusterStatus) {
-    let running = status.nodes.iter().filter(|node| node.state.can_answer());
-    let ports = running.filter_map(|node| node.ports.metrics);
+pub(crate) async fn end_idle_state(status: &ClusterStatus) {
+    let ports = status
+        .nodes
+        .iter()
+        .filter(|node| node.state.can_answer())
+        .filter_map(|node| node.ports.metrics);
     join_all(ports.map(|port| http::get(loopback(port), "/wake", STATUS_TIMEOUT))).await;
 }
 
 /// Requests the status of all running nodes concurrently. Omits nodes that are paused or do not respond in time.
-pub async fn node_statuses(status: &ClusterStatus, profile: &BrokerProfile) -> Vec<NodeStatus> {
-    let running = status.nodes.iter();
-    let running = running.filter(|node| node.pid.is_some() && node.state != NodeState::Paused);
-    let requests = running.map(async |node| {
-        let connection = StatusConnection::open(status.status_port(node), profile, STATUS_TIMEOUT);
-        connection.await?.get(node.id).await
-    });
+pub(crate) async fn node_statuses(
+    status: &ClusterStatus,
+    profile: &BrokerProfile,
+) -> Vec<NodeStatus> {
+    let requests = status
+        .nodes
+        .iter()
+        .filter(|node| node.pid.is_some() && node.state != NodeState::Paused)
+        .map(async |node| {
+            let connection =
+                StatusConnection::open(status.status_port(node), profile, STATUS_TIMEOUT);
+            connection.await?.get(node.id).await
+        });
     join_all(requests).await.into_iter().flatten().collect()
 }
 
@@ -148,13 +162,13 @@ fn load(node: &NodeStatus, all: &[NodeStatus]) -> NodePartitionStats {
     }
 }
 
-pub fn loopback(port: u16) -> SocketAddr {
+pub(crate) fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
 /// Checks whether a process listens on a loopback port by connecting to it. A timeout counts as listening, because it
 /// indicates a full accept queue. Any other error counts as not listening.
-pub fn is_listening(port: u16) -> bool {
+pub(crate) fn is_listening(port: u16) -> bool {
     match std::net::TcpStream::connect_timeout(&loopback(port), REFUSAL_TIMEOUT) {
         Ok(_connection) => true,
         Err(error) => error.kind() == std::io::ErrorKind::TimedOut,
@@ -166,7 +180,7 @@ pub fn is_listening(port: u16) -> bool {
 ///
 /// `exited_node_ports` returns the Kafka port of each exited node. Fails if a port is still open after
 /// [`CLOSE_TIMEOUT`].
-pub async fn wait_until_ports_close(
+pub(crate) async fn wait_until_ports_close(
     cluster: &str,
     exited_node_ports: impl Fn() -> BTreeMap<NodeId, u16>,
 ) -> Result<(), ControlError> {
@@ -187,7 +201,7 @@ pub async fn wait_until_ports_close(
 
 /// Builds the error for a broker that has detached from its launch command, as a daemon does. The supervisor's signals
 /// cannot reach such a broker.
-pub fn detached_broker_error(cluster: &str, message: String) -> ControlError {
+pub(crate) fn detached_broker_error(cluster: &str, message: String) -> ControlError {
     ControlError::new(ControlErrorCode::Precondition, message)
         .with_problem(cluster, Problem::DetachedBroker)
 }

@@ -75,7 +75,7 @@ where
 ///
 /// Fails if the signal handlers, the cluster's directory, the ports or the relays cannot be set up. Also fails if a
 /// temporary cluster's directory cannot be removed after the stop.
-pub async fn run(
+pub(crate) async fn run(
     user_dirs: &UserDirs,
     spawner: Spawner,
     request: &LaunchRequest,
@@ -97,9 +97,10 @@ pub async fn run(
     let removed = prepared.claimed.wait_for_removal();
 
     announce(&cluster_events, &prepared);
-    let relays =
-        (!prepared.spec.direct).then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine));
-    let relays = relays.transpose().map_err(system("start the relays"))?;
+    let relays = (!prepared.spec.direct)
+        .then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine))
+        .transpose()
+        .map_err(system("start the relays"))?;
     let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
     let trial_spawner = spawner.clone();
     let trial = Box::new(move |bundle: &[u8]| trial_spawner.try_schema(bundle));
@@ -145,8 +146,11 @@ fn announce(cluster_events: &broadcast::Sender<ClusterEvent>, prepared: &Prepare
         nodes: prepared.spec.node_count(),
         directory: prepared.claimed.dir().path().to_owned(),
     };
-    let notices = prepared.notices.iter().cloned();
-    let notices = notices.map(|text| ClusterEvent::Notice { text });
+    let notices = prepared
+        .notices
+        .iter()
+        .cloned()
+        .map(|text| ClusterEvent::Notice { text });
     for event in std::iter::once(starting).chain(notices) {
         // This fails only if there are no listeners.
         drop(cluster_events.send(event));

@@ -79,14 +79,14 @@ pub async fn poll_until<T>(
                 last: last.to_string(),
             });
         }
-        // The polls must leave a slow cluster the time for what they wait for.
+        // A slow check is repeated less often, so that polling does not load the cluster.
         sleep((2 * began.elapsed()).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
     }
 }
 
 /// Calls `check` repeatedly until it returns `Ok`, and returns that value. Fails if this takes longer than `timeout`;
 /// `description` names the awaited condition in the error. For an async closure, use [`poll_until`].
-pub async fn until_sync<T>(
+pub async fn poll_until_sync<T>(
     description: &str,
     timeout: Duration,
     check: impl Fn() -> Result<T, Unmet>,
@@ -101,7 +101,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_timeout_error_names_the_awaited_condition_and_its_last_status() {
         let within = Duration::from_millis(10);
-        let waited = until_sync("a leader is named", within, || {
+        let waited = poll_until_sync("a leader is named", within, || {
             Err::<(), _>(unmet!("no leader"))
         });
         let error = waited.await.unwrap_err();

@@ -40,10 +40,12 @@ async fn a_restarted_follower_catches_up_to_the_high_watermark_of_idle_partition
                     .iter()
                     .any(|replica| replica.partition == *partition && replica.high_watermark == 1)
             };
-            let late = written.iter().find(|partition| !has_record(partition));
-            late.map_or(Ok(()), |partition| {
-                Err(format!("not in partition {partition}"))
-            })
+            written
+                .iter()
+                .find(|partition| !has_record(partition))
+                .map_or(Ok(()), |partition| {
+                    Err(format!("not in partition {partition}"))
+                })
         },
     )
     .await;

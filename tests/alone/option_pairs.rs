@@ -260,8 +260,9 @@ fn failures(cluster: &[ClusterOption]) -> Vec<String> {
 fn every_command_works_with_every_cluster() {
     let _turn = TURN.blocking_lock();
     let failures: Vec<_> = std::thread::scope(|scope| {
-        let runs = CLUSTERS.map(|cluster| scope.spawn(|| failures(cluster)));
-        runs.into_iter()
+        CLUSTERS
+            .map(|cluster| scope.spawn(|| failures(cluster)))
+            .into_iter()
             .flat_map(|run| run.join().unwrap())
             .collect()
     });

@@ -347,8 +347,10 @@ fn the_doctor_command_suggests_a_command_that_removes_a_leftover_supervisor_log(
     assert_eq!(std::fs::read_dir(&logs).unwrap().count(), 0);
     std::fs::write(logs.join("old.log"), "a word").unwrap();
     let found = user.data(&["doctor"]);
-    let mut findings = found.as_array().unwrap().iter();
-    let lone = findings
+    let lone = found
+        .as_array()
+        .unwrap()
+        .iter()
         .find(|finding| finding["check"] == "leftovers")
         .unwrap();
     user.ok(&typed(lone["cure"].as_str().unwrap()));

@@ -22,9 +22,9 @@ async fn partitions_added_to_a_topic_accept_records_at_once_and_keep_them_after_
     for node in NODES {
         let view = cluster.view(node).await.unwrap();
         for partition in 0..5 {
-            let leader = view.leader("orders", partition);
-            let leader =
-                leader.unwrap_or_else(|| panic!("{node}: orders/{partition} has no leader"));
+            let leader = view
+                .leader("orders", partition)
+                .unwrap_or_else(|| panic!("{node}: orders/{partition} has no leader"));
             let addr = cluster.kafka(leader);
             let sent = produce::one(&addr, ("orders", partition), b"new", SOON).await;
             assert!(sent.is_ok(), "{node}: orders/{partition}: {sent:?}");

@@ -81,9 +81,13 @@ impl Page {
             let records = page["records"].as_array().unwrap().iter();
             timestamps.extend(records.map(|record| record["timestamp"].as_i64().unwrap()));
             let [from, before] = ["start", "end"].map(|side| {
-                let ranges = page["remaining"].as_object().unwrap().iter();
-                let pairs = ranges.map(|(partition, range)| format!("{partition}:{}", range[side]));
-                pairs.collect::<Vec<_>>().join(",")
+                page["remaining"]
+                    .as_object()
+                    .unwrap()
+                    .iter()
+                    .map(|(partition, range)| format!("{partition}:{}", range[side]))
+                    .collect::<Vec<_>>()
+                    .join(",")
             });
             if from == before {
                 timestamps.sort_unstable();

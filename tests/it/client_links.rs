@@ -39,11 +39,10 @@ fn produce(topic: &str) -> ProduceRequest {
 
 /// The topic, error code and offset of each result.
 fn results(response: &ProduceResponse) -> Vec<(&str, i16, i64)> {
-    let results = response
+    response
         .responses
         .iter()
-        .map(|topic| (topic.name.as_str(), &topic.partition_responses[0]));
-    results
+        .map(|topic| (topic.name.as_str(), &topic.partition_responses[0]))
         .map(|(topic, result)| (topic, result.error_code, result.base_offset))
         .collect()
 }

@@ -45,10 +45,12 @@ async fn create(cluster: &Cluster, configs: &[(&str, &str)]) {
 async fn update(cluster: &Cluster, updates: std::ops::Range<u64>) {
     let settings = ProducerSettings::new(cluster.bootstrap(), ACCOUNTS.0);
     let mut producer = Producer::open(settings, SOON).await.unwrap();
-    let (mut next, mut acked) = (updates.start, updates.start);
+    let mut next = updates.start;
+    let mut acked = updates.start;
     while acked < updates.end {
         while next < updates.end {
-            let (key, value) = (format!("key {}", next % KEYS), next.to_string());
+            let key = format!("key {}", next % KEYS);
+            let value = next.to_string();
             let record = NewRecord {
                 key: Some(key.as_bytes()),
                 value: Some(value.as_bytes()),
@@ -70,9 +72,11 @@ async fn update(cluster: &Cluster, updates: std::ops::Range<u64>) {
 
 /// Reads the partition from one node, as far as that node has committed records.
 async fn read(cluster: &Cluster, node: NodeId) -> Result<Vec<Record>, String> {
-    let connection = Connection::connect(&cluster.kafka(node), SOON).await;
-    let connection = connection.map_err(|error| error.to_string())?;
-    let (mut offset, mut records) = (0, Vec::new());
+    let connection = Connection::connect(&cluster.kafka(node), SOON)
+        .await
+        .map_err(|error| error.to_string())?;
+    let mut offset = 0;
+    let mut records = Vec::new();
     loop {
         let partition = ACCOUNTS.1;
         let fetched = fetch(&connection, ACCOUNTS.0, &[Position { partition, offset }]).await;
@@ -150,9 +154,11 @@ async fn compaction_leaves_one_record_per_key_after_a_million_updates() {
         let killed = async {
             until("the second half is being written", async || {
                 let status = cluster.node_status(leader).await?;
-                let mut partitions = status.partitions.iter();
-                let own = partitions.find(|partition| partition.topic == ACCOUNTS.0);
-                let end = own.map_or(0, |partition| partition.log_end);
+                let end = status
+                    .partitions
+                    .iter()
+                    .find(|partition| partition.topic == ACCOUNTS.0)
+                    .map_or(0, |partition| partition.log_end);
                 let is_written = end > (UPDATES / 2 + KEYS) as i64;
                 is_written
                     .then_some(())

@@ -13,7 +13,7 @@ const COPY_RULE: &str = "--expect=a.id -> b.id";
 const COMMITS_EARLY: &str = "$BIN consume a --group g --from-beginning --follow | $BIN produce b";
 /// Commits nothing, and copies all records again after each start.
 const COPIES_ALL: &str = "$BIN consume a --from-beginning --follow | $BIN produce b";
-pub const SINK_RULE: &str = "--expect=a -> exec:cat ids";
+pub(crate) const SINK_RULE: &str = "--expect=a -> exec:cat ids";
 
 /// A round, and a text that the verdict has only if the round has injected its fault.
 type RoundEvidence = (&'static str, &'static str);
@@ -36,7 +36,7 @@ const REBALANCE_ROUNDS: &[RoundEvidence] = &[
     ("frozen-instance", "app-pause"),
 ];
 
-pub const DEPENDENCY_ROUNDS: &[RoundEvidence] = &[
+pub(crate) const DEPENDENCY_ROUNDS: &[RoundEvidence] = &[
     ("kill-before-write", "hold message 1"),
     ("kill-after-write", "hold response 1"),
     ("failed-write", "fail message 1"),
@@ -45,11 +45,11 @@ pub const DEPENDENCY_ROUNDS: &[RoundEvidence] = &[
 ];
 
 /// Returns the exit code and the JSON envelope.
-pub fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
+pub(crate) fn crash_test(user: &User, options: &[&str], script: &str) -> (i32, Value) {
     crash_test_with(user, options, script, &[])
 }
 
-pub fn crash_test_with(
+pub(crate) fn crash_test_with(
     user: &User,
     options: &[&str],
     script: &str,
@@ -74,9 +74,11 @@ pub fn crash_test_with(
     )
 }
 
-pub fn results(envelope: &Value) -> Vec<&str> {
-    let rounds = envelope["data"]["rounds"].as_array().into_iter().flatten();
-    rounds
+pub(crate) fn results(envelope: &Value) -> Vec<&str> {
+    envelope["data"]["rounds"]
+        .as_array()
+        .into_iter()
+        .flatten()
         .filter_map(|round| round["result"].as_str())
         .collect()
 }

@@ -30,10 +30,10 @@ type Edge = (NodeId, NodeId);
 
 /// The directed edges between the three nodes.
 fn edges() -> Vec<Edge> {
-    let from = NODES
+    NODES
         .iter()
-        .flat_map(|from| others(*from).into_iter().map(|to| (*from, to)));
-    from.collect()
+        .flat_map(|from| others(*from).into_iter().map(|to| (*from, to)))
+        .collect()
 }
 
 /// Whether two nodes still reach each other in both directions.
@@ -53,12 +53,14 @@ async fn cut(cluster: &Cluster, cuts: &[Edge]) {
 /// Waits until some node acknowledges a record for the partition.
 async fn takes_a_record(cluster: &Cluster, partition: u32) {
     until("a node takes a record", async || {
-        let attempts = NODES.map(|node| async move {
-            let of = ("orders", partition);
-            let taken = produce::one(&cluster.kafka(node), of, b"here", ATTEMPT).await;
-            taken.map_err(|error| format!("{node}: {error}"))
-        });
-        let mut attempts: FuturesUnordered<_> = attempts.into_iter().collect();
+        let mut attempts: FuturesUnordered<_> = NODES
+            .map(|node| async move {
+                let of = ("orders", partition);
+                let taken = produce::one(&cluster.kafka(node), of, b"here", ATTEMPT).await;
+                taken.map_err(|error| format!("{node}: {error}"))
+            })
+            .into_iter()
+            .collect();
         let mut refused = Vec::new();
         while let Some(taken) = attempts.next().await {
             match taken {
@@ -134,8 +136,9 @@ async fn a_deposed_leader_that_can_receive_but_not_send_reports_not_ready() {
 /// Commits an offset of group `g` and returns its coordinator, which must be one of `asked`.
 async fn commit(cluster: &Cluster, asked: &[NodeId], offset: i64) -> NodeId {
     until("an offset is committed", async || {
-        let found = offsets::coordinator(&cluster.kafka(asked[0]), "g").await;
-        let found = found.map_err(|error| error.to_string())?;
+        let found = offsets::coordinator(&cluster.kafka(asked[0]), "g")
+            .await
+            .map_err(|error| error.to_string())?;
         if !asked.contains(&found.node) {
             return Err(format!("the coordinator is {}", found.node));
         }
@@ -219,8 +222,10 @@ async fn creating_a_topic_succeeds_while_a_follower_node_is_paused() {
         .await
         .leader
         .expect("a ready cluster has one");
-    let follower = NODES.into_iter().find(|node| node.to_string() != leader);
-    let follower = follower.expect("three nodes");
+    let follower = NODES
+        .into_iter()
+        .find(|node| node.to_string() != leader)
+        .expect("three nodes");
     cluster.run(&format!("pause {follower}")).await;
     goes_on(&cluster, "topic create t --partitions 3").await;
 }

@@ -23,7 +23,7 @@ enum End {
 }
 
 /// All files below `dir` that have `word` in their path.
-pub fn files(dir: &Path, word: &str) -> Vec<PathBuf> {
+pub(crate) fn files(dir: &Path, word: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).expect("the directory can be read") {
         let path = entry.expect("the directory can be read").path();
@@ -37,7 +37,7 @@ pub fn files(dir: &Path, word: &str) -> Vec<PathBuf> {
 }
 
 /// Flips one bit in the last occurrence of `bytes`, in the first file that contains them.
-pub fn flip(files: &[PathBuf], bytes: &[u8]) -> PathBuf {
+pub(crate) fn flip(files: &[PathBuf], bytes: &[u8]) -> PathBuf {
     for path in files {
         let mut content = fs::read(path).expect("the file can be read");
         let found = content
@@ -108,7 +108,8 @@ async fn a_damaged_replica_and_a_lagging_replica_cannot_form_a_write_quorum() {
     let mut orders = Loaded::create(&cluster, "orders", 1).await;
     orders.for_a_moment().await;
     let leader = cluster.leader("orders", 0).await;
-    let (damaged, behind) = (others(leader)[0], others(leader)[1]);
+    let damaged = others(leader)[0];
+    let behind = others(leader)[1];
     cluster.run(&format!("stop {behind}")).await;
     // Only the leader and `damaged` have these records.
     orders.for_a_moment().await;

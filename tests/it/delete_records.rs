@@ -73,8 +73,9 @@ async fn all_start_at(cluster: &Cluster, log_start: i64) {
     until("all replicas have the log start", async || {
         for node in NODES {
             let status = cluster.node_status(node).await?;
-            let own = (status.partitions.iter()).find(|partition| partition.topic == ORDERS.0);
-            let found = own.map(|partition| partition.log_start);
+            let found = (status.partitions.iter())
+                .find(|partition| partition.topic == ORDERS.0)
+                .map(|partition| partition.log_start);
             if found != Some(log_start) {
                 return Err(format!("{node} has {found:?}"));
             }
@@ -180,7 +181,8 @@ async fn retention_advances_the_log_start_of_a_compact_delete_topic_under_contin
         .unwrap();
     let mut keys = 0_u32..;
     until("the log start moves", async || {
-        let (mut batch, key) = (BatchBuilder::new(), keys.next().unwrap().to_be_bytes());
+        let mut batch = BatchBuilder::new();
+        let key = keys.next().unwrap().to_be_bytes();
         batch.push(now_ms(), Some(&key), Some(&vec![0; 20_000]), &[]);
         let request = produce_request("both", [(0, batch.build())], Acks::All, SOON);
         let answer = connection

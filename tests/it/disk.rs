@@ -173,8 +173,9 @@ async fn a_cold_read_causes_no_leader_change() {
         wait: Duration::ZERO,
         most: FETCH_BYTES,
     };
-    let connection = Connection::connect(&cluster.kafka(leader), LONG).await;
-    let connection = connection.unwrap();
+    let connection = Connection::connect(&cluster.kafka(leader), LONG)
+        .await
+        .unwrap();
     let read = connection.call(fetch_request("old", &[start], options), LONG);
     tokio::pin!(read);
     let since = Instant::now();

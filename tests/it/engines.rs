@@ -257,7 +257,8 @@ fn the_pause_command_succeeds_on_a_node_that_keeps_forking_child_processes() {
 /// A node of another cluster answers in place of a broker that the signal has not reached.
 #[test]
 fn the_pause_command_fails_if_the_paused_broker_still_responds() {
-    let (user, other) = (User::new(), User::new());
+    let user = User::new();
+    let other = User::new();
     let real = other.up(&["--nodes", "1"])["nodes"][0]["ports"]["kafka"].to_string();
     let engine = user.file("e.toml", FORKING);
     let status = user.up(&["--nodes", "1", "--engine", &engine, "--wait", "none"]);

@@ -26,7 +26,8 @@ fn the_run_command_works_without_a_writable_home_directory() {
 
 #[test]
 fn the_up_command_does_not_fall_back_to_a_world_writable_data_directory() {
-    let (user, temp) = (User::new(), tempfile::tempdir().unwrap());
+    let user = User::new();
+    let temp = tempfile::tempdir().unwrap();
     let shared = temp.path().join("chronik-dev");
     std::fs::create_dir_all(shared.join("clusters")).unwrap();
     std::fs::set_permissions(&shared, PermissionsExt::from_mode(0o777)).unwrap();
@@ -158,10 +159,18 @@ fn killing_the_run_command_on_a_terminal_also_ends_its_descendant_processes() {
         let mut command = user.shell(r#"exec script -qec "$RUN" /dev/null"#);
         command.env("RUN", run).stdin(Stdio::piped());
         let mut script = Foreground::spawn(command);
-        let mut lines = script.stdout.by_ref().map(Result::unwrap);
-        let line = lines.find(|line| line.contains("pids ")).unwrap();
-        let pids = line.split_whitespace().rev().take(2);
-        let pids: Vec<i32> = pids.map(|pid| pid.parse().unwrap()).collect();
+        let line = script
+            .stdout
+            .by_ref()
+            .map(Result::unwrap)
+            .find(|line| line.contains("pids "))
+            .unwrap();
+        let pids: Vec<i32> = line
+            .split_whitespace()
+            .rev()
+            .take(2)
+            .map(|pid| pid.parse().unwrap())
+            .collect();
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(pids[1]), signal).unwrap();
         gone_within(&pids, SOON);
     }

@@ -171,8 +171,10 @@ fn wiping_a_cluster_keeps_unrelated_files_in_its_data_directory() {
         user.file(&format!("project/{name}"), "");
     }
     user.ok(&["down", "--wipe"]);
-    let left = std::fs::read_dir(dir).unwrap();
-    let mut left: Vec<_> = left.map(|entry| entry.unwrap().file_name()).collect();
+    let mut left: Vec<_> = std::fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect();
     left.sort();
     assert_eq!(left, added);
 }
@@ -204,7 +206,8 @@ fn commands_on_a_copied_cluster_directory_do_not_affect_the_original_cluster() {
 
 #[test]
 fn cli_commands_do_not_reach_another_users_cluster_in_a_reused_data_directory() {
-    let (user, other) = (User::new(), User::new());
+    let user = User::new();
+    let other = User::new();
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
     other.ok(&["up", "-d", "--data-dir", &dir]);
@@ -256,7 +259,8 @@ fn the_up_command_rejects_a_data_dir_inside_a_node_directory_of_an_existing_clus
 #[test]
 fn a_cluster_starts_from_a_restored_backup_of_the_data_directory() {
     let user = User::new();
-    let (dir, backup) = (user.path("chosen"), user.path("backup"));
+    let dir = user.path("chosen");
+    let backup = user.path("backup");
     let words = ["--nodes", "1", "--data-dir", dir.to_str().unwrap()];
     user.up(&words);
     user.ok(&["topic", "create", "orders", "--partitions", "3"]);

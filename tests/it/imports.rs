@@ -42,8 +42,11 @@ const ORDERS: [(&str, &str); 4] = [
 ];
 
 fn layer(name: &str) -> u8 {
-    let found = LAYERS.iter().find(|(known, _)| *known == name);
-    found.unwrap_or_else(|| panic!("add {name} to LAYERS")).1
+    LAYERS
+        .iter()
+        .find(|(known, _)| *known == name)
+        .unwrap_or_else(|| panic!("add {name} to LAYERS"))
+        .1
 }
 
 fn may_depend_on(name: &str, dependency: &str) -> bool {

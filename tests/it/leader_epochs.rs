@@ -78,7 +78,8 @@ impl Orders {
 async fn the_leader_epoch_still_increases_after_the_only_replica_loses_its_disk() {
     let orders = Orders::create(3, 1);
     let replica = orders.partition().await.replicas[0];
-    let (stale, current) = (others(replica)[0], others(replica)[1]);
+    let stale = others(replica)[0];
+    let current = others(replica)[1];
     orders.run(&format!("net partition {stale} {replica},{current}"));
     let before = orders.raise_epoch().await;
     orders.run(&format!("kill {replica},{current}"));

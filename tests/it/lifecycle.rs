@@ -300,9 +300,11 @@ fn a_detached_cluster_inherits_no_file_descriptor_of_its_launcher() {
     let status = user.up(&[]);
     let supervisor = i32::try_from(status["supervisor_pid"].as_i64().unwrap()).unwrap();
     let held = |pid: &i32| {
-        let files = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap();
-        let mut paths = files.flatten().flat_map(|link| link.path().read_link());
-        paths.any(|path| path == file.path())
+        std::fs::read_dir(format!("/proc/{pid}/fd"))
+            .unwrap()
+            .flatten()
+            .flat_map(|link| link.path().read_link())
+            .any(|path| path == file.path())
     };
     let holders: Vec<i32> = pids(&status)
         .into_iter()

@@ -105,8 +105,9 @@ async fn killing_a_leader_increases_the_election_metrics_of_the_surviving_nodes(
         let term = "chronik_partition_term{partition=\"0\",topic=\"orders\"}";
         let peer = format!("chronik_peer_alive{{peer=\"{}\"}}", killed.0);
         let grew = |name: &str| {
-            let mut pairs = now.iter().zip(&before);
-            pairs.all(|(now, before)| now[name] > before[name])
+            now.iter()
+                .zip(&before)
+                .all(|(now, before)| now[name] > before[name])
         };
         let won = "chronik_elections_won_total";
         let stood = "chronik_candidacies_total";
@@ -203,10 +204,9 @@ async fn exported(cluster: &Cluster) -> Vec<String> {
     let dashboard = std::fs::read(home.path().join("grafana/chronik-dev.json")).unwrap();
     let dashboard: Value = serde_json::from_slice(&dashboard).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
-    let targets = panels
+    panels
         .iter()
-        .flat_map(|panel| panel["targets"].as_array().unwrap());
-    targets
+        .flat_map(|panel| panel["targets"].as_array().unwrap())
         .map(|target| target["expr"].as_str().unwrap().to_owned())
         .collect()
 }

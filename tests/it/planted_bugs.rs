@@ -118,25 +118,28 @@ fn in_turn<T>(work: impl FnOnce() -> T) -> T {
 
 /// The invariants that scenarios report as violated.
 fn broken(envelope: &Value) -> BTreeSet<&str> {
-    let scenarios = envelope["data"]["scenarios"].as_array();
-    let scenarios = scenarios.into_iter().flatten();
-    let anomalies = scenarios.filter_map(|one| one["anomalies"].as_array());
-    let invariants = anomalies
+    envelope["data"]["scenarios"]
+        .as_array()
+        .into_iter()
         .flatten()
-        .filter_map(|violation| violation["invariant"].as_str());
-    invariants.collect()
+        .filter_map(|one| one["anomalies"].as_array())
+        .flatten()
+        .filter_map(|violation| violation["invariant"].as_str())
+        .collect()
 }
 
 /// Runs a row and describes the result. It is an error if the result differs from the table.
 fn caught(Row(bug, scenario, invariant, seed): &Row) -> Result<String, String> {
-    let (set, seed) = (format!("bug={bug}"), seed.to_string());
+    let set = format!("bug={bug}");
+    let seed = seed.to_string();
     let began = Instant::now();
     let mut words = vec!["scenario", scenario, "--seed", &seed, "--set", &set];
     if *scenario == "chaos" {
         words.extend(["--for", "10s"]);
     }
     let (code, envelope) = User::new().json(&words);
-    let (took, broken) = (began.elapsed(), broken(&envelope));
+    let took = began.elapsed();
+    let broken = broken(&envelope);
     let seconds = took.as_secs_f64();
     let line = format!("{bug} in {scenario}: exit {code} after {seconds:.1} s, {broken:?}");
     let told = envelope["error"]["code"] == "SCENARIO_FAILED";
@@ -174,15 +177,19 @@ fn run_side_by_side(rows: Vec<&Row>) -> Vec<(&Row, Result<String, String>)> {
     };
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..SIDE_BY_SIDE).map(|_| scope.spawn(work)).collect();
-        let ended = workers.into_iter().map(|worker| worker.join().unwrap());
-        ended.flatten().collect()
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().unwrap())
+            .collect()
     })
 }
 
 fn listed() -> BTreeSet<String> {
     let listed = User::new().data(&["scenario", "--list"]);
-    let names = listed.as_array().unwrap().iter();
-    names
+    listed
+        .as_array()
+        .unwrap()
+        .iter()
         .map(|one| one["name"].as_str().unwrap().to_owned())
         .collect()
 }

@@ -44,8 +44,8 @@ async fn put(
     let mut topics = answer.map_err(words)?.responses;
     let answered = topics
         .pop()
-        .and_then(|mut topic| topic.partition_responses.pop());
-    let answered = answered.ok_or("the response has no partition")?;
+        .and_then(|mut topic| topic.partition_responses.pop())
+        .ok_or("the response has no partition")?;
     match answered.error_code {
         0 => Ok(answered.base_offset),
         code => Err(format!("error {code}")),

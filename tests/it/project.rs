@@ -118,7 +118,8 @@ fn a_mistake_in_a_seed_is_reported_before_anything_starts() {
 
 #[test]
 fn nodes_listen_on_the_consecutive_ports_of_the_file() {
-    let (user, port) = (User::new(), base().parse::<u16>().unwrap());
+    let user = User::new();
+    let port = base().parse::<u16>().unwrap();
     user.file(
         "chronik.toml",
         &format!("ports = {:?}", [port, port + 1, port + 2]),

@@ -18,8 +18,9 @@ async fn reassign(cluster: &Cluster, replicas: &[NodeId]) -> Result<(), String> 
 
 /// `None` cancels the move.
 async fn request(cluster: &Cluster, replicas: Option<&[NodeId]>) -> Result<(), String> {
-    let admin = Admin::connect(&cluster.kafka(NODES[0]), SOON).await;
-    let admin = admin.map_err(|error| error.to_string())?;
+    let admin = Admin::connect(&cluster.kafka(NODES[0]), SOON)
+        .await
+        .map_err(|error| error.to_string())?;
     let answer = admin.reassign(ORDERS.0, ORDERS.1, replicas).await;
     answer.map_err(|error| error.to_string())
 }
@@ -109,7 +110,8 @@ async fn reassigning_replicas_under_load_loses_no_acked_record() {
         configs: Vec::new(),
     };
     cluster.create(topic).await;
-    let (stop, count) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let count = AtomicUsize::new(0);
     let (acked, ()) = tokio::join!(write(&cluster, &stop, &count), async {
         move_replicas(&cluster, &count).await;
         stop.store(true, Ordering::Relaxed);
@@ -208,7 +210,8 @@ async fn the_leader_epoch_increases_after_the_only_replica_loses_its_disk() {
         let view = cluster.controller().await.metadata(None).await.unwrap();
         view.topic(ORDERS.0).unwrap().partitions[0].epoch
     };
-    let (before, data) = (epoch().await, cluster.node(two).await.data_dir);
+    let before = epoch().await;
+    let data = cluster.node(two).await.data_dir;
     cluster.down().await;
     std::fs::remove_dir_all(data).unwrap();
     cluster.up_again().await;
@@ -226,9 +229,10 @@ async fn a_sole_replica_recovers_from_log_corruption_after_a_reassignment() {
         .unwrap()
         .flatten()
     {
-        let files = std::fs::read_dir(group.path()).unwrap().flatten();
-        let segments =
-            files.filter(|file| file.path().extension().is_some_and(|kind| kind == "log"));
+        let segments = std::fs::read_dir(group.path())
+            .unwrap()
+            .flatten()
+            .filter(|file| file.path().extension().is_some_and(|kind| kind == "log"));
         for segment in segments.filter(|_| group.file_name() != "metadata") {
             std::fs::write(segment.path(), b"damaged").unwrap();
         }

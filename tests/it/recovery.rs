@@ -19,7 +19,8 @@ const RECORDS: i64 = 20_000;
 async fn disk_lost_while_another_was_behind(cluster: &Cluster) -> (NodeId, NodeId, NodeId) {
     cluster.create_topic("orders", 1).await;
     let leader = cluster.leader("orders", 0).await;
-    let (wiped, behind) = (others(leader)[0], others(leader)[1]);
+    let wiped = others(leader)[0];
+    let behind = others(leader)[1];
     cluster.run(&format!("stop {behind}")).await;
     cluster
         .run(&format!("produce orders --count {RECORDS} --size 1000"))

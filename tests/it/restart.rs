@@ -41,12 +41,16 @@ async fn picture(cluster: &Cluster) -> Picture {
 
 async fn picture_of(cluster: &Cluster, node: NodeId) -> Result<Picture, String> {
     let words = |error: CallError| error.to_string();
-    let admin = Admin::connect(&cluster.kafka(node), SOON).await;
-    let admin = admin.map_err(|error| error.to_string())?;
+    let admin = Admin::connect(&cluster.kafka(node), SOON)
+        .await
+        .map_err(|error| error.to_string())?;
     let view = admin.metadata(None).await.map_err(words)?;
-    let coordinator = offsets::coordinator(&cluster.kafka(node), GROUP).await;
-    let coordinator = coordinator.map_err(words)?.addr;
-    let (mut configs, mut committed) = (Vec::new(), Vec::new());
+    let coordinator = offsets::coordinator(&cluster.kafka(node), GROUP)
+        .await
+        .map_err(words)?
+        .addr;
+    let mut configs = Vec::new();
+    let mut committed = Vec::new();
     for topic in view.topics.iter().filter(|topic| !topic.internal) {
         configs.push(admin.topic_configs(&topic.name).await.map_err(words)?);
         let partitions: Vec<u32> = topic
@@ -60,7 +64,9 @@ async fn picture_of(cluster: &Cluster, node: NodeId) -> Result<Picture, String> 
     let mut topics = view.topics;
     for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         // Leaders and in-sync replicas may change.
-        (partition.leader, partition.epoch, partition.error) = (None, 0, None);
+        partition.leader = None;
+        partition.epoch = 0;
+        partition.error = None;
         partition.isr.clear();
     }
     Ok(Picture {
@@ -105,19 +111,22 @@ async fn commit(cluster: &Cluster, topic: &str, offset: i64) -> Result<(), CallE
 
 fn is_furnished(before: &Picture, after: &Picture) {
     assert_eq!(before, after);
-    let topics = after.committed.iter().flat_map(|answer| &answer.topics);
-    let offsets = topics.flat_map(|topic| &topic.partitions);
-    let mut offsets: Vec<i64> = offsets
+    let mut offsets: Vec<i64> = after
+        .committed
+        .iter()
+        .flat_map(|answer| &answer.topics)
+        .flat_map(|topic| &topic.partitions)
         .map(|partition| partition.committed_offset)
         .collect();
     offsets.retain(|offset| *offset >= 0);
     assert_eq!(offsets, [11, 22, 33], "the committed offsets");
-    let kept = after
+    let kept: Vec<_> = after
         .configs
         .iter()
         .flatten()
-        .filter(|entry| entry.name == "retention.ms");
-    let kept: Vec<_> = kept.filter_map(|entry| entry.value.as_deref()).collect();
+        .filter(|entry| entry.name == "retention.ms")
+        .filter_map(|entry| entry.value.as_deref())
+        .collect();
     for value in ["100000000", "100000001", "100000002"] {
         assert!(
             kept.contains(&value),
@@ -232,8 +241,9 @@ async fn every_partition_accepts_records_immediately_after_a_restart_of_all_node
         for node in NODES {
             let view = cluster.view(node).await.unwrap();
             for partition in &view.topic("orders").unwrap().partitions {
-                let leader = partition.leader;
-                let leader = leader.unwrap_or_else(|| panic!("{round}: {node}: {partition:?}"));
+                let leader = partition
+                    .leader
+                    .unwrap_or_else(|| panic!("{round}: {node}: {partition:?}"));
                 let orders = ("orders", partition.index);
                 let written = produce::one(&cluster.kafka(leader), orders, b"at once", SOON).await;
                 written.unwrap_or_else(|error| panic!("{round}: {partition:?}: {error}"));

@@ -10,9 +10,11 @@ use crate::support::wait::until;
 
 /// The content of the temporary directory, where scenarios create their clusters.
 fn temporary(user: &User) -> Vec<String> {
-    let entries = std::fs::read_dir(user.path("tmp")).unwrap().flatten();
-    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    names.collect()
+    std::fs::read_dir(user.path("tmp"))
+        .unwrap()
+        .flatten()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect()
 }
 
 /// Checks that a scenario failed, and that a violation contains `what`.
@@ -248,8 +250,12 @@ async fn injected_faults_end_when_the_scenario_process_is_killed() {
 /// The name of the only running cluster.
 fn only_cluster(user: &User) -> String {
     let listed = user.data(&["ls"]);
-    let names = listed.as_array().unwrap().iter();
-    let names: Vec<&str> = names.filter_map(|one| one["cluster"].as_str()).collect();
+    let names: Vec<&str> = listed
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|one| one["cluster"].as_str())
+        .collect();
     assert_eq!(names.len(), 1, "{listed}");
     names[0].to_owned()
 }

@@ -73,10 +73,10 @@ async fn produced(cluster: &Cluster, partition: u32, value: &str) -> i64 {
 /// The document ids of all hits in a response.
 fn places(answer: &Value) -> BTreeSet<String> {
     let hits = answer["hits"]["hits"].as_array().unwrap();
-    let ids = hits
+    let places: BTreeSet<String> = hits
         .iter()
-        .map(|hit| hit["_id"].as_str().unwrap().to_owned());
-    let places: BTreeSet<String> = ids.collect();
+        .map(|hit| hit["_id"].as_str().unwrap().to_owned())
+        .collect();
     assert_eq!(places.len(), hits.len(), "a record is found once: {answer}");
     places
 }
@@ -324,12 +324,14 @@ fn search_finds_the_fields_of_records_that_have_a_schema() {
             r#"{"type":"object","properties":{"amount":{"type":"integer"}}}"#,
         ),
     ];
-    let mut project = format!("name = 'dev'\nnodes = 1\nport_base = {}\n", base());
+    let mut project = vec![format!("name = 'dev'\nnodes = 1\nport_base = {}", base())];
     for (topic, file, schema) in schemas {
         user.file(file, schema);
-        project += &format!("[topics.{topic}]\n[schemas.{topic}-value]\nfile = '{file}'\n");
+        project.push(format!(
+            "[topics.{topic}]\n[schemas.{topic}-value]\nfile = '{file}'"
+        ));
     }
-    user.file("chronik.toml", &project);
+    user.file("chronik.toml", &project.join("\n"));
     user.file(
         "records",
         "{\"status\":\"failed\",\"amount\":120}\n{\"status\":\"failed\",\"amount\":3}",

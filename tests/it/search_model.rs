@@ -246,8 +246,10 @@ async fn random_searches_find_the_same_records_in_the_same_order_as_a_model() {
             .iter()
             .map(|hit| hit["_id"].as_str().unwrap())
             .collect();
-        let page = expected.iter().skip(from).take(size);
-        let page: Vec<String> = page
+        let page: Vec<String> = expected
+            .iter()
+            .skip(from)
+            .take(size)
             .map(|order| format!("{}-{}", order.partition, order.offset))
             .collect();
         assert_eq!(found, page, "{context}");

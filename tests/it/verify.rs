@@ -230,11 +230,15 @@ async fn the_verify_command_reports_a_truncated_history_as_unknown() {
         third.then_some(line)
     };
     let last = lines.iter().find_map(|line| told(line)).unwrap();
-    let kept = lines.iter().filter(|line| {
-        let compares = line.starts_with("{\"healed\"") || line.starts_with("{\"replica\"");
-        !compares
-    });
-    let kept: Vec<&str> = kept.copied().chain([last.as_str()]).collect();
+    let kept: Vec<&str> = lines
+        .iter()
+        .filter(|line| {
+            let compares = line.starts_with("{\"healed\"") || line.starts_with("{\"replica\"");
+            !compares
+        })
+        .copied()
+        .chain([last.as_str()])
+        .collect();
     let cut = kept.join("\n") + "\n";
     let ran = verify(cut.as_bytes()).await;
     assert_eq!((ran.code, ran.error_code()), (Some(7), "UNKNOWN"), "{ran}");

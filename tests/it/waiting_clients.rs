@@ -59,12 +59,14 @@ async fn send(leader: &BrokerAddress, requests: &[FetchRequest]) -> TcpStream {
 }
 
 fn records_in(response: &FetchResponse) -> usize {
-    let partitions = response
+    response
         .responses
         .iter()
-        .flat_map(|topic| &topic.partitions);
-    let records = partitions.filter_map(|partition| partition.records.as_ref());
-    records.map(bytes::Bytes::len).sum::<usize>() / RECORD_BYTES
+        .flat_map(|topic| &topic.partitions)
+        .filter_map(|partition| partition.records.as_ref())
+        .map(bytes::Bytes::len)
+        .sum::<usize>()
+        / RECORD_BYTES
 }
 
 async fn records_of_one_fetch(broker: &BrokerAddress) -> usize {

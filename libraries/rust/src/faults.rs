@@ -145,8 +145,7 @@ impl Cluster {
 
     fn signal(&self, action: &str, selector: &str) -> Result<Vec<FaultId>, Error> {
         let result = self.command(&[action, selector])?;
-        let ids = result["fault_ids"].as_array().into_iter().flatten();
-        Ok(ids.filter_map(|id| id.as_u64().map(FaultId)).collect())
+        Ok(result["fault_ids"].as_array().into_iter().flatten().filter_map(|id| id.as_u64().map(FaultId)).collect())
     }
 
     fn inject(&self, words: &[&str]) -> Result<FaultId, Error> {

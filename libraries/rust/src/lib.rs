@@ -103,8 +103,7 @@ impl Cluster {
                 hints: Vec::new(),
             })?;
         }
-        let settings = text.lines().filter_map(|line| line.split_once('='));
-        Ok(settings
+        Ok(text.lines().filter_map(|line| line.split_once('='))
             .map(|(name, value)| (name.into(), value.into()))
             .collect())
     }

@@ -7,7 +7,7 @@ use super::problem::{Repair, RuleProblem};
 
 /// Reports the record ids that occur more often in an application's output than in its input. Returns `None` if there
 /// are none, the `--expect` rule does not require exactly-once processing, or the input is incomplete.
-pub fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+pub(super) fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.exactly_once || matching.inputs.lacks_records {
         return None;
     }
@@ -35,19 +35,19 @@ pub fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
 /// applies: outputs have no input although exactly-once processing is expected, or outputs stem from aborted inputs.
 ///
 /// Returns `None` if neither applies, or if not all inputs have been read, so that the check cannot decide.
-pub fn find_orphan_outputs<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+pub(super) fn find_orphan_outputs<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let inputs = &matching.inputs;
     if inputs.lacks_records || inputs.unreadable > 0 || !matching.topics.input_ends.is_empty() {
         return None;
     }
-    let firsts = matching
+    let extra = matching
         .outputs
         .committed
         .values()
-        .map(|outputs| outputs[0]);
-    let extra = firsts.filter(|output| {
-        !inputs.committed.contains_key(&output.id) && !inputs.open.contains_key(&output.id)
-    });
+        .map(|outputs| outputs[0])
+        .filter(|output| {
+            !inputs.committed.contains_key(&output.id) && !inputs.open.contains_key(&output.id)
+        });
     let (aborted, others): (Vec<_>, _) =
         extra.partition(|output| inputs.aborted.contains_key(&output.id));
     let others = non_empty(others)

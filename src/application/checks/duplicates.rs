@@ -11,30 +11,30 @@ use super::producer::{Producer, StoredRecords};
 /// Reports the records that were stored twice because `producer` sent them again; `None` if there are none.
 /// `stored_records` finds the copies that reached the log without an ack. Ignores batches with `acks=0`, which have no
 /// acked offsets to compare, and transactional batches, whose retries the broker deduplicates.
-pub fn check<'a>(
+pub(super) fn check<'a>(
     producer: &Producer<'a>,
     stored_records: &mut StoredRecords<'a>,
 ) -> Option<ClientProblem<'a>> {
     let mut acked = HashMap::new();
-    let batches = producer
+    let twice = producer
         .batches
         .iter()
-        .filter(|batch| batch.acks != 0 && !batch.transactional);
-    let twice = batches.filter_map(|batch| {
-        let Some(again) = batch.acked_offset() else {
-            return stored_without_ack(producer, batch, stored_records)
-                .filter(|_| !producer.was_killed_after(batch));
-        };
-        // The client had given up the connection when the first ack was on its way.
-        let (connection, first) = acked.insert(
-            (&batch.partition, batch.crc, batch.timestamp_ms),
-            (batch.connection, again),
-        )?;
-        (connection != batch.connection && first < again).then_some(StoredTwice {
-            part: BatchPart::whole(batch),
-            offsets: [first, again],
-        })
-    });
+        .filter(|batch| batch.acks != 0 && !batch.transactional)
+        .filter_map(|batch| {
+            let Some(again) = batch.acked_offset() else {
+                return stored_without_ack(producer, batch, stored_records)
+                    .filter(|_| !producer.was_killed_after(batch));
+            };
+            // The client had given up the connection when the first ack was on its way.
+            let (connection, first) = acked.insert(
+                (&batch.partition, batch.crc, batch.timestamp_ms),
+                (batch.connection, again),
+            )?;
+            (connection != batch.connection && first < again).then_some(StoredTwice {
+                part: BatchPart::whole(batch),
+                offsets: [first, again],
+            })
+        });
     non_empty(twice).map(ClientProblem::Duplicates)
 }
 

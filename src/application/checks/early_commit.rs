@@ -13,32 +13,33 @@ use super::problem::RuleProblem;
 ///
 /// Returns `None` if there are none, or if the early commits proved safe: the application was killed after one, and
 /// still sent the output after its restart.
-pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let times = &matching.times;
     let known = matching.pairs().filter(|(inputs, _)| {
         inputs.len() == 1 && !matching.outputs.lacks_records && !matching.inputs.lacks_records
     });
-    let early = known.filter_map(|(inputs, outputs)| {
-        let commit = times
-            .first_commit_past(inputs[0])
-            .filter(|commit| !commit.transactional)?;
-        let acked = outputs
-            .iter()
-            .filter_map(|output| times.acked_batch(*output))
-            .min_by_key(|batch| batch.ended)?;
-        Some((
-            inputs[0],
-            acked.ended.checked_sub(commit.at)?,
-            commit.at..acked.sent,
-        ))
-    });
-    let early: Vec<_> = early.collect();
-    let mut kills = times
+    let early: Vec<_> = known
+        .filter_map(|(inputs, outputs)| {
+            let commit = times
+                .first_commit_past(inputs[0])
+                .filter(|commit| !commit.transactional)?;
+            let acked = outputs
+                .iter()
+                .filter_map(|output| times.acked_batch(*output))
+                .min_by_key(|batch| batch.ended)?;
+            Some((
+                inputs[0],
+                acked.ended.checked_sub(commit.at)?,
+                commit.at..acked.sent,
+            ))
+        })
+        .collect();
+    let stores_inputs = times
         .traffic
         .faults
         .iter()
-        .filter(|period| period.fault == Fault::Application(ServiceFault::Kill));
-    let stores_inputs = kills.any(|kill| early.iter().any(|(.., gap)| gap.contains(&kill.began)));
+        .filter(|period| period.fault == Fault::Application(ServiceFault::Kill))
+        .any(|kill| early.iter().any(|(.., gap)| gap.contains(&kill.began)));
     let &(first, by, _) = early.first().filter(|_| !stores_inputs)?;
     Some(RuleProblem::EarlyCommit {
         inputs: early.len(),

@@ -17,7 +17,7 @@ const RECONNECT_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Returns the reasons why a recorded application run is not enough for a pass: an incomplete recording, no traffic, a
 /// failed or interrupted command, or a fault that affected no traffic.
-pub fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
+pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
     let Recording {
         traffic, options, ..
     } = recording;
@@ -102,13 +102,17 @@ fn has_closed_connection(at: Duration, traffic: &Traffic) -> bool {
         .iter()
         .rfind(|period| period.began < at && matches!(period.fault, Fault::Application(_)));
     // A client whose connection has survived a kill is not the command, even if it has newer connections.
-    let survivors = uses.clone().filter(|(_, connection, used)| {
-        last_kill.is_some_and(|kill| {
-            *used < kill.began
-                && traffic.closed.get(connection) > Some(&kill.began.saturating_add(CLOSE_WINDOW))
+    let survivors: BTreeSet<_> = uses
+        .clone()
+        .filter(|(_, connection, used)| {
+            last_kill.is_some_and(|kill| {
+                *used < kill.began
+                    && traffic.closed.get(connection)
+                        > Some(&kill.began.saturating_add(CLOSE_WINDOW))
+            })
         })
-    });
-    let survivors: BTreeSet<_> = survivors.map(|(client, ..)| client).collect();
+        .map(|(client, ..)| client)
+        .collect();
     uses.any(|(client, connection, _)| {
         !survivors.contains(&client)
             && traffic
@@ -121,7 +125,7 @@ fn has_closed_connection(at: Duration, traffic: &Traffic) -> bool {
 /// Checks whether there is enough data to judge one of the user's `--expect` rules, such as `in -> out`. `matching`
 /// holds the rule with its input and output records. Returns `None` if there is enough, or else the reason, such as an
 /// empty input.
-pub fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
+pub(super) fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
     let Matching {
         rule,
         inputs,

@@ -8,14 +8,14 @@ use super::non_empty;
 use super::offset_set::OffsetSet;
 use super::problem::{ClientProblem, Gap};
 
-pub struct Fetches<'a> {
+pub(super) struct Fetches<'a> {
     traffic: &'a Traffic,
     by_group: BTreeMap<(&'a str, &'a Partition), OffsetSet>,
     pub by_client: Vec<ClientFetches<'a>>,
 }
 
 #[derive(Clone, Default)]
-pub struct ClientFetches<'a> {
+pub(super) struct ClientFetches<'a> {
     pub new_records: u64,
     pub repeated_records: u64,
     repeats: Vec<&'a FetchedRange>,
@@ -24,7 +24,7 @@ pub struct ClientFetches<'a> {
 impl<'a> Fetches<'a> {
     /// Indexes the fetches in `traffic` by consumer group and partition, and counts each client's new and repeated
     /// records.
-    pub fn new(traffic: &'a Traffic) -> Self {
+    pub(super) fn new(traffic: &'a Traffic) -> Self {
         let mut all = Self {
             traffic,
             by_group: BTreeMap::new(),
@@ -56,7 +56,7 @@ impl<'a> Fetches<'a> {
     ///
     /// Returns `None` if there are none. Also returns `None` if the client's consumer group uses transactions, because
     /// rereading after an abort is expected.
-    pub fn consumed_again(&self, client: usize) -> Option<ClientProblem<'a>> {
+    pub(super) fn consumed_again(&self, client: usize) -> Option<ClientProblem<'a>> {
         let own = &self.by_client[client];
         let groups = &self.traffic.clients[client].groups;
         let fetches = non_empty(own.repeats.clone())?;
@@ -74,18 +74,18 @@ impl<'a> Fetches<'a> {
 
     /// Reports the offsets that a client in the recorded traffic skipped: it committed past them, but its consumer
     /// group never fetched them. Returns `None` if it skipped none.
-    pub fn skipped_offsets(&self, client_index: usize) -> Option<ClientProblem<'a>> {
+    pub(super) fn skipped_offsets(&self, client_index: usize) -> Option<ClientProblem<'a>> {
         let mut reported = BTreeSet::new();
-        let commits = self
+        let gaps = self
             .traffic
             .commits
             .iter()
-            .filter(|commit| commit.client == client_index);
-        let gaps = commits.filter_map(|commit| {
-            let key = (&*commit.group, &commit.partition);
-            let offsets = self.by_group.get(&key)?.first_gap(commit.offset)?;
-            reported.insert(key).then_some(Gap { commit, offsets })
-        });
+            .filter(|commit| commit.client == client_index)
+            .filter_map(|commit| {
+                let key = (&*commit.group, &commit.partition);
+                let offsets = self.by_group.get(&key)?.first_gap(commit.offset)?;
+                reported.insert(key).then_some(Gap { commit, offsets })
+            });
         non_empty(gaps).map(ClientProblem::SkippedOffsets)
     }
 }

@@ -11,10 +11,10 @@ use crate::outcome::PartitionLog;
 
 /// By partition and base offset: the batch that was last acked there. If a broker has assigned an offset twice, the
 /// earlier batch is lost, even if the log no longer shows that, or the two have equal records.
-pub struct LastAcks<'a>(HashMap<&'a Partition, BTreeMap<i64, &'a SentBatch>>);
+pub(super) struct LastAcks<'a>(HashMap<&'a Partition, BTreeMap<i64, &'a SentBatch>>);
 
 impl<'a> LastAcks<'a> {
-    pub fn new(traffic: &'a Traffic) -> Self {
+    pub(super) fn new(traffic: &'a Traffic) -> Self {
         let mut acks = HashMap::<_, BTreeMap<_, _>>::new();
         for batch in &traffic.batches {
             if let Some(offset) = required_offset(batch) {
@@ -28,18 +28,21 @@ impl<'a> LastAcks<'a> {
 
     fn is_overwritten(&self, batch: &SentBatch, offset: i64) -> bool {
         let end = offset.saturating_add(batch.records.into());
-        let below_end = self.0[&batch.partition].range(..end).rev();
-        let mut overlapping = below_end
-            .take_while(|(start, other)| start.saturating_add(other.records.into()) > offset);
-        overlapping.any(|(_, other)| other.sent > batch.ended && !is_retry(other, batch))
+        self.0[&batch.partition]
+            .range(..end)
+            .rev()
+            .take_while(|(start, other)| start.saturating_add(other.records.into()) > offset)
+            .any(|(_, other)| other.sent > batch.ended && !is_retry(other, batch))
     }
 }
 
 /// By producer, partition and sequence number: the first batch that a broker may have stored.
-pub struct FirstBatchBySequence<'a>(HashMap<(ProducerEpoch, &'a Partition, i32), &'a SentBatch>);
+pub(super) struct FirstBatchBySequence<'a>(
+    HashMap<(ProducerEpoch, &'a Partition, i32), &'a SentBatch>,
+);
 
 impl<'a> FirstBatchBySequence<'a> {
-    pub fn new(batches: impl DoubleEndedIterator<Item = &'a SentBatch>) -> Self {
+    pub(super) fn new(batches: impl DoubleEndedIterator<Item = &'a SentBatch>) -> Self {
         let not_rejected = batches.rev().filter(|batch| {
             batch.first_digest.is_some()
                 && !matches!(batch.result, BatchResult::Unacked { error: Some(_), .. })
@@ -54,7 +57,7 @@ impl<'a> FirstBatchBySequence<'a> {
     }
 
     /// Whether other records have had the sequence number of `batch`. A broker takes it for their retry (KIP-98).
-    pub fn is_reuse(&self, batch: &'a SentBatch) -> bool {
+    pub(super) fn is_reuse(&self, batch: &'a SentBatch) -> bool {
         let first = batch
             .producer
             .and_then(|producer| self.0.get(&(producer, &batch.partition, batch.sequence)));
@@ -72,7 +75,7 @@ fn is_retry(later: &SentBatch, batch: &SentBatch) -> bool {
 }
 
 /// The offset at which a log must have the batch. The ack of a duplicate may have none.
-pub fn required_offset(batch: &SentBatch) -> Option<i64> {
+pub(super) fn required_offset(batch: &SentBatch) -> Option<i64> {
     batch
         .acked_offset()
         .filter(|offset| *offset >= 0 && batch.first_digest.is_some())
@@ -80,7 +83,10 @@ pub fn required_offset(batch: &SentBatch) -> Option<i64> {
 
 /// Returns the batches that were dropped as repeated, the other lost ones, and those whose topic is gone although
 /// no client was seen to delete it.
-pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<ClientProblem<'a>>; 3] {
+pub(super) fn check<'a>(
+    producer: &Producer<'a>,
+    acks: &LastAcks<'_>,
+) -> [Option<ClientProblem<'a>>; 3] {
     let mut lost = Vec::new();
     let mut without_topic = Vec::new();
     for batch in &producer.batches {
@@ -107,7 +113,7 @@ pub fn check<'a>(producer: &Producer<'a>, acks: &LastAcks<'_>) -> [Option<Client
 }
 
 /// The acked batches of topics that could not be read before their deletion. No log shows whether they were lost before.
-pub fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
+pub(super) fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
     let traffic = producer.traffic;
     let deleted = producer.batches.iter().filter(|batch| {
         batch.acked_offset().is_some()

@@ -14,7 +14,7 @@ use chronik_model::rule::{Rule, Side};
 /// A finding shows this many characters of an id.
 const ID_SHOWN: usize = 40;
 
-pub struct Matching<'a> {
+pub(crate) struct Matching<'a> {
     pub rule: &'a Rule,
     pub inputs: Occurrences<'a>,
     pub outputs: Occurrences<'a>,
@@ -25,7 +25,7 @@ pub struct Matching<'a> {
 
 /// Links an output to its input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum RecordId<'a> {
+pub(crate) enum RecordId<'a> {
     /// A database prints a UUID in its own case, and with or without dashes.
     Uuid(Uuid),
     Text(&'a str),
@@ -39,7 +39,7 @@ impl<'a> RecordId<'a> {
 
 /// A record of a topic, or a line that a command has printed.
 #[derive(Debug, Clone, Copy)]
-pub struct Occurrence<'a> {
+pub(crate) struct Occurrence<'a> {
     pub id: RecordId<'a>,
     id_text: &'a str,
     pub key: Option<&'a str>,
@@ -55,7 +55,7 @@ type OccurrencesById<'a> = IndexMap<RecordId<'a>, Vec<Occurrence<'a>>>;
 
 /// The ids on one side of a rule, in the order of partitions and offsets.
 #[derive(Default)]
-pub struct Occurrences<'a> {
+pub(crate) struct Occurrences<'a> {
     pub committed: OccurrencesById<'a>,
     pub open: OccurrencesById<'a>,
     pub aborted: OccurrencesById<'a>,
@@ -133,7 +133,7 @@ impl<'a> Occurrences<'a> {
 impl<'a> Matching<'a> {
     /// Prepares to check an `--expect` rule against `recording`. Indexes the application's input and output records by
     /// the id that links them, such as the record key.
-    pub fn new(rule: &'a Rule, recording: &'a Recording) -> Self {
+    pub(crate) fn new(rule: &'a Rule, recording: &'a Recording) -> Self {
         let Recording {
             traffic, topics, ..
         } = recording;
@@ -148,7 +148,7 @@ impl<'a> Matching<'a> {
     }
 
     /// The outputs of the rule that no input has reached.
-    pub fn unused_outputs(&self) -> impl Iterator<Item = &Side> {
+    pub(crate) fn unused_outputs(&self) -> impl Iterator<Item = &Side> {
         self.rule.outputs.iter().filter(|side| {
             let own = Occurrences::new(std::slice::from_ref(side), self.topics);
             own.committed
@@ -159,7 +159,7 @@ impl<'a> Matching<'a> {
 
     /// Whether two different input records have the same id, so that an output record with that id cannot be traced to
     /// one input record.
-    pub fn has_ambiguous_ids(&self) -> bool {
+    pub(crate) fn has_ambiguous_ids(&self) -> bool {
         self.inputs
             .committed
             .values()
@@ -174,7 +174,7 @@ impl<'a> Matching<'a> {
 
     /// The number of committed input records that are compared with the application's output. Records are matched by
     /// id, so those without an id are not counted.
-    pub fn input_record_count(&self) -> u64 {
+    pub(crate) fn input_record_count(&self) -> u64 {
         self.inputs
             .committed
             .values()
@@ -184,7 +184,7 @@ impl<'a> Matching<'a> {
 
     /// Pairs the application's committed input records with its committed output records by record id. Yields (inputs,
     /// outputs) for each id that occurs on both sides.
-    pub fn pairs(&self) -> impl Iterator<Item = (&[Occurrence<'a>], &[Occurrence<'a>])> {
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&[Occurrence<'a>], &[Occurrence<'a>])> {
         self.inputs
             .committed
             .iter()

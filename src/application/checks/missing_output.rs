@@ -21,7 +21,7 @@ use super::{non_empty, stuck};
 
 /// Reports the input records for which the application wrote no output. Classifies them as lost, stuck behind a stalled
 /// consumer, still pending, or in an open transaction.
-pub fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
+pub(super) fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     let mut lost = Vec::new();
     let mut in_transaction = Vec::new();
     let mut waiting = Vec::new();
@@ -99,8 +99,10 @@ fn doubt(matching: &Matching<'_>) -> Option<Doubt> {
 /// The offset below which no consumer will process a record. Any group may be the one that writes the output, so
 /// the slowest one counts. Without commits, it is the lowest offset that was ever fetched.
 fn passed_offset(matching: &Matching<'_>, partition: &Partition) -> i64 {
-    let groups = matching.topics.committed.values();
-    let committed = groups
+    let committed = matching
+        .topics
+        .committed
+        .values()
         .filter_map(|offsets| offsets.get(partition).copied())
         .min();
     let fetches = matching
@@ -233,8 +235,12 @@ fn repair_of_consumer(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<
 
 /// Whether a later input of the partition has its output, and no committed offset waits for this one.
 fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
-    let mut committed = matching.topics.committed.values().flat_map(BTreeMap::keys);
-    let is_awaited = committed.any(|partition| Some(partition) == input.partition)
+    let is_awaited = matching
+        .topics
+        .committed
+        .values()
+        .flat_map(BTreeMap::keys)
+        .any(|partition| Some(partition) == input.partition)
         && matching.times.fetches(input).next().is_some();
     !is_awaited
         && matching
@@ -261,12 +267,12 @@ fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration
 
 /// When the last new id reached an output. A service that repeats its work does not advance.
 fn last_output(matching: &Matching<'_>) -> Duration {
-    let firsts = matching
+    let acked = matching
         .outputs
         .committed
         .values()
-        .chain(matching.outputs.open.values());
-    let acked = firsts.filter_map(|all| Some(matching.times.acked_batch(all[0])?.ended));
+        .chain(matching.outputs.open.values())
+        .filter_map(|all| Some(matching.times.acked_batch(all[0])?.ended));
     let listed = matching
         .rule
         .outputs

@@ -6,20 +6,20 @@ mod early_commit;
 mod evidence;
 mod fetches;
 mod lost;
-pub mod matching;
+pub(crate) mod matching;
 mod missing_output;
 mod offset_set;
 mod order;
-pub mod problem;
+pub(crate) mod problem;
 mod producer;
-pub mod record_times;
+pub(crate) mod record_times;
 mod stuck;
 mod torn_transaction;
 mod unacked;
 mod weak_settings;
 
 use chronik_model::millis;
-pub use evidence::check as check_run;
+pub(crate) use evidence::check as check_run;
 use serde::Serialize;
 
 use self::fetches::Fetches;
@@ -45,14 +45,14 @@ pub struct ClientSummary {
     pub outage_fault: Option<usize>,
 }
 
-pub struct CheckedClient<'a> {
+pub(crate) struct CheckedClient<'a> {
     pub summary: ClientSummary,
     pub problems: Vec<ClientProblem<'a>>,
 }
 
 /// Checks each Kafka client in the recorded traffic for problems such as duplicates, skipped offsets and stalls. Yields
 /// one result per client, in the order of `recording.traffic.clients`.
-pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClient<'_>> {
+pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClient<'_>> {
     let fetches = Fetches::new(&recording.traffic);
     let mut stored = StoredRecords::new(&recording.traffic, &recording.topics);
     let acks = lost::LastAcks::new(&recording.traffic);
@@ -78,7 +78,7 @@ pub fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClien
 
 /// Compares an application's output records with its input records. Returns the problems found, such as missing,
 /// repeated or reordered outputs.
-pub fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
+pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     let mut problems = missing_output::check(matching);
     problems.extend(counts::find_duplicates(matching));
     problems.extend(counts::find_orphan_outputs(matching));
@@ -98,8 +98,9 @@ fn summary(
     let acked = producer
         .batches
         .iter()
-        .filter(|batch| batch.acked_offset().is_some());
-    let acked = acked.map(|batch| u64::from(batch.records)).sum();
+        .filter(|batch| batch.acked_offset().is_some())
+        .map(|batch| u64::from(batch.records))
+        .sum();
     let never_acked = producer.last_attempts(|digest| stored.acked.get(digest) != Some(&true));
     let (outage, outage_fault) = producer.longest_ack_wait().unzip();
     ClientSummary {

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 /// Sorted ranges of offsets that do not touch each other. An empty one is a position.
 #[derive(Debug, Default)]
-pub struct OffsetSet(Vec<Range<i64>>);
+pub(super) struct OffsetSet(Vec<Range<i64>>);
 
 impl OffsetSet {
     /// Adds a range of offsets to the set, and returns how many of them it already contained.
-    pub fn insert(&mut self, offsets: &Range<i64>) -> u64 {
+    pub(super) fn insert(&mut self, offsets: &Range<i64>) -> u64 {
         let first = self.0.partition_point(|range| range.end < offsets.start);
         let after = self.0.partition_point(|range| range.start <= offsets.end);
         let mut merged = offsets.clone();
@@ -26,7 +26,7 @@ impl OffsetSet {
 
     /// Returns the first range of missing offsets between the set's lowest offset and `end` (exclusive). `None` if no
     /// offset is missing there, or the set is empty.
-    pub fn first_gap(&self, end: i64) -> Option<Range<i64>> {
+    pub(super) fn first_gap(&self, end: i64) -> Option<Range<i64>> {
         let to = self.0.get(1).map_or(end, |next| next.start.min(end));
         Some(self.0.first()?.end..to).filter(|gap| !gap.is_empty())
     }

@@ -13,7 +13,7 @@ use super::problem::{Doubt, Repair, RuleProblem};
 ///
 /// Returns `None` if the order is correct, the user's `--expect` rule does not require order, or some output records
 /// could not be read.
-pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
+pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if !matching.rule.in_order || matching.outputs.lacks_records {
         return None;
     }
@@ -39,14 +39,13 @@ pub fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         return Some(RuleProblem::Undecided(Doubt::NoRepeatedKey));
     }
     let [overtaken, later] = wrong.first()?;
-    let mut failed = matching
+    let has_plain_retry = matching
         .times
         .traffic
         .batches
         .iter()
-        .filter(|batch| batch.acked_offset().is_none());
-    let has_plain_retry =
-        failed.any(|batch| !batch.idempotent && Some(&batch.partition) == overtaken.partition);
+        .filter(|batch| batch.acked_offset().is_none())
+        .any(|batch| !batch.idempotent && Some(&batch.partition) == overtaken.partition);
     let repair = if overtaken.partition == later.partition {
         has_plain_retry.then_some(Repair::Idempotence)
     } else {

@@ -8,7 +8,7 @@ use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, Sent
 use super::matching::Occurrence;
 use crate::fault::ApplicationFault;
 
-pub enum RuleProblem<'a> {
+pub(crate) enum RuleProblem<'a> {
     Lost {
         inputs: Vec<Occurrence<'a>>,
         repair: Option<Repair>,
@@ -45,7 +45,7 @@ pub enum RuleProblem<'a> {
 
 /// A change that the traffic supports.
 #[derive(Debug, Clone, Copy)]
-pub enum Repair {
+pub(crate) enum Repair {
     CorrectTheRule,
     StartOffset,
     CommitLast,
@@ -65,7 +65,7 @@ pub enum Repair {
 
 /// Why a rule proves nothing.
 #[derive(Debug, Clone, Copy)]
-pub enum Doubt {
+pub(crate) enum Doubt {
     NoInput,
     UnreadableInput,
     UnreadableOutput,
@@ -74,7 +74,7 @@ pub enum Doubt {
     NoRepeatedKey,
 }
 
-pub enum ClientProblem<'a> {
+pub(crate) enum ClientProblem<'a> {
     Unacked(Vec<BatchPart<'a>>),
     MayBeRetried(Vec<BatchPart<'a>>),
     InterruptedBeforeRetry(Vec<BatchPart<'a>>),
@@ -104,30 +104,30 @@ pub enum ClientProblem<'a> {
 
 /// Some records of a batch.
 #[derive(Clone, Copy)]
-pub struct BatchPart<'a> {
+pub(crate) struct BatchPart<'a> {
     pub batch: &'a SentBatch,
     pub records: u64,
 }
 
-pub struct StoredTwice<'a> {
+pub(crate) struct StoredTwice<'a> {
     pub part: BatchPart<'a>,
     pub offsets: [i64; 2],
 }
 
 /// Offsets that a commit has passed, and no member has fetched.
-pub struct Gap<'a> {
+pub(crate) struct Gap<'a> {
     pub commit: &'a CommittedOffset,
     pub offsets: Range<i64>,
 }
 
-pub struct Stall<'a> {
+pub(crate) struct Stall<'a> {
     pub partition: &'a Partition,
     pub offset: i64,
     pub time: Duration,
 }
 
 #[derive(Clone, Copy)]
-pub enum RunProblem<'a> {
+pub(crate) enum RunProblem<'a> {
     RefusedRequest(&'a str),
     UnreadConnections(u64),
     RecordingFull(Duration),
@@ -139,7 +139,7 @@ pub enum RunProblem<'a> {
 
 impl<'a> BatchPart<'a> {
     /// Creates a part that covers all records of `batch`.
-    pub fn whole(batch: &'a SentBatch) -> Self {
+    pub(crate) fn whole(batch: &'a SentBatch) -> Self {
         Self {
             batch,
             records: batch.records.into(),

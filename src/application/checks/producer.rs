@@ -12,9 +12,9 @@ use crate::outcome::Topics;
 
 /// A client that is killed within this time after a failure may have been about to retry. Clients
 /// wait for up to a second before they reconnect, and as long again before they retry.
-pub const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub struct Producer<'a> {
+pub(super) struct Producer<'a> {
     pub traffic: &'a Traffic,
     pub topics: &'a Topics,
     pub client: usize,
@@ -24,7 +24,7 @@ pub struct Producer<'a> {
 
 /// Where the records are that some attempt sent without an ack.
 #[derive(Default)]
-pub struct StoredRecords<'a> {
+pub(super) struct StoredRecords<'a> {
     /// By topic and digest: whether one of its copies was acked.
     pub acked: HashMap<(&'a str, u64), bool>,
     /// By partition and digest: the offset of the last batch that has the record.
@@ -36,7 +36,7 @@ pub struct StoredRecords<'a> {
 impl<'a> StoredRecords<'a> {
     /// Finds the records that reached a log although their producer got no ack. `traffic` holds the batches that
     /// producers sent, and `topics` holds the logs to search.
-    pub fn new(traffic: &'a Traffic, topics: &'a Topics) -> Self {
+    pub(super) fn new(traffic: &'a Traffic, topics: &'a Topics) -> Self {
         let wanted: HashSet<_> = traffic
             .batches
             .iter()
@@ -75,7 +75,7 @@ impl<'a> StoredRecords<'a> {
 impl<'a> Producer<'a> {
     /// Groups the recorded batches by the client that sent them. Returns one `Producer` per client, even for a client
     /// that sent none.
-    pub fn all(
+    pub(super) fn all(
         Recording {
             traffic, topics, ..
         }: &'a Recording,
@@ -98,7 +98,10 @@ impl<'a> Producer<'a> {
     /// the number of those records. Counts only records whose (topic name, hash) passes `filter`.
     ///
     /// Ignores transactional batches, because the application learns of their failure when its commit fails.
-    pub fn last_attempts(&self, filter: impl Fn(&(&'a str, u64)) -> bool) -> Vec<BatchPart<'a>> {
+    pub(super) fn last_attempts(
+        &self,
+        filter: impl Fn(&(&'a str, u64)) -> bool,
+    ) -> Vec<BatchPart<'a>> {
         let mut seen = HashSet::new();
         let mut attempts = Vec::new();
         for batch in self
@@ -129,7 +132,7 @@ impl<'a> Producer<'a> {
 
     /// Whether the checks have the full log of `partition`. False if the log was not read, or if retention, compaction
     /// or a deletion had already removed records from it.
-    pub fn has_full_log(&self, partition: &Partition) -> bool {
+    pub(super) fn has_full_log(&self, partition: &Partition) -> bool {
         self.topics
             .logs
             .get(partition)
@@ -138,13 +141,13 @@ impl<'a> Producer<'a> {
 
     /// Whether a retry of `batch` was acked. A retry is recognized as a later batch for the same partition whose first
     /// record has the same timestamp.
-    pub fn was_acked_later(&self, batch: &SentBatch) -> bool {
+    pub(super) fn was_acked_later(&self, batch: &SentBatch) -> bool {
         self.acked_later(batch)
             .any(|other| other.timestamp_ms == batch.timestamp_ms)
     }
 
     /// The batches for the same partition that were acked after `batch` had ended.
-    pub fn acked_later(&self, batch: &SentBatch) -> impl Iterator<Item = &&SentBatch> {
+    pub(super) fn acked_later(&self, batch: &SentBatch) -> impl Iterator<Item = &&SentBatch> {
         let later = &self.batches[self
             .batches
             .partition_point(|other| other.ended < batch.ended)..];
@@ -154,14 +157,13 @@ impl<'a> Producer<'a> {
     }
 
     /// Whether the application under test may have been killed before its producer could retry `batch`.
-    pub fn was_killed_after(&self, batch: &SentBatch) -> bool {
-        let mut kills = self
+    pub(super) fn was_killed_after(&self, batch: &SentBatch) -> bool {
+        let kill = self
             .traffic
             .faults
             .iter()
-            .filter(|period| period.fault == Fault::Application(ServiceFault::Kill));
-        let kill =
-            kills.find(|kill| (batch.sent..batch.ended + RETRY_TIMEOUT).contains(&kill.began));
+            .filter(|period| period.fault == Fault::Application(ServiceFault::Kill))
+            .find(|kill| (batch.sent..batch.ended + RETRY_TIMEOUT).contains(&kill.began));
         // A client that goes on with other records has given up. Without idempotence they may overtake a retry.
         let retried_by = batch.ended
             + if batch.idempotent {
@@ -180,11 +182,16 @@ impl<'a> Producer<'a> {
     /// Returns this producer's longest wait for an ack during a fault, and that fault's index in `Traffic::faults`. A
     /// wait includes the batch's retries, but not time in which the producer was idle. Returns `None` if no wait
     /// overlapped a fault.
-    pub fn longest_ack_wait(&self) -> Option<(Duration, usize)> {
-        let errors = self.traffic.incidents.iter().filter(|incident| {
-            incident.client == self.client && incident.kind != IncidentKind::Rebalance
-        });
-        let errors: Vec<Duration> = errors.map(|incident| incident.at).collect();
+    pub(super) fn longest_ack_wait(&self) -> Option<(Duration, usize)> {
+        let errors: Vec<Duration> = self
+            .traffic
+            .incidents
+            .iter()
+            .filter(|incident| {
+                incident.client == self.client && incident.kind != IncidentKind::Rebalance
+            })
+            .map(|incident| incident.at)
+            .collect();
         let mut last_acks = HashMap::new();
         let mut longest = None;
         for batch in self

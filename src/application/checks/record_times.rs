@@ -9,7 +9,7 @@ use chronik_supervisor::traffic::{
 
 use super::matching::Occurrence;
 
-pub struct RecordTimes<'a> {
+pub(crate) struct RecordTimes<'a> {
     pub traffic: &'a Traffic,
     /// By partition and group: the commits that raised the offset.
     commits: HashMap<&'a Partition, HashMap<&'a str, Vec<&'a CommittedOffset>>>,
@@ -20,7 +20,7 @@ pub struct RecordTimes<'a> {
 impl<'a> RecordTimes<'a> {
     /// Indexes the recorded client `traffic`, to look up when a record was acked and when a consumer group committed
     /// its offset.
-    pub fn new(traffic: &'a Traffic) -> Self {
+    pub(crate) fn new(traffic: &'a Traffic) -> Self {
         let acks = traffic
             .batches
             .iter()
@@ -43,30 +43,33 @@ impl<'a> RecordTimes<'a> {
 
     /// Returns the first offset commit that moved a consumer group past `record`. If several groups read the partition,
     /// returns the commit of the slowest group. Returns `None` unless every group has committed past the record.
-    pub fn first_commit_past(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
+    pub(crate) fn first_commit_past(&self, record: Occurrence<'_>) -> Option<&'a CommittedOffset> {
         let partition = record.partition?;
         let offset = record.offset;
-        let groups = self.commits.get(partition)?.values();
-        let passing = groups.map(|rising| {
-            rising
-                .get(rising.partition_point(|commit| commit.offset <= offset))
-                .copied()
-        });
-        let passing: Vec<_> = passing.collect::<Option<_>>()?;
+        let passing: Vec<_> = self
+            .commits
+            .get(partition)?
+            .values()
+            .map(|rising| {
+                rising
+                    .get(rising.partition_point(|commit| commit.offset <= offset))
+                    .copied()
+            })
+            .collect::<Option<_>>()?;
         passing
             .into_iter()
             .max_by_key(|commit| (commit.transactional, commit.at))
     }
 
     /// Returns the application's recorded fetches whose responses included `record`.
-    pub fn fetches(&self, record: Occurrence<'_>) -> impl Iterator<Item = &'a FetchedRange> {
+    pub(crate) fn fetches(&self, record: Occurrence<'_>) -> impl Iterator<Item = &'a FetchedRange> {
         self.traffic.fetches.iter().filter(move |fetch| {
             Some(&fetch.partition) == record.partition && fetch.offsets.contains(&record.offset)
         })
     }
 
     /// Returns the acked produce batch whose offsets include `record`. `None` if no such batch was recorded.
-    pub fn acked_batch(&self, record: Occurrence<'a>) -> Option<&'a SentBatch> {
+    pub(crate) fn acked_batch(&self, record: Occurrence<'a>) -> Option<&'a SentBatch> {
         let partition = record.partition?;
         let offset = record.offset;
         let ((of, base), batch) = self.acks.range(..=(partition, offset)).next_back()?;
@@ -75,22 +78,25 @@ impl<'a> RecordTimes<'a> {
 
     /// Returns the time of the first rebalance that the fetching client joined after `fetch`, measured from the start
     /// of the cluster. Returns `None` if there was none, or if an injected fault came first and may have caused it.
-    pub fn rebalance_after(&self, fetch: &FetchedRange) -> Option<Duration> {
-        let mut later = self
+    pub(crate) fn rebalance_after(&self, fetch: &FetchedRange) -> Option<Duration> {
+        let join = self
             .traffic
             .incidents
             .iter()
-            .filter(|incident| incident.at > fetch.at);
-        let join = later.find(|incident| {
-            incident.client == fetch.client && incident.kind == IncidentKind::Rebalance
-        })?;
+            .filter(|incident| incident.at > fetch.at)
+            .find(|incident| {
+                incident.client == fetch.client && incident.kind == IncidentKind::Rebalance
+            })?;
         self.faults_after(fetch)
             .all(|period| period.began > join.at)
             .then_some(join.at)
     }
 
     /// Returns the injected faults that were active at the time of `fetch` or began later.
-    pub fn faults_after(&self, fetch: &FetchedRange) -> impl Iterator<Item = &'a FaultPeriod> {
+    pub(crate) fn faults_after(
+        &self,
+        fetch: &FetchedRange,
+    ) -> impl Iterator<Item = &'a FaultPeriod> {
         self.traffic
             .faults
             .iter()

@@ -24,15 +24,16 @@ const MIN_LOOP_REBALANCES: usize = 3;
 /// Returns `Stuck` if it stopped committing offsets although records were waiting. Otherwise returns `NotChecked`, a
 /// warning that no rule verifies how it processed those topics. Returns `None` if there is nothing to report, for
 /// example because it read no such topic.
-pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
+pub(super) fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> {
     let Recording {
         traffic, topics, ..
     } = recording;
-    let fetches = traffic
+    let mut partitions: BTreeSet<_> = traffic
         .fetches
         .iter()
-        .filter(|fetch| fetch.client == client && fetch.records > 0);
-    let mut partitions: BTreeSet<_> = fetches.map(|fetch| &fetch.partition).collect();
+        .filter(|fetch| fetch.client == client && fetch.records > 0)
+        .map(|fetch| &fetch.partition)
+        .collect();
     partitions.retain(|partition| !recording.is_input(partition));
     let topic = &partitions.first().copied()?.topic;
     let stalls = partitions.into_iter().filter_map(|partition| {
@@ -65,7 +66,7 @@ pub fn check(recording: &Recording, client: usize) -> Option<ClientProblem<'_>> 
 /// Estimates when the first committed record at or after `offset` became readable. The estimate is the time of the
 /// record's first fetch, or the record's timestamp if no client fetched it. It is measured from the start of the
 /// traffic recording. Returns `None` if no such record is readable yet.
-pub fn readable_since(
+pub(super) fn readable_since(
     traffic: &Traffic,
     topics: &Topics,
     partition: &Partition,
@@ -77,8 +78,7 @@ pub fn readable_since(
         .find(|batch| batch.end() > offset)
         .filter(|batch| batch.offset < log.last_stable_offset())?;
     // A producer may set any timestamp, so it counts only for a record that no client has fetched.
-    let mut fetches = traffic.fetches.iter();
-    let fetch = fetches.find(|fetch| {
+    let fetch = traffic.fetches.iter().find(|fetch| {
         fetch.partition == *partition && fetch.offsets.contains(&offset.max(batch.offset))
     });
     Some(
@@ -94,7 +94,7 @@ pub fn readable_since(
 ///
 /// Returns `None` if the period could be normal: under 30 seconds, or under three times the median time between
 /// commits. Also returns `None` if the partition was never fetched or the recording is incomplete.
-pub fn longest_stall(
+pub(super) fn longest_stall(
     traffic: &Traffic,
     partition: &Partition,
     since: Duration,
@@ -143,7 +143,7 @@ pub fn longest_stall(
 
 /// The number of rebalances of a consumer that keeps joining its group and fetching the same records, without a fault and
 /// without a commit. `None` unless that has gone on for 30 s. New outputs are no excuse: each replay is longer than the last.
-pub fn rebalance_loop(traffic: &Traffic, partition: &Partition) -> Option<usize> {
+pub(super) fn rebalance_loop(traffic: &Traffic, partition: &Partition) -> Option<usize> {
     let reader = traffic
         .fetches
         .iter()
@@ -160,10 +160,16 @@ pub fn rebalance_loop(traffic: &Traffic, partition: &Partition) -> Option<usize>
     let from = fault_ends
         .chain(commit.map(|commit| commit.at))
         .fold(Duration::ZERO, Duration::max);
-    let joins = traffic.incidents.iter().filter(|incident| {
-        incident.client == reader && incident.kind == IncidentKind::Rebalance && incident.at > from
-    });
-    let joins: Vec<_> = joins.map(|join| join.at).collect();
+    let joins: Vec<_> = traffic
+        .incidents
+        .iter()
+        .filter(|incident| {
+            incident.client == reader
+                && incident.kind == IncidentKind::Rebalance
+                && incident.at > from
+        })
+        .map(|join| join.at)
+        .collect();
     let length = joins.last()?.saturating_sub(joins[0]);
     let mut fetches = traffic
         .fetches

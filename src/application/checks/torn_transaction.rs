@@ -15,7 +15,7 @@ use super::producer::Producer;
 use crate::outcome::BatchState;
 
 /// The EndTxn requests of each producer.
-pub struct RequestedEnds<'a>(HashMap<ProducerEpoch, ProducerEnds<'a>>);
+pub(super) struct RequestedEnds<'a>(HashMap<ProducerEpoch, ProducerEnds<'a>>);
 
 #[derive(Default)]
 struct ProducerEnds<'a> {
@@ -26,7 +26,7 @@ struct ProducerEnds<'a> {
 }
 
 impl<'a> RequestedEnds<'a> {
-    pub fn new(traffic: &'a Traffic) -> Self {
+    pub(super) fn new(traffic: &'a Traffic) -> Self {
         let mut all: Vec<_> = traffic.transaction_ends.iter().collect();
         all.sort_by_key(|end| end.sent);
         let mut by_producer = HashMap::<_, ProducerEnds<'_>>::new();
@@ -50,8 +50,9 @@ impl<'a> RequestedEnds<'a> {
         if is_abandoned || !later.first()?.is_commit {
             return Some(BatchState::Committed);
         }
-        let mut commits = later.iter().take_while(|end| end.is_commit);
-        commits
+        later
+            .iter()
+            .take_while(|end| end.is_commit)
             .any(|end| end.is_acked)
             .then_some(BatchState::Aborted)
     }
@@ -59,16 +60,16 @@ impl<'a> RequestedEnds<'a> {
 
 /// Whether the same request came on a newer connection, while the connection of `end` was silent.
 fn arrived_after_retry(end: &TransactionEnd, earlier: &[&TransactionEnd]) -> bool {
-    let mut meanwhile = earlier
+    earlier
         .iter()
         .rev()
-        .take_while(|other| other.sent > end.idle_since);
-    meanwhile.any(|other| other.connection > end.connection && other.is_commit == end.is_commit)
+        .take_while(|other| other.sent > end.idle_since)
+        .any(|other| other.connection > end.connection && other.is_commit == end.is_commit)
 }
 
 /// Returns the batches that are committed without a request, and those that are aborted after an acked commit. After a
 /// late request, also returns those whose topic is deleted.
-pub fn check<'a>(
+pub(super) fn check<'a>(
     producer: &Producer<'a>,
     ends: &RequestedEnds<'_>,
 ) -> [Option<ClientProblem<'a>>; 3] {

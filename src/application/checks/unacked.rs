@@ -12,7 +12,7 @@ use crate::Recording;
 ///
 /// Returns `[missing, undecided]`: the records that never reached the log, and those that may have been stored and
 /// later deleted. An element is `None` if there are no such records.
-pub fn check<'a>(
+pub(super) fn check<'a>(
     producer: &Producer<'a>,
     stored_records: &StoredRecords<'_>,
     recording: &Recording,

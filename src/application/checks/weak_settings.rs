@@ -3,7 +3,7 @@
 use super::problem::ClientProblem;
 use super::producer::Producer;
 
-pub fn check<'a>(producer: &Producer<'a>) -> [Option<ClientProblem<'a>>; 2] {
+pub(super) fn check<'a>(producer: &Producer<'a>) -> [Option<ClientProblem<'a>>; 2] {
     let batches = || producer.batches.iter();
     [
         batches()

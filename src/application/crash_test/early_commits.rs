@@ -19,7 +19,7 @@ const BACKLOG: u64 = 200;
 const SLOW_BACKLOG: u64 = 12;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum EarlyCommits {
+pub(super) enum EarlyCommits {
     #[default]
     NotSeen,
     Seen,

@@ -24,7 +24,7 @@ const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The default of Apache Kafka's clients.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 
-pub struct ExtraMember {
+pub(super) struct ExtraMember {
     pub coordinator: BrokerAddress,
     pub group: String,
     pub topic: String,
@@ -34,7 +34,7 @@ pub struct ExtraMember {
 }
 
 #[derive(Default)]
-pub struct ExtraMemberState {
+pub(super) struct ExtraMemberState {
     pub id: String,
     /// Whether the service has had to give up partitions.
     pub has_revoked: bool,
@@ -42,7 +42,7 @@ pub struct ExtraMemberState {
 
 impl ExtraMember {
     /// Stays in the group until it is dropped; the caller then removes the member. Fails if the group rejects it.
-    pub async fn run(self) -> Result<Infallible, Unmet> {
+    pub(super) async fn run(self) -> Result<Infallible, Unmet> {
         let coordinator = Admin::connect(&self.coordinator, self.timeout).await?;
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&self.group)]);
         let described = coordinator.call(request).await?.groups.pop();

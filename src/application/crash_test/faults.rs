@@ -17,9 +17,9 @@ use crate::fault::{ApplicationFault, KAFKA_OUTAGE, lost_response, retriable_erro
 use crate::round::RoundStatus;
 
 /// The default of `auto.commit.interval.ms`.
-pub const AUTO_COMMIT: Duration = Duration::from_secs(5);
+pub(super) const AUTO_COMMIT: Duration = Duration::from_secs(5);
 /// Long enough for a client to react, or to send its next requests.
-pub const MOMENT: Duration = Duration::from_millis(400);
+pub(super) const MOMENT: Duration = Duration::from_millis(400);
 
 /// A relay cannot see the buffers of a service, which may just have been flushed. Faults that need them are repeated.
 const ATTEMPTS: usize = 3;
@@ -27,7 +27,7 @@ const ATTEMPTS: usize = 3;
 /// until a signal arrives.
 const SINK_BACKLOG: u64 = 72;
 
-pub fn missed(step: FaultApi) -> RoundStatus {
+pub(super) fn missed(step: FaultApi) -> RoundStatus {
     RoundStatus::Missed(format!(
         "the service sent no {step} request in time; if it does so rarely, raise --timeout"
     ))

@@ -122,10 +122,10 @@ impl CrashTest<'_> {
                 .group_members(group)
                 .await
                 .map_err(Unmet::observed)?;
-            let members = described
+            let mut topics = described
                 .into_iter()
-                .flat_map(|described| described.members);
-            let mut topics = members.flat_map(|member| member.assignment.into_keys());
+                .flat_map(|described| described.members)
+                .flat_map(|member| member.assignment.into_keys());
             if let Some(topic) =
                 topics.find(|topic| inputs.is_empty() || inputs.contains(&&**topic))
             {
@@ -321,13 +321,16 @@ impl CrashTest<'_> {
 
     /// Whether the newest instance has brought a new id of each kind that the service uses.
     fn has_own_ids(&self) -> bool {
-        let mut before = self.service.before_start.fencing_ids.iter();
-        before.all(|(step, ids)| {
-            self.activity
-                .fencing_ids
-                .get(step)
-                .is_some_and(|now| now.len() > ids.len())
-        })
+        self.service
+            .before_start
+            .fencing_ids
+            .iter()
+            .all(|(step, ids)| {
+                self.activity
+                    .fencing_ids
+                    .get(step)
+                    .is_some_and(|now| now.len() > ids.len())
+            })
     }
 
     pub(super) fn has_started_or_exited(&self) -> bool {

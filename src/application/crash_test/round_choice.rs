@@ -83,9 +83,10 @@ impl RoundChoice {
 }
 
 /// The rounds without a result, in their order.
-pub fn remaining(done: &[RoundResult]) -> impl Iterator<Item = ApplicationFault> {
-    let all = ApplicationFault::of_crash_test().into_iter();
-    all.filter(|round| done.iter().all(|result| result.round != *round))
+pub(super) fn remaining(done: &[RoundResult]) -> impl Iterator<Item = ApplicationFault> {
+    ApplicationFault::of_crash_test()
+        .into_iter()
+        .filter(|round| done.iter().all(|result| result.round != *round))
 }
 
 impl ServiceFacts {

@@ -24,7 +24,7 @@ const PORT_VARIABLES: [&str; 5] = [
 ];
 
 #[derive(Default)]
-pub struct Service {
+pub(super) struct Service {
     /// How often an instance has exited without being killed.
     pub exits: u32,
     pub has_newest_exited: bool,
@@ -41,7 +41,7 @@ pub struct Service {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum SecondInstance {
+pub(super) enum SecondInstance {
     #[default]
     Untried,
     Runs,
@@ -71,9 +71,11 @@ impl CrashTest<'_> {
 
     pub(super) fn input_topics(&self) -> Vec<&str> {
         let plan = self.plan;
-        let rules = plan.options.rules.iter();
-        let of_rules =
-            rules.filter_map(|rule| rule.input.topic(|name| plan.topics.contains_key(name)));
+        let of_rules = plan
+            .options
+            .rules
+            .iter()
+            .filter_map(|rule| rule.input.topic(|name| plan.topics.contains_key(name)));
         of_rules
             .chain(plan.feed.topics.keys().map(String::as_str))
             .collect()

@@ -59,7 +59,7 @@ impl CrashTest<'_> {
     }
 }
 
-pub async fn reset_store(plan: &CrashTestPlan, reader: &TopicReader) -> Result<()> {
+pub(super) async fn reset_store(plan: &CrashTestPlan, reader: &TopicReader) -> Result<()> {
     if let Some(command) = &plan.reset {
         run_command(command, &reader.variables)
             .await
@@ -68,7 +68,7 @@ pub async fn reset_store(plan: &CrashTestPlan, reader: &TopicReader) -> Result<(
     Ok(())
 }
 
-pub async fn start_relays(dependencies: &[Dependency]) -> Result<Vec<DependencyRelay>> {
+pub(super) async fn start_relays(dependencies: &[Dependency]) -> Result<Vec<DependencyRelay>> {
     let mut relays = Vec::new();
     for dependency in dependencies {
         let address = dependency.address();
@@ -85,7 +85,7 @@ pub async fn start_relays(dependencies: &[Dependency]) -> Result<Vec<DependencyR
     Ok(relays)
 }
 
-pub async fn create_topics(
+pub(super) async fn create_topics(
     reader: &TopicReader,
     topics: &BTreeMap<String, u32>,
 ) -> std::result::Result<(), CheckError> {

@@ -16,7 +16,7 @@ const BACKLOG: u32 = 250;
 
 /// The observed pace of a service, and the timeouts of the user.
 #[derive(Debug, Default)]
-pub struct WaitLimits {
+pub(super) struct WaitLimits {
     /// The shortest wait for a step, which the user chooses.
     pub timeout: Duration,
     /// The shortest wait for an output, which the user chooses.
@@ -31,7 +31,7 @@ pub struct WaitLimits {
 
 impl WaitLimits {
     /// The longest wait for a step of the service. An open transaction of an earlier instance may hold it up.
-    pub fn for_step(&self) -> Duration {
+    pub(super) fn for_step(&self) -> Duration {
         let least = if self.has_transactions {
             PENDING_TIMEOUT.max(self.timeout)
         } else {
@@ -44,7 +44,7 @@ impl WaitLimits {
 
     /// How long a message to a dependency is held before a kill, so that a commit can overtake it. `number` counts the
     /// messages of a record from 1. A service that commits by hand may have left auto commit on, too.
-    pub fn for_held_message(&self, number: u32) -> Duration {
+    pub(super) fn for_held_message(&self, number: u32) -> Duration {
         MOMENT
             + match self.commit_interval {
                 Some(interval) if number == 1 => interval.max(AUTO_COMMIT),
@@ -54,7 +54,7 @@ impl WaitLimits {
     }
 
     /// How long a finding must last, without a new output, until it decides the round.
-    pub fn for_finding(&self, kind: FindingKind) -> Duration {
+    pub(super) fn for_finding(&self, kind: FindingKind) -> Duration {
         let least = match kind {
             // No later output repairs these.
             FindingKind::RepeatedOutput | FindingKind::OutOfOrder | FindingKind::RebalanceLoop => {

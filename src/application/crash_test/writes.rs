@@ -19,9 +19,9 @@ use crate::topics::run_command;
 use chronik_model::rule::Side;
 
 /// Enough for two new connections with TLS and a password, and a transaction on each.
-pub const MAX_MESSAGES: u32 = 32;
+pub(super) const MAX_MESSAGES: u32 = 32;
 /// Each message of each sample costs two restarts.
-pub const MAX_SAMPLES: u64 = 8;
+pub(super) const MAX_SAMPLES: u64 = 8;
 /// Pings that are rarer than this seldom fall among the messages of a record.
 const IDLE_WATCH: Duration = Duration::from_millis(1200);
 /// A message may have no response, or wait for a lock of a connection that is held.

@@ -13,7 +13,7 @@ const TORN_CAUSE: &str =
 const TORN_ADVICE: &str =
     "the client and the brokers both need KIP-890, as in Apache Kafka 4.0 and its Java client";
 
-pub struct ClientFindings<'a> {
+pub(super) struct ClientFindings<'a> {
     pub traffic: &'a Traffic,
     pub client_id: &'a str,
 }
@@ -21,7 +21,7 @@ pub struct ClientFindings<'a> {
 impl ClientFindings<'_> {
     /// Converts a problem of one of the application's Kafka clients, such as lost or duplicated records, into an entry
     /// for the report.
-    pub fn describe(&self, problem: ClientProblem<'_>) -> Finding {
+    pub(super) fn describe(&self, problem: ClientProblem<'_>) -> Finding {
         match problem {
             ClientProblem::Unacked(parts) => self
                 .batches(
@@ -212,7 +212,7 @@ impl ClientFindings<'_> {
 
 /// Converts a problem of the test run as a whole, such as the absence of any client traffic, into an entry for the
 /// report.
-pub fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
+pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
     let finding = |kind, message: &str| Finding::new(kind, super::THIS_RUN, message);
     match problem {
         RunProblem::UnreadConnections(count) => {

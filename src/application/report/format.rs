@@ -5,13 +5,13 @@ use std::time::Duration;
 use chronik_supervisor::traffic::Traffic;
 
 /// Formats a time as `3.10 s`.
-pub fn format_seconds(time: Duration) -> String {
+pub(crate) fn format_seconds(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }
 
 /// Formats the time `at` for the report and names the last fault that began by then, if any. Example: `at 3.10 s,
 /// during kill node-1`.
-pub fn describe_time(traffic: &Traffic, at: Duration) -> String {
+pub(crate) fn describe_time(traffic: &Traffic, at: Duration) -> String {
     let fault = traffic
         .faults
         .iter()
@@ -28,7 +28,7 @@ pub fn describe_time(traffic: &Traffic, at: Duration) -> String {
 }
 
 /// Formats a number with thousands separators: `12,403`.
-pub fn format_thousands(number: u64) -> String {
+pub(crate) fn format_thousands(number: u64) -> String {
     indicatif::HumanCount(number).to_string()
 }
 

@@ -196,11 +196,10 @@ fn lag(recording: &Recording, axis: Axis) -> Option<TimelinePart> {
                 )
             })
             .collect();
-        let commits = traffic
+        let commits: BTreeMap<_, _> = traffic
             .commits
             .iter()
-            .filter(|commit| commit.partition == *partition);
-        let commits: BTreeMap<_, _> = commits
+            .filter(|commit| commit.partition == *partition)
             .map(|commit| (column(axis, commit.at), commit.offset))
             .collect();
         for x in (column(axis, Duration::ZERO)..RIGHT as u32).step_by(COLUMN as usize) {

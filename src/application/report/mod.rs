@@ -141,11 +141,10 @@ impl ClientSummary {
             let cluster = fault
                 .election
                 .map(|election| format!(" (the cluster needed {})", format_seconds(election)));
-            let together = traffic
+            let name = traffic
                 .faults
                 .iter()
-                .filter(|other| other.began.abs_diff(fault.began) < AT_ONCE);
-            let name = together
+                .filter(|other| other.began.abs_diff(fault.began) < AT_ONCE)
                 .map(|other| other.fault.to_string())
                 .collect::<Vec<_>>()
                 .join(" and ");
@@ -221,12 +220,10 @@ impl ApplicationReport {
             Some(Severity::Unknown) => Conclusion::Unknown,
             Some(Severity::Warning | Severity::Note) | None => Conclusion::Pass,
         };
-        let rounds = self
-            .recording
+        self.recording
             .crash_test
             .iter()
-            .flat_map(|test| &test.rounds);
-        rounds
+            .flat_map(|test| &test.rounds)
             .map(|round| round.status.conclusion())
             .fold(checked, Conclusion::max)
     }

@@ -32,16 +32,18 @@ fn is_untested(result: &RoundResult) -> bool {
     matches!(result.status, RoundStatus::NotTested(_))
 }
 
-pub fn all_rounds(test: &CrashTestResult) -> Section<'static> {
+pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
     let done = by_status(test.rounds.iter().filter(|result| !is_untested(result)));
-    let facts = done.into_iter().map(|(status, names)| match status {
-        RoundStatus::Passed => (status.name(), format_count(names.len() as u64, "round")),
-        _ => (
-            status.name(),
-            format!("{}: {}", names.join(", "), status.reason()),
-        ),
-    });
-    let mut facts: Vec<_> = facts.collect();
+    let mut facts: Vec<_> = done
+        .into_iter()
+        .map(|(status, names)| match status {
+            RoundStatus::Passed => (status.name(), format_count(names.len() as u64, "round")),
+            _ => (
+                status.name(),
+                format!("{}: {}", names.join(", "), status.reason()),
+            ),
+        })
+        .collect();
     let (optional, others): (Vec<&ApplicationFault>, _) = test
         .not_run
         .iter()
@@ -59,7 +61,7 @@ pub fn all_rounds(test: &CrashTestResult) -> Section<'static> {
     Section::of_facts("rounds", facts)
 }
 
-pub fn untested(test: &CrashTestResult) -> Vec<Finding> {
+pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
     let remedy = if test
         .not_run
@@ -75,21 +77,22 @@ pub fn untested(test: &CrashTestResult) -> Vec<Finding> {
         ))
         .detail(remedy)
     });
-    let rounds = by_status(test.rounds.iter().filter(|result| is_untested(result))).into_iter();
-    let rounds = rounds.map(|(status, names)| {
-        finding(format!("could not test {}", names.join(", "))).detail(status.reason())
-    });
+    let rounds = by_status(test.rounds.iter().filter(|result| is_untested(result)))
+        .into_iter()
+        .map(|(status, names)| {
+            finding(format!("could not test {}", names.join(", "))).detail(status.reason())
+        });
     stores.chain(rounds).collect()
 }
 
-pub fn unused_output(side: &Side) -> Finding {
+pub(super) fn unused_output(side: &Side) -> Finding {
     let message = format!("no sample went to {side}, so no fault hit a write there");
     Finding::new(FindingKind::NotTested, THIS_RUN, message)
         .detail("give --feed TOPIC=FILE a sample for each output of the rule")
 }
 
 /// The last error that the service has printed in the last round.
-pub fn last_logged_error(test: &CrashTestResult) -> Option<String> {
+pub(super) fn last_logged_error(test: &CrashTestResult) -> Option<String> {
     if matches!(
         test.rounds.last()?.round,
         ApplicationFault::SecondInstance | ApplicationFault::FrozenInstance

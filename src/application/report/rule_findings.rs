@@ -16,7 +16,7 @@ const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output; \
 
 /// Builds the report entry for a problem found by comparing an application's input and output records, such as a lost
 /// input or a duplicate output.
-pub fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
+pub(super) fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
     let times = &matching.times;
     let output = matching.rule.output_text();
     let stories = |kind, inputs: &[Occurrence<'_>], what: &str| {

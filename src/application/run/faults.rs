@@ -42,7 +42,7 @@ pub(super) struct FaultDriver<'a> {
 impl FaultDriver<'_> {
     /// Injects the faults repeatedly until the user's command has ended, then heals all faults. Fails if a fault cannot
     /// be injected or healed.
-    pub async fn drive(&self) -> Result<Vec<RequestedFault>, ControlError> {
+    pub(super) async fn drive(&self) -> Result<Vec<RequestedFault>, ControlError> {
         let injected = self.repeat().await;
         if injected.is_ok() {
             // The command may inject faults itself.

@@ -230,11 +230,11 @@ fn the_checker_reports_a_loss_if_a_non_committing_consumer_skips_an_input_record
 fn the_checker_finds_missing_and_repeated_output_in_recordings_of_buggy_applications() {
     let worst = |bytes: &[u8]| {
         let report = Recording::decode(bytes).unwrap().report();
-        let worst = report
+        report
             .findings
             .first()
-            .filter(|finding| finding.severity <= Severity::Unknown);
-        worst.map(|finding| finding.kind)
+            .filter(|finding| finding.severity <= Severity::Unknown)
+            .map(|finding| finding.kind)
     };
     assert_eq!(
         worst(include_bytes!("recordings/off-by-one-bug.msgpack")),

@@ -10,13 +10,13 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// A paragraph of `habits.txt`.
-pub struct Habit {
+pub(super) struct Habit {
     pub commands: Vec<&'static str>,
     pub refused: Vec<&'static str>,
     pub tips: Vec<&'static str>,
 }
 
-pub fn all() -> impl Iterator<Item = Habit> {
+pub(super) fn all() -> impl Iterator<Item = Habit> {
     include_str!("habits.txt")
         .split("\n\n")
         .skip(1)
@@ -33,14 +33,14 @@ pub fn all() -> impl Iterator<Item = Habit> {
 }
 
 /// The innermost command that a command line names.
-pub struct NamedCommand<'a> {
+pub(super) struct NamedCommand<'a> {
     /// Such as `topic create`; empty for the program itself.
     path: String,
     pub definition: &'a Command,
 }
 
 impl<'a> NamedCommand<'a> {
-    pub fn find(root: &'a Command, words: &[OsString]) -> Self {
+    pub(super) fn find(root: &'a Command, words: &[OsString]) -> Self {
         let mut path = Vec::new();
         let mut definition = root;
         let mut words = words.iter().skip(1).map(|word| word.to_string_lossy());
@@ -77,7 +77,7 @@ impl<'a> NamedCommand<'a> {
 }
 
 /// Rewrites the spellings that no alias can express. The words after `--` are the user's command, and stay.
-pub fn respell(root: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
+pub(super) fn respell(root: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
     if matches!(&words[..], [_, topic, action, ..] if topic == "topic" && (action == "consume" || action == "produce"))
     {
         words.remove(1);
@@ -110,7 +110,7 @@ pub fn respell(root: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Replaces clap's guesses in a usage error with the tips for a known habit, and removes hidden commands from it.
-pub fn explain(root: &Command, words: &[OsString], mut error: clap::Error) -> clap::Error {
+pub(super) fn explain(root: &Command, words: &[OsString], mut error: clap::Error) -> clap::Error {
     let command = NamedCommand::find(root, words);
     remove_hidden_commands(command.definition, &mut error);
     let Some(refused) = refused_word(&error) else {
@@ -176,11 +176,12 @@ fn refused_word(error: &clap::Error) -> Option<&str> {
 
 /// ` --cluster NAME` if the command line has that option, or else nothing.
 fn cluster_option(words: &[OsString]) -> String {
-    let parts = words
+    let name = words
         .iter()
         .filter_map(|word| word.to_str())
-        .flat_map(|word| word.splitn(2, '='));
-    let name = parts.skip_while(|part| *part != "--cluster").nth(1);
+        .flat_map(|word| word.splitn(2, '='))
+        .skip_while(|part| *part != "--cluster")
+        .nth(1);
     name.map(|name| format!(" --cluster {name}"))
         .unwrap_or_default()
 }

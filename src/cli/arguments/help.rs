@@ -7,7 +7,7 @@ const HEADING: Style = Style::new().bold().underline();
 const NAME: Style = Style::new().bold();
 
 /// Headings with their commands. clap itself has only one heading for all commands.
-pub const GROUPS: [(&str, &str); 7] = [
+pub(super) const GROUPS: [(&str, &str); 7] = [
     ("Start here", "up scenario crash-test"),
     ("Clusters", "init down reset env ls"),
     ("Data", "topic produce consume group schema search"),
@@ -42,7 +42,7 @@ const WHICH_TEST: [(&str, &str); 6] = [
 ];
 
 /// The options in `-h`, for the commands that have too many for a screen.
-pub const COMMON_OPTIONS: [(&str, &str); 8] = [
+pub(super) const COMMON_OPTIONS: [(&str, &str); 8] = [
     (
         "up",
         "detach nodes cluster ephemeral port-base set ui sasl tls",
@@ -62,7 +62,7 @@ pub const COMMON_OPTIONS: [(&str, &str); 8] = [
 const RARE_OPTIONS: [&str; 3] = ["help", "version", "bootstrap"];
 
 /// Prepares `root` for `--help`.
-pub fn long(root: Command) -> Command {
+pub(super) fn long(root: Command) -> Command {
     let groups = GROUPS
         .map(|(heading, names)| described_group(&root, heading, names))
         .concat();
@@ -72,7 +72,7 @@ pub fn long(root: Command) -> Command {
 }
 
 /// Prepares `root` and all its commands for `-h`.
-pub fn short(mut root: Command) -> Command {
+pub(super) fn short(mut root: Command) -> Command {
     // This adds the options that each command inherits.
     root.build();
     let [(heading, names), others @ ..] = GROUPS;

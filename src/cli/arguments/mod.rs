@@ -34,7 +34,7 @@ use super::output::printer::{Global, Printer};
     after_long_help = EXIT_CODES,
     propagate_version = true,
 )]
-pub struct Arguments {
+pub(super) struct Arguments {
     #[command(flatten)]
     pub global: Global,
     #[command(subcommand)]
@@ -42,7 +42,7 @@ pub struct Arguments {
 }
 
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(super) enum Command {
     /// Write chronik.toml, optionally from a compose file
     Init(init::Args),
     /// Start a cluster
@@ -147,7 +147,7 @@ pub enum Command {
 }
 
 /// Parses a command line, whose first word is the program. As in clap, the help is returned as an error.
-pub fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+pub(super) fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
     let definition = || environment::without_empty_variables(Arguments::command());
     let mut root = definition();
     let words = habits::respell(&root, words);
@@ -175,7 +175,7 @@ fn version() -> Outcome {
     Outcome::new(json!({ "version": version })).with_text(format!("chronik-dev {version}"))
 }
 
-pub const EXIT_CODES: &str = "\
+pub(super) const EXIT_CODES: &str = "\
 Exit codes:
   0    ok
   1    a scenario failed or an invariant was violated
@@ -193,7 +193,7 @@ Example:
   chronik-dev up --nodes 3";
 
 /// Runs a subcommand, and returns its outcome or its failure.
-pub fn dispatch(printer: &Printer, command: Command) -> CommandResult {
+pub(super) fn dispatch(printer: &Printer, command: Command) -> CommandResult {
     match command {
         Command::Init(args) => init::run(&args),
         Command::Up(args) => up::run(printer, &args),

@@ -25,7 +25,7 @@ There is one connection per broker. Waiting records are batched without linger.\
 Exit codes:\n  0    ok\n  1    some records were not acked\n  2    usage error\n  5    a broker returned an error or did not answer\n  6    no such cluster, or not running\n  130  interrupted\n\n\
 Example:\n  chronik-dev bench --in-flight 1 --messages 5000"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Number of records to send
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     messages: u64,
@@ -50,7 +50,7 @@ pub struct Args {
 
 /// Returns the command-line parser for a producer's `acks` setting. It accepts `1`, `all`, and `-1` as an alias of
 /// `all`.
-pub fn acks_parser() -> impl TypedValueParser<Value = Acks> {
+pub(crate) fn acks_parser() -> impl TypedValueParser<Value = Acks> {
     let words = [
         PossibleValue::new("all").alias("-1"),
         PossibleValue::new("1"),
@@ -63,7 +63,7 @@ pub fn acks_parser() -> impl TypedValueParser<Value = Acks> {
 
 /// Runs the `bench` command, which measures produce throughput and latency. Fails if `--in-flight` times `--size`
 /// exceeds 1 GiB, the topic cannot be set up, or a record is not acked.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     if u64::from(args.in_flight) * u64::from(args.size) > MAX_IN_FLIGHT_BYTES {
         return Err(Failure::usage(
             "--in-flight times --size must be at most 1 GiB",
@@ -87,7 +87,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 }
 
 /// Runs the benchmark with the default options of `bench`. Fails if its topic cannot be set up.
-pub async fn run_with_defaults(printer: &Printer, target: &Target) -> Result<BenchReport, Failure> {
+pub(crate) async fn run_with_defaults(
+    printer: &Printer,
+    target: &Target,
+) -> Result<BenchReport, Failure> {
     let args: Result<Args, _> = clap::Parser::try_parse_from(["bench"]);
     let args = args.map_err(|error| Failure::usage(error.to_string()))?;
     measure(printer, &args, target).await
@@ -192,7 +195,10 @@ fn rounded(value: f64) -> f64 {
 
 fn text(args: &Args, report: &BenchReport) -> String {
     let latency = report.latency.map_or_else(String::new, |found| {
-        let (p50, p95, p99, max) = (ms(found.p50), ms(found.p95), ms(found.p99), ms(found.max));
+        let p50 = ms(found.p50);
+        let p95 = ms(found.p95);
+        let p99 = ms(found.p99);
+        let max = ms(found.max);
         format!("\n  latency  p50 {p50}, p95 {p95}, p99 {p99}, max {max}")
     });
     let unknown = || String::from("unknown");

@@ -11,14 +11,14 @@ use crate::cli::output::printer::Printer;
     after_help = "Example:\n  chronik-dev completions bash > ~/.local/share/bash-completion/completions/chronik-dev",
     after_long_help = "Exit codes:\n  0  ok\n  2  unknown shell\n\nExample:\n  chronik-dev completions zsh > ~/.zfunc/_chronik-dev"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Shell to complete commands in
     shell: Shell,
 }
 
 /// Generates the completion script for a shell. Never fails.
 #[expect(clippy::unnecessary_wraps, reason = "every command has this shape")]
-pub fn run(_: &Printer, args: &Args, command: &clap::Command) -> CommandResult {
+pub(crate) fn run(_: &Printer, args: &Args, command: &clap::Command) -> CommandResult {
     let mut command = shown(command);
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, "chronik-dev", &mut script);

@@ -26,7 +26,7 @@ Examples:
   chronik-dev disk slow 2 20ms
   chronik-dev kill 2 && chronik-dev disk lose 2 --accept-loss && chronik-dev start 2"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     what: DiskCommand,
 }
@@ -87,7 +87,7 @@ struct LossArgs {
 
 /// Runs the `disk` command, which simulates a full, slow, lost or damaged disk on the selected nodes. Fails if the cluster is
 /// not running, or the supervisor cannot inject the fault.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     match &args.what {
         DiskCommand::Fill { target, lasting } => inject(
             &target.cluster.choose(printer)?,

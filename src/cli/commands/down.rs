@@ -27,7 +27,7 @@ Exit codes:
 Example:
   chronik-dev down --all"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Stop all clusters of this user; --wipe also removes the stopped ones
@@ -42,11 +42,12 @@ pub struct Args {
 }
 
 /// Stops the selected clusters. If one cannot be stopped or wiped, tries the rest and then fails.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let names = names(printer, args)?;
     let notes = kept_data_notes(printer, args, &names);
     block_on(async {
-        let (mut stopped, mut failure) = (Vec::new(), None);
+        let mut stopped = Vec::new();
+        let mut failure = None;
         for name in names {
             match down(printer, args, &name).await {
                 Ok(()) => stopped.push(name),

@@ -22,7 +22,7 @@ Example:
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLE, after_long_help = LONG_HELP)]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     what: EngineCommand,
 }
@@ -39,14 +39,14 @@ enum EngineCommand {
 }
 
 /// Prints the file that defines an engine (a broker implementation). Fails if it is missing or invalid.
-pub fn run(args: &Args) -> CommandResult {
+pub(crate) fn run(args: &Args) -> CommandResult {
     let EngineCommand::Show { name } = &args.what;
     let text = read(name)?.source.text;
     Ok(Outcome::new(json!({ "name": name, "file": text })).with_text(text))
 }
 
 /// Replaces this process with the external broker described in the file `spec`. Returns only if that fails.
-pub fn exec(spec: &Path) -> CommandResult {
+pub(crate) fn exec(spec: &Path) -> CommandResult {
     let Err(source) = exec_engine(spec);
     Err(Failure::system("cannot start the engine", &source))
 }

@@ -21,7 +21,7 @@ Examples:
   chronik-dev env --shell fish | source
   chronik-dev env --shell dotenv > .env"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Output syntax [default: the login shell]
@@ -46,7 +46,7 @@ enum Shell {
 
 /// Prints a shell script that sets the environment variables with which clients connect to the cluster. Fails if the
 /// cluster's saved configuration cannot be loaded.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = if args.unset {
         args.cluster.exported(printer)?
     } else {
@@ -69,8 +69,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         });
     let is_evaluated = printer.format == Format::Text && matches!(shell, Shell::Bash | Shell::Fish);
     let stale = stale_names(&spec).into_iter().filter(|_| is_evaluated);
-    let variables = variables.into_iter();
     let variables: Vec<Variable> = variables
+        .into_iter()
         .map(|(name, value)| (name, (!args.unset).then_some(value)))
         .chain(stale.map(|name| (name, None)))
         .collect();
@@ -85,7 +85,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 /// Returns the names and values of the environment variables that point clients to this cluster, such as
 /// `BOOTSTRAP_SERVERS`. `CHRONIK_CLUSTER` is for chronik-dev's own commands; the rest are for the user's programs.
-pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let first = spec.ports.0[0];
     let bootstrap = spec.bootstrap();
     let url = |port: u16| format!("http://127.0.0.1:{port}");
@@ -110,7 +110,7 @@ pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
 }
 
 /// The inherited variables of another cluster that those of `spec` do not replace, such as the URL of its registry.
-pub fn stale_names(spec: &ClusterSpec) -> Vec<&'static str> {
+pub(crate) fn stale_names(spec: &ClusterSpec) -> Vec<&'static str> {
     let own = variables(spec);
     // The user may have unset CHRONIK_CLUSTER alone, so the addresses identify the cluster.
     let Some(exported) = environment::variable("BOOTSTRAP_SERVERS") else {
@@ -124,11 +124,10 @@ pub fn stale_names(spec: &ClusterSpec) -> Vec<&'static str> {
     let other: Vec<_> = specs
         .filter(|other| other.bootstrap() == exported || Some(&other.name) == name.as_ref())
         .collect();
-    let inherited = other
+    other
         .iter()
         .flat_map(variables)
-        .filter(|(name, value)| environment::variable(name).as_ref() == Some(value));
-    inherited
+        .filter(|(name, value)| environment::variable(name).as_ref() == Some(value))
         .map(|(name, _)| name)
         .filter(|name| own.iter().all(|(own, _)| own != name))
         .collect()

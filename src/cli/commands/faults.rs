@@ -11,13 +11,13 @@ use crate::cli::output::render::{self, Table, tables};
     after_help = "Example:\n  chronik-dev faults",
     after_long_help = "Exit codes:\n  0  ok\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev faults --json"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
 }
 
 /// Lists the active faults. Fails if the cluster is not running.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let status = block_on(async { Ok(cluster.connect().await?.status().await?) })?;
     let faults = status.faults;

@@ -23,7 +23,7 @@ Exit codes:
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  chronik-dev group describe billing", after_long_help = format!("{EXIT_CODES}\n\nExample:\n  chronik-dev group describe billing"))]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Action,
 }
@@ -87,7 +87,7 @@ fn destination(text: &str) -> Result<LogPosition, &'static str> {
 
 /// Lists, describes, resets or deletes consumer groups. Fails if no broker answers, if the group does not exist, or
 /// if a group that is to be changed has members.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         match &args.action {
             Action::List(target) => list(printer, &target.resolve(printer).await?).await,

@@ -23,7 +23,7 @@ Examples:
   chronik-dev heal
   chronik-dev heal 2"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// The fault, as `faults` lists it [default: all, and start every node that is down]
     #[arg(value_name = "ID")]
     id: Option<u64>,
@@ -32,7 +32,7 @@ pub struct Args {
 }
 
 /// Ends one fault or all. Fails if the cluster is not running, the id is unknown, or a node does not start.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let handle = args.cluster.choose(printer)?.connect().await?;
         let loss = handle.dir().data_loss_warning();

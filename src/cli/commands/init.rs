@@ -38,7 +38,7 @@ Exit codes:
 Example:
   chronik-dev init --from docker-compose.yml"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Take over the addresses, settings and topics of a compose file or a server.properties; repeat it for overrides
     #[arg(long, value_name = "FILE")]
     from: Vec<PathBuf>,
@@ -60,7 +60,7 @@ struct InitResult {
 
 /// Writes chronik.toml in the working directory, and for a compose file an override. Fails if one of them exists, or if
 /// a file of `--from` is unusable; nothing is written then.
-pub fn run(args: &Args) -> CommandResult {
+pub(crate) fn run(args: &Args) -> CommandResult {
     if args.from.is_empty() {
         write_new(PROJECT_FILE, TEMPLATE, SHARED)?;
         return Ok(InitResult {
@@ -123,8 +123,10 @@ fn default_override(paths: &[PathBuf]) -> Option<PathBuf> {
     let [path] = paths else { return None };
     path.file_stem()
         .filter(|stem| *stem == "compose" || *stem == "docker-compose")?;
-    let candidates = DEFAULT_OVERRIDES.map(|name| path.with_file_name(name));
-    candidates.into_iter().find(|path| path.is_file())
+    DEFAULT_OVERRIDES
+        .map(|name| path.with_file_name(name))
+        .into_iter()
+        .find(|path| path.is_file())
 }
 
 async fn import(paths: &[PathBuf]) -> Result<ImportedSetup, Failure> {

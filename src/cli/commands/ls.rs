@@ -20,7 +20,7 @@ use crate::cli::output::render::tables::or_dash;
     after_help = "Example:\n  chronik-dev ls",
     after_long_help = "Exit codes:\n  0  ok\n  5  the cluster directories cannot be read\n\nExample:\n  chronik-dev ls --json"
 )]
-pub struct Args {}
+pub(crate) struct Args {}
 
 struct Row {
     entry: ClusterEntry,
@@ -29,7 +29,7 @@ struct Row {
 }
 
 /// Removes abandoned ephemeral clusters and lists the rest. Fails if a directory cannot be read or removed.
-pub fn run(printer: &Printer, _: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, _: &Args) -> CommandResult {
     let swept = remove_abandoned(&user_dirs());
     swept.map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
     let rows = clusters()?.into_iter().map(row);

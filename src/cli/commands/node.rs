@@ -29,7 +29,7 @@ Exit codes:
 Example:
   chronik-dev node --spec ~/.local/share/chronik-dev/clusters/dev/node-1/node.json"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Spec file of the node
     #[arg(long, value_name = "FILE")]
     spec: PathBuf,
@@ -39,7 +39,7 @@ pub struct Args {
 }
 
 /// Runs a node in this process until it exits. Fails if its spec file is unreadable or invalid.
-pub fn run(_: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(_: &Printer, args: &Args) -> CommandResult {
     let path = args.spec.display();
     let text = std::fs::read_to_string(&args.spec)
         .map_err(|source| wrong_spec(format!("cannot read {path}: {source}")))?;

@@ -14,7 +14,7 @@ use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 
 /// Text below the options in a command's help.
-pub struct Help {
+pub(crate) struct Help {
     pub short: &'static str,
     /// Selectors, exit codes and an example.
     pub long: &'static str,
@@ -45,16 +45,16 @@ Example:
     };
 }
 
-pub const KILL: Help = help!("kill leader:orders/0 --for 10s");
-pub const STOP: Help = help!("stop leader");
-pub const START: Help = help!("start all");
-pub const RESTART: Help = help!("restart all");
-pub const PAUSE: Help = help!("pause follower --for 10s");
-pub const RESUME: Help = help!("resume all");
+pub(crate) const KILL: Help = help!("kill leader:orders/0 --for 10s");
+pub(crate) const STOP: Help = help!("stop leader");
+pub(crate) const START: Help = help!("start all");
+pub(crate) const RESTART: Help = help!("restart all");
+pub(crate) const PAUSE: Help = help!("pause follower --for 10s");
+pub(crate) const RESUME: Help = help!("resume all");
 
 /// Arguments of `stop` and `pause`.
 #[derive(Debug, clap::Args)]
-pub struct TimedArgs {
+pub(crate) struct TimedArgs {
     /// Nodes, such as 2, leader or all
     #[arg(value_name = "SEL")]
     select: Selector,
@@ -66,7 +66,7 @@ pub struct TimedArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct KillArgs {
+pub(crate) struct KillArgs {
     #[command(flatten)]
     timed: TimedArgs,
     /// Signal to send, by number or name [default: KILL]
@@ -76,7 +76,7 @@ pub struct KillArgs {
 
 /// Arguments of `start`, `restart` and `resume`.
 #[derive(Debug, clap::Args)]
-pub struct UntimedArgs {
+pub(crate) struct UntimedArgs {
     /// Nodes, such as 2, leader or all
     #[arg(value_name = "SEL")]
     select: Selector,
@@ -124,19 +124,23 @@ fn kill_action(signal: Option<i32>) -> Result<NodeAction, Failure> {
 
 /// Sends a signal to the selected nodes. Fails if the signal is unsupported, the cluster is not running, or the
 /// supervisor cannot send it.
-pub fn kill(printer: &Printer, args: &KillArgs) -> CommandResult {
+pub(crate) fn kill(printer: &Printer, args: &KillArgs) -> CommandResult {
     run_timed(printer, kill_action(args.signal)?, &args.timed)
 }
 
 /// Runs the `kill`, `stop` or `pause` command on the selected nodes, for a limited time if `args` has a duration. Fails
 /// if the cluster is not running, or the supervisor cannot apply the action.
-pub fn run_timed(printer: &Printer, action: NodeAction, args: &TimedArgs) -> CommandResult {
+pub(crate) fn run_timed(printer: &Printer, action: NodeAction, args: &TimedArgs) -> CommandResult {
     act(printer, action, (&args.cluster, &args.select, args.lasting))
 }
 
 /// Starts, restarts or resumes the nodes that `args` selects, depending on `action`. Fails if the cluster is not
 /// running, or the supervisor cannot carry out the action.
-pub fn run_untimed(printer: &Printer, action: NodeAction, args: &UntimedArgs) -> CommandResult {
+pub(crate) fn run_untimed(
+    printer: &Printer,
+    action: NodeAction,
+    args: &UntimedArgs,
+) -> CommandResult {
     act(printer, action, (&args.cluster, &args.select, None))
 }
 
@@ -167,7 +171,7 @@ fn act(
 }
 
 /// Describes the result of an action on nodes in one line, such as `killed node-2 in 1.5 ms`.
-pub fn describe_action(action: NodeAction, result: &ActionResult) -> String {
+pub(crate) fn describe_action(action: NodeAction, result: &ActionResult) -> String {
     if result.nodes.is_empty() {
         return format!("nothing to {action}");
     }

@@ -16,7 +16,7 @@ use crate::cli::output::render::tables::or_dash;
     after_help = "Example:\n  chronik-dev ports",
     after_long_help = "Exit codes:\n  0  ok\n  5  the cluster directories cannot be read\n\nExample:\n  chronik-dev ports --cluster orders --json"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Show only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
@@ -34,7 +34,7 @@ struct Row {
 
 /// Runs the `ports` command, which lists the clusters' ports and the processes that hold them. Fails if the stored
 /// clusters cannot be listed, or the requested cluster does not exist.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let rows = rows(args)?;
     let mut table = Table::new(&["CLUSTER", "NODE", "SERVICE", "PORT", "STATE", "HOLDER"]);
     for row in &rows {
@@ -78,7 +78,7 @@ fn rows(args: &Args) -> Result<Vec<Row>, Failure> {
 }
 
 /// Returns the ports that the `up` command tries first for the nodes of a new cluster. Fails if a port is out of range.
-pub fn default_plan() -> Result<PortPlan, Failure> {
+pub(crate) fn default_plan() -> Result<PortPlan, Failure> {
     let nodes = usize::from(defaults::NODES);
     let first = plan(nodes, defaults::PORT_BASE, &SearchPortUse::On.into());
     first.map_err(|error| Failure::usage(error.to_string()))

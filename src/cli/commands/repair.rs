@@ -37,7 +37,7 @@ Exit codes:
 Example:
   chronik-dev repair --accept-loss --without node-2"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Continue with the best copy that is left; any later records are lost
     #[arg(long)]
     accept_loss: bool,
@@ -56,7 +56,7 @@ pub struct Args {
 /// Runs the `repair` command, which lists the Raft groups that cannot elect a leader. If `--accept-loss` is given, also
 /// repairs them, which may lose records. Fails if the cluster is not running. A repair also fails if a node is down and
 /// not named by `--without`, or if the groups do not recover.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let cluster = if args.accept_loss {
             // `--accept-loss` can lose records, so it repairs only the cluster that the user named,
@@ -159,8 +159,11 @@ async fn refuse_while_down(
     without: &[NodeId],
 ) -> Result<(), Failure> {
     let status = handle.status().await?;
-    let mut down = status.nodes.iter().filter(|node| node.pid.is_none());
-    let down = down.find(|node| !without.contains(&node.id));
+    let down = status
+        .nodes
+        .iter()
+        .filter(|node| node.pid.is_none())
+        .find(|node| !without.contains(&node.id));
     let Some(down) = down else { return Ok(()) };
     let message = format!(
         "{} is down, and may have the records that the others lost",

@@ -32,14 +32,14 @@ Exit codes:
 Example:
   chronik-dev reset"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
 }
 
 /// Deletes all data of a running cluster, and sets up the topics of its project. Fails before it deletes anything if
 /// the project file has a mistake or belongs to another cluster.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.named_cluster()?;
     let spec = cluster.spec()?;
     let mut project = Project::load(

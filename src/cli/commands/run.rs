@@ -64,7 +64,7 @@ Examples:
   chronik-dev run --nodes 5 -- cargo test
   chronik-dev run --faults leader-kill --expect 'orders -> invoices' -- ./gradlew test"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Inject these faults in turn while CMD produces or consumes, such as leader-kill; --help lists them
     #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = fault_of_run)]
     faults: Vec<ApplicationFault>,
@@ -87,7 +87,7 @@ pub struct Args {
 
 /// Runs the `run` command: starts a temporary cluster, executes the user's program against it, and stops the cluster.
 /// Fails if the cluster or the program cannot be started, or the cluster does not stop.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     args.verdict.remove_old_report()?;
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
     drop(remove_abandoned(&user_dirs()));
@@ -302,7 +302,7 @@ async fn end_rule_commands(cluster: &Cluster) -> Result<(), Failure> {
 }
 
 /// The environment variables that the user's command gets. An empty value removes a variable.
-pub fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let mut variables = env::variables(spec);
     variables.extend(
         env::stale_names(spec)

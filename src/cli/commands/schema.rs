@@ -24,7 +24,7 @@ const SHOW_EXAMPLE: &str = "Example:\n  chronik-dev schema show orders-value --v
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = SHOW_EXAMPLE, after_long_help = format!("{EXIT_CODES}\n\n{SHOW_EXAMPLE}"))]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Action,
 }
@@ -76,7 +76,7 @@ struct SubjectVersion {
 }
 
 /// Lists or shows schemas. Fails if the cluster is not running or has no registry, or the schema does not exist.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         match &args.action {
             Action::List(cluster) => list(printer, &cluster.choose(printer)?).await,
@@ -139,8 +139,8 @@ async fn find_subject(
     name: &str,
 ) -> Result<String, Failure> {
     let subjects: Vec<String> = registry.get("/subjects").await?.unwrap_or_default();
-    let mut meant = [name.to_owned(), format!("{name}-value")].into_iter();
-    meant
+    [name.to_owned(), format!("{name}-value")]
+        .into_iter()
         .find(|subject| subjects.contains(subject))
         .ok_or_else(|| {
             let failure = no_schema(format!("there is no subject {name:?}"));

@@ -21,7 +21,7 @@ const ALIVE: Duration = Duration::from_secs(1);
 /// How long the node may read. It then returns the hits so far.
 const SEARCH_TIMEOUT: Duration = Duration::from_mins(2);
 /// The node may also wait for a free thread, and it reads the hits again after the search.
-const RESPONSE_TIMEOUT: Duration = SEARCH_TIMEOUT.saturating_add(Duration::from_secs(20));
+const RESPONSE_TIMEOUT: Duration = SEARCH_TIMEOUT.saturating_mul(3);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -36,7 +36,7 @@ Exit codes:\n  0  ok, with or without hits\n  2  usage error, or invalid query\n
 5  no such topic, or search is off\n  6  no such cluster, or not running\n\n\
 Example:\n  chronik-dev search 'logs-*' 'level:error AND _timestamp:>now-1h' --sort duration:desc"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Topic name, several names separated by commas, or a pattern
     topic: String,
     /// Search query; without it, every record is a hit
@@ -56,7 +56,7 @@ pub struct Args {
 }
 
 /// Searches a topic. Fails if no node responds, or the query is rejected.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let answer = block_on(ask(args, &cluster))?;
     let found: SearchResponse = serde_json::from_slice(&answer).map_err(|_| not_a_node())?;
@@ -164,8 +164,10 @@ fn body(args: &Args) -> Bytes {
 fn refused(args: &Args, cluster: &Cluster, (status, body): (u16, &[u8])) -> Failure {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     let error = &answer["error"];
-    let reason = error["reason"].as_str().map(escape);
-    let reason = reason.unwrap_or_else(|| format!("the node answered with HTTP status {status}"));
+    let reason = error["reason"].as_str().map_or_else(
+        || format!("the node answered with HTTP status {status}"),
+        escape,
+    );
     let topic = error["index"]
         .as_str()
         .map_or_else(|| escape(&args.topic), escape);

@@ -31,7 +31,7 @@ Exit codes:
 Example:
   chronik-dev status --exit-code --json"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Show changes until Ctrl-C
@@ -43,7 +43,7 @@ pub struct Args {
 }
 
 /// Prints the cluster's status. Fails if the cluster is not running.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let handle = args.cluster.choose(printer)?.connect().await?;
         if args.watch {

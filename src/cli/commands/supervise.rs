@@ -14,7 +14,7 @@ use crate::cli::output::printer::Printer;
 
 /// Runs a supervisor. The process that launched it writes the request to stdin. Fails if the request is
 /// unreadable, or the cluster fails.
-pub fn run(_: &Printer) -> CommandResult {
+pub(crate) fn run(_: &Printer) -> CommandResult {
     // In a new session, the supervisor gets no Ctrl-C from the launcher's terminal.
     nix::unistd::setsid()
         .map_err(|errno| Failure::system("cannot start a new session", &errno.into()))?;

@@ -21,8 +21,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// Parses the [`Bundle`] that stdin has as JSON. Fails if the parser exceeds a limit, but not if the schema is invalid.
 /// Ends early if the supervisor has exited.
-pub fn run() -> CommandResult {
-    let (supervisor, began) = (parent_id(), Instant::now());
+pub(crate) fn run() -> CommandResult {
+    let supervisor = parent_id();
+    let began = Instant::now();
     let bundle: Bundle = serde_json::from_reader(std::io::stdin().lock())
         .map_err(|error| Failure::system("cannot read a schema from stdin", &error.into()))?;
     let (sender, ended) = channel();

@@ -22,10 +22,10 @@ use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_o
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 
-pub const RECORDING_EXTENSION: &str = "msgpack";
+pub(crate) const RECORDING_EXTENSION: &str = "msgpack";
 const RECORDING: &str = "recording.msgpack";
 const JUNIT: &str = "junit.xml";
-pub const PAGE: &str = "report.html";
+pub(crate) const PAGE: &str = "report.html";
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -43,7 +43,7 @@ Exit codes:
 Example:
   chronik-dev verdict --expect 'orders.id => invoices.order_id' --strict --report out"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub struct Args {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct VerdictArgs {
+pub(crate) struct VerdictArgs {
     /// What must hold, such as 'orders -> invoices'
     ///
     /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields;
@@ -79,7 +79,7 @@ pub struct VerdictArgs {
 
 impl VerdictArgs {
     /// Whether the user passed any of `--strict`, `--settle`, `--report`, `--expect` and `--allow`.
-    pub fn any_given(&self) -> bool {
+    pub(crate) fn any_given(&self) -> bool {
         self.strict
             || self.settle.is_some()
             || self.report.is_some()
@@ -87,11 +87,11 @@ impl VerdictArgs {
             || !self.allow.is_empty()
     }
 
-    pub fn remove_old_report(&self) -> Result<(), Failure> {
+    pub(crate) fn remove_old_report(&self) -> Result<(), Failure> {
         remove_old_report(self.report.as_deref(), &[JUNIT, PAGE, RECORDING])
     }
 
-    pub fn options(&self) -> VerdictOptions {
+    pub(crate) fn options(&self) -> VerdictOptions {
         VerdictOptions {
             rules: self.expect.clone(),
             strict: self.strict,
@@ -104,7 +104,7 @@ impl VerdictArgs {
 
 /// Runs the `verdict` command, which checks the recorded client traffic and reports the result. Fails if the cluster is
 /// not running or records no traffic, or its topics cannot be read.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     args.verdict.remove_old_report()?;
     let report = block_on(check(
         &args.cluster.choose(printer)?,
@@ -115,18 +115,21 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 /// Removes the files that a command will write to the directory of `--report`. It calls this before anything that
 /// can fail, so that an earlier command's pass does not remain.
-pub fn remove_old_report(directory: Option<&Path>, names: &[&str]) -> Result<(), Failure> {
-    let files = names.iter().filter_map(|name| Some(directory?.join(name)));
-    files.filter(|file| file.is_file()).try_for_each(|file| {
-        std::fs::remove_file(&file).map_err(|source| {
-            Failure::system(format!("cannot remove the old {}", file.display()), &source)
+pub(crate) fn remove_old_report(directory: Option<&Path>, names: &[&str]) -> Result<(), Failure> {
+    names
+        .iter()
+        .filter_map(|name| Some(directory?.join(name)))
+        .filter(|file| file.is_file())
+        .try_for_each(|file| {
+            std::fs::remove_file(&file).map_err(|source| {
+                Failure::system(format!("cannot remove the old {}", file.display()), &source)
+            })
         })
-    })
 }
 
 /// Renames the files of a report that has passed, so that no script takes them for the result of a test that then fails to
 /// start. Any other report stays.
-pub fn set_old_pass_aside(directory: &Path) -> Result<(), Failure> {
+pub(crate) fn set_old_pass_aside(directory: &Path) -> Result<(), Failure> {
     let junit = std::fs::read_to_string(directory.join(JUNIT)).unwrap_or_default();
     if junit.contains("<failure") || junit.contains("<error") {
         return Ok(());
@@ -140,14 +143,14 @@ pub fn set_old_pass_aside(directory: &Path) -> Result<(), Failure> {
 }
 
 /// Adds `.old` to the name of a file, if it exists.
-pub fn set_aside(file: &Path) -> std::io::Result<()> {
+pub(crate) fn set_aside(file: &Path) -> std::io::Result<()> {
     std::fs::rename(file, file.with_added_extension("old"))
         .or_else(|error| if file.exists() { Err(error) } else { Ok(()) })
 }
 
 /// Checks the recorded client traffic for problems in the user's application, and returns the report. Fails if the
 /// cluster is not running or records no traffic, or its topics cannot be read.
-pub async fn check(
+pub(crate) async fn check(
     cluster: &Cluster,
     options: &VerdictOptions,
 ) -> Result<ApplicationReport, Failure> {
@@ -164,7 +167,7 @@ pub async fn check(
 /// Converts the report of an application test into the command's output and exit code. If `directory` is set, also
 /// writes the HTML report, JUnit file and traffic recording there. Fails if the test has passed and one of them cannot
 /// be written. Any other conclusion keeps its exit code, and has the write error as a warning.
-pub fn outcome(
+pub(crate) fn outcome(
     printer: &Printer,
     report: &ApplicationReport,
     directory: Option<&Path>,
@@ -313,7 +316,7 @@ fn limits(report: &ApplicationReport) -> Vec<&'static str> {
 
 /// Reruns the checks on a saved recording of an application's Kafka traffic, and reports the result. Fails if the file
 /// cannot be read or decoded.
-pub fn verify(printer: &Printer, path: &Path) -> CommandResult {
+pub(crate) fn verify(printer: &Printer, path: &Path) -> CommandResult {
     let name = path.display();
     let bytes = std::fs::read(path)
         .map_err(|source| Failure::system(format!("cannot read {name}"), &source))?;
@@ -327,7 +330,7 @@ pub fn verify(printer: &Printer, path: &Path) -> CommandResult {
 
 /// Returns the default directory for the report of the `verdict` command. It is `report`, or `chronik-report` if
 /// writing to `report` would overwrite one of the user's files.
-pub fn default_directory() -> &'static Path {
+pub(crate) fn default_directory() -> &'static Path {
     let directory = Path::new("report");
     let page = std::fs::read_to_string(directory.join(PAGE));
     let is_ours = page.is_ok_and(|html| html.contains("chronik-dev verdict</title>"));

@@ -22,7 +22,7 @@ Exit codes:\n  0  no invariant was violated\n  1  an invariant was violated\n  2
 7  too little data to decide\n\n\
 Example:\n  chronik-dev verify report/history.jsonl --json"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// A scenario's history in JSON lines, or the recording.msgpack of an application
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
@@ -30,7 +30,7 @@ pub struct Args {
 
 /// Runs the `verify` command, which checks the recorded history of a test run for violations. Fails if the file is
 /// unreadable or invalid. Violations are reported in the `Ok` result.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.history.extension() == Some(verdict::RECORDING_EXTENSION.as_ref()) {
         return verdict::verify(printer, &args.history);
     }
@@ -47,10 +47,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 fn error(history: &History, judgment: &CheckReport) -> Option<Failure> {
     let (exit, code) = error_of(judgment.verdict, "LAW_BROKEN")?;
     let of = |result| {
-        let invariants = judgment.invariants.iter();
-        let invariants =
-            invariants.filter(move |verdict: &&InvariantReport| verdict.result == result);
-        invariants
+        judgment
+            .invariants
+            .iter()
+            .filter(move |verdict: &&InvariantReport| verdict.result == result)
             .map(|verdict| verdict.invariant.name())
             .collect::<Vec<_>>()
     };

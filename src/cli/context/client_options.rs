@@ -7,7 +7,7 @@ use super::container_options::ContainerArgs;
 use crate::cli::output::printer::Printer;
 
 #[derive(Debug, clap::Args)]
-pub struct ClientArgs {
+pub(crate) struct ClientArgs {
     /// Put relays between clients and nodes, which `verdict` and the client faults of `net` need
     #[arg(long, env = "CHRONIK_CLIENT_LINKS", value_parser = FalseyValueParser::new(), help_heading = "Clients")]
     pub client_links: bool,
@@ -24,7 +24,7 @@ pub struct ClientArgs {
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-pub enum Timing {
+pub(crate) enum Timing {
     /// Elect a new leader 9 s after a failure, as Apache Kafka does with its defaults
     Kafka,
 }
@@ -34,7 +34,7 @@ impl Timing {
     ///
     /// Only the built-in engine has this setting, so the result is `None` for the others. For those, also prints a
     /// warning, except for Apache Kafka, which already has that timing.
-    pub fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
+    pub(crate) fn setting(self, printer: &Printer, engine: &Engine) -> Option<&'static str> {
         let Self::Kafka = self;
         if !engine.has(Capability::OwnSettings) && engine.name() != "kafka" {
             printer.warn(format!("--like has no effect on engine {}", engine.name()));

@@ -22,7 +22,7 @@ const CLUSTER_VARIABLE: &str = "CHRONIK_CLUSTER";
 /// Decides which cluster a command means. Only `--cluster` reaches from one project into another, because
 /// `CHRONIK_CLUSTER` stays in a shell after `env`, wherever the user goes.
 #[derive(Debug, Clone, clap::Args)]
-pub struct ClusterNameArgs {
+pub(crate) struct ClusterNameArgs {
     /// Cluster name [default: $CHRONIK_CLUSTER, that of chronik.toml, or dev]
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
@@ -31,7 +31,7 @@ pub struct ClusterNameArgs {
 impl ClusterNameArgs {
     /// Like [`Self::named_cluster`], for a command that deletes nothing. If the default `dev` does not exist, and
     /// exactly one cluster without a project is running, returns that cluster and tells the user through `printer`.
-    pub fn choose(&self, printer: &Printer) -> Result<Cluster, Failure> {
+    pub(crate) fn choose(&self, printer: &Printer) -> Result<Cluster, Failure> {
         let named = self.named_cluster()?;
         if self.is_given()
             || environment::project_file().is_some()
@@ -57,7 +57,7 @@ impl ClusterNameArgs {
 
     /// Returns the cluster that `--cluster`, `CHRONIK_CLUSTER` or the project file names, or else `dev`. Fails if that
     /// name is invalid, or if it comes from the variable and the cluster belongs elsewhere.
-    pub fn named_cluster(&self) -> Result<Cluster, Failure> {
+    pub(crate) fn named_cluster(&self) -> Result<Cluster, Failure> {
         if let Some(name) = self.cluster.clone() {
             return Ok(Cluster { name });
         }
@@ -73,7 +73,7 @@ impl ClusterNameArgs {
 
     /// Like [`Self::named_cluster`], for a command that deletes data. A project may have the name of a cluster without a
     /// project, so this also fails until `up` has taken that cluster over.
-    pub fn cluster_for_deletion(&self) -> Result<Cluster, Failure> {
+    pub(crate) fn cluster_for_deletion(&self) -> Result<Cluster, Failure> {
         let cluster = self.named_cluster()?;
         let name = &cluster.name;
         if self.cluster.is_some() {
@@ -94,7 +94,7 @@ impl ClusterNameArgs {
     }
 
     /// Like [`Self::choose`], but `env` replaces a variable that is left over from another project.
-    pub fn choose_for_export(&self, printer: &Printer) -> Result<Cluster, Failure> {
+    pub(crate) fn choose_for_export(&self, printer: &Printer) -> Result<Cluster, Failure> {
         self.choose(printer).or_else(|refusal| {
             let name = project::cluster_name()?.ok_or(refusal)?;
             Ok(Cluster { name })
@@ -102,19 +102,19 @@ impl ClusterNameArgs {
     }
 
     /// The cluster whose variables `env --unset` removes, in any directory.
-    pub fn exported(&self, printer: &Printer) -> Result<Cluster, Failure> {
+    pub(crate) fn exported(&self, printer: &Printer) -> Result<Cluster, Failure> {
         let name = self.cluster.clone().or_else(exported_name);
         name.map_or_else(|| self.choose(printer), |name| Ok(Cluster { name }))
     }
 
     /// Whether `--cluster` or its variable is set.
-    pub fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.cluster.is_some() || environment::variable(CLUSTER_VARIABLE).is_some()
     }
 }
 
 /// The cluster whose variables this process has inherited from `env` or `run`.
-pub fn exported_name() -> Option<ClusterName> {
+pub(crate) fn exported_name() -> Option<ClusterName> {
     environment::variable(CLUSTER_VARIABLE)?.parse().ok()
 }
 
@@ -144,14 +144,14 @@ fn refuse_foreign(name: &ClusterName) -> Result<(), Failure> {
 
 /// The cluster that a command acts on.
 #[derive(Debug, Clone)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub name: ClusterName,
 }
 
 impl Cluster {
     /// The cluster of the project file, or else `dev`. Fails if that file yields no valid name, or the name of a cluster
     /// whose project has moved: only the user knows whether this is the same project.
-    pub fn of_directory() -> Result<Self, Failure> {
+    pub(crate) fn of_directory() -> Result<Self, Failure> {
         let Some(name) = project::cluster_name()? else {
             return Ok(Self {
                 name: "dev".parse().expect("the name is valid"),
@@ -178,14 +178,14 @@ impl Cluster {
 
     /// Connects to the cluster's supervisor process. Fails if the cluster is not running, or if `CHRONIK_DATA_DIR`
     /// names a directory other than the cluster's.
-    pub async fn connect(&self) -> Result<ClusterHandle, Failure> {
+    pub(crate) async fn connect(&self) -> Result<ClusterHandle, Failure> {
         self.check_data_dir(environment::cluster_dir().as_deref())?;
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
     }
 
     /// Loads the cluster's saved configuration. Fails if the cluster does not exist, its configuration is unreadable,
     /// or `CHRONIK_DATA_DIR` names a directory other than the cluster's.
-    pub fn spec(&self) -> Result<ClusterSpec, Failure> {
+    pub(crate) fn spec(&self) -> Result<ClusterSpec, Failure> {
         self.check_data_dir(environment::cluster_dir().as_deref())?;
         Ok(load_spec(&user_dirs(), &self.name)?)
     }
@@ -193,7 +193,7 @@ impl Cluster {
     /// Checks that the cluster is stored in `data_dir`, the directory that the user specified, and fails if it is
     /// stored elsewhere. Passes if `data_dir` is `None`. A temporary cluster also passes, because the user does not
     /// choose its directory.
-    pub fn check_data_dir(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
+    pub(crate) fn check_data_dir(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
         let Some((named, dir)) =
             data_dir.and_then(|named| Some((named, find(&user_dirs(), &self.name)?)))
         else {
@@ -202,7 +202,9 @@ impl Cluster {
         if dir.is_at(named) || matches!(dir.load_spec(), Ok(Some(spec)) if spec.ephemeral) {
             return Ok(());
         }
-        let (name, stored, named) = (&self.name, dir.path().display(), named.display());
+        let name = &self.name;
+        let stored = dir.path().display();
+        let named = named.display();
         let message = format!("cluster {name} is stored in {stored}, not in {named}");
         Err(
             Failure::new(Exit::Precondition, "PRECONDITION", message).hint(
@@ -214,7 +216,7 @@ impl Cluster {
     /// Injects `fault` and returns a description of it to print. The fault ends after `duration` or, if that is `None`,
     /// when it is healed. Fails if the cluster is not running, the fault cannot be applied to the cluster in its
     /// current state, or it has no effect.
-    pub async fn inject(&self, fault: Fault, duration: Option<Duration>) -> CommandResult {
+    pub(crate) async fn inject(&self, fault: Fault, duration: Option<Duration>) -> CommandResult {
         let handle = self.connect().await?;
         let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), duration).await?;
         let text = match (duration, &proof) {
@@ -229,19 +231,19 @@ impl Cluster {
     }
 
     /// Whether no supervisor runs the cluster.
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         find(&user_dirs(), &self.name).is_none_or(|directory| !directory.is_locked())
     }
 
     /// Builds the "cluster is not running" error, with a hint on how to start it.
-    pub fn not_running(&self) -> Failure {
+    pub(crate) fn not_running(&self) -> Failure {
         let message = format!("cluster {:?} is not running", self.name.as_str());
         Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command_line("up -d"))
     }
 
     /// Loads the cluster's configuration. Fails if it cannot be loaded, or if the cluster's engine lacks `capability`.
     /// `command` is the name of the CLI command that needs the capability, for the error message.
-    pub fn load_spec_requiring(
+    pub(crate) fn load_spec_requiring(
         &self,
         capability: Capability,
         command: &str,
@@ -261,7 +263,7 @@ impl Cluster {
     /// Returns the nodes that `selector` names, or all nodes if it is `None`. Fails if the cluster does not have the
     /// requested nodes. Selecting by role, such as `leader` or `follower`, also fails if the cluster is not running or
     /// the leader is unknown.
-    pub async fn nodes(
+    pub(crate) async fn nodes(
         &self,
         spec: &ClusterSpec,
         selector: Option<&Selector>,
@@ -279,19 +281,19 @@ impl Cluster {
 
     /// Formats a `chronik-dev` command line that runs `subcommand` (including its arguments) on this cluster, to
     /// suggest to the user.
-    pub fn command_line(&self, subcommand: &str) -> String {
+    pub(crate) fn command_line(&self, subcommand: &str) -> String {
         command(self.name.as_str(), subcommand)
     }
 }
 
 /// All clusters of this user, running or stopped. Fails if their directory cannot be read.
-pub fn clusters() -> Result<Vec<ClusterEntry>, Failure> {
+pub(crate) fn clusters() -> Result<Vec<ClusterEntry>, Failure> {
     let entries = list(&user_dirs());
     entries.map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error).into())
 }
 
 /// The directories in which this user's clusters store data and sockets.
-pub fn user_dirs() -> UserDirs {
+pub(crate) fn user_dirs() -> UserDirs {
     UserDirs {
         data_home: environment::data_home(),
         runtime: environment::runtime_dir(),
@@ -317,8 +319,11 @@ impl From<ControlError> for Failure {
         let failure = error.facts.into_iter().fold(failure, Self::fact);
         let problem = error.problem.as_deref();
         let advice = problem.map(|(cluster, problem)| advice(cluster, problem));
-        let hints = error.hints.into_iter().chain(advice.unwrap_or_default());
-        let failure = hints.fold(failure, Self::hint);
+        let failure = error
+            .hints
+            .into_iter()
+            .chain(advice.unwrap_or_default())
+            .fold(failure, Self::hint);
         failure.with_details(error.details)
     }
 }

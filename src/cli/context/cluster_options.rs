@@ -17,7 +17,7 @@ use crate::cli::output::outcome::Failure;
 use crate::cli::output::printer::Printer;
 
 #[derive(Debug, Clone, clap::Args)]
-pub struct ClusterOptions {
+pub(crate) struct ClusterOptions {
     /// Number of nodes of a new cluster [default: 3]
     #[arg(long, env = "CHRONIK_NODES", value_name = "N",
           value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)))]
@@ -67,7 +67,10 @@ fn registry_port(text: &str) -> Result<RegistryPort, &'static str> {
 impl ClusterOptions {
     /// Builds the request to launch the temporary cluster of `run` or `crash-test`. The caller must still add the
     /// broker settings from [`Self::settings`]. Fails if the engine lacks a feature.
-    pub fn temporary_launch_request(&self, engine: Engine) -> Result<LaunchRequest, Failure> {
+    pub(crate) fn temporary_launch_request(
+        &self,
+        engine: Engine,
+    ) -> Result<LaunchRequest, Failure> {
         Ok(LaunchRequest {
             nodes: Some(self.nodes.unwrap_or_else(|| engine.default_nodes())),
             ports: self.ports(PlanPolicy::Random),
@@ -80,14 +83,14 @@ impl ClusterOptions {
     }
 
     /// Gives the cluster of a fault test enough nodes and replicas for a failover, unless `--nodes` asks for fewer.
-    pub fn allow_failover(&self, printer: &Printer, project: &mut Project) {
+    pub(crate) fn allow_failover(&self, printer: &Printer, project: &mut Project) {
         if self.nodes.is_none_or(|nodes| nodes >= defaults::NODES) && project.allow_failover() {
             printer.print_progress("a failover needs 3 nodes and replicas, so this test uses 3, although chronik.toml sets fewer; --nodes 1 keeps one");
         }
     }
 
     /// Moves a temporary cluster to other ports while the project's `up` has those of the file.
-    pub fn avoid_running_cluster(&self, printer: &Printer, project: &mut Project) {
+    pub(crate) fn avoid_running_cluster(&self, printer: &Printer, project: &mut Project) {
         // If the file's name is unusable, this project has no running cluster.
         let own = project::cluster_name()
             .ok()
@@ -107,7 +110,7 @@ impl ClusterOptions {
 
     /// Loads the project file (`chronik.toml`), or returns an empty project if there is none. Fails if the file is
     /// unreadable or invalid. `--port-base` replaces all ports of the file.
-    pub fn load_project(&self) -> Result<Project, Failure> {
+    pub(crate) fn load_project(&self) -> Result<Project, Failure> {
         // Invalid settings are reported later, when the engine is known.
         let overrides = self.settings(&Engine::Own, None).unwrap_or_default();
         let mut project = Project::load(
@@ -123,7 +126,7 @@ impl ClusterOptions {
 
     /// Returns a copy of these options in which unset values come from the project file. Command-line options and
     /// environment variables take precedence over the file.
-    pub fn or_from(&self, project: &Project) -> Self {
+    pub(crate) fn or_from(&self, project: &Project) -> Self {
         let mut options = self.clone();
         options.nodes = self.nodes.or(project.nodes);
         options.file_features = project.features.clone();
@@ -139,7 +142,7 @@ impl ClusterOptions {
     }
 
     /// `--sasl` and `--tls` for a command line, as far as they are given.
-    pub fn security_flags(&self) -> String {
+    pub(crate) fn security_flags(&self) -> String {
         [self.sasl.then_some(" --sasl"), self.tls.then_some(" --tls")]
             .into_iter()
             .flatten()
@@ -147,7 +150,7 @@ impl ClusterOptions {
     }
 
     /// The Schema Registry, SASL and TLS, from the options and the project file. Fails if the engine lacks one of them.
-    pub fn features(&self, engine: &Engine) -> Result<Features, Failure> {
+    pub(crate) fn features(&self, engine: &Engine) -> Result<Features, Failure> {
         let Features {
             mut security,
             registry,
@@ -177,7 +180,7 @@ impl ClusterOptions {
     }
 
     /// How to choose ports: from `--port-base` if it is given, otherwise by `default`.
-    pub fn ports(&self, default: PlanPolicy) -> PlanPolicy {
+    pub(crate) fn ports(&self, default: PlanPolicy) -> PlanPolicy {
         match self.port_base {
             Some(base) => PlanPolicy::Asked(base.get()),
             None if self.kafka_ports.is_empty() => default,
@@ -190,7 +193,7 @@ impl ClusterOptions {
     /// Merges the settings from the project file, `CHRONIK_SET`, `--set` and `extra_setting`; later sources win.
     /// `extra_setting` is a `key=value` setting that stands for another option, such as `--like`. Fails if the engine
     /// does not accept a key or value.
-    pub fn settings(
+    pub(crate) fn settings(
         &self,
         engine: &Engine,
         extra_setting: Option<&str>,
@@ -201,8 +204,7 @@ impl ClusterOptions {
             .file_settings
             .iter()
             .map(String::as_str)
-            .chain(variable.split_terminator(','));
-        let words = words
+            .chain(variable.split_terminator(','))
             .chain(self.set.iter().map(String::as_str))
             .chain(extra_setting);
         Settings::parse_for(engine, words).map_err(|error| {
@@ -217,15 +219,13 @@ impl ClusterOptions {
     /// Checks that `--nodes`, `--port-base` and `--set` match `spec`, the configuration of the running cluster. Fails
     /// if one of them differs. If the configuration is unknown (`None`), they cannot be compared, so giving any of them
     /// is an error.
-    pub fn check_against(&self, spec: Option<&ClusterSpec>) -> Result<(), Failure> {
+    pub(crate) fn check_against(&self, spec: Option<&ClusterSpec>) -> Result<(), Failure> {
         let has_settings = |spec: &ClusterSpec| {
             let asked = self.settings(&spec.engine, None);
             asked.is_ok_and(|asked| asked.missing_in(&spec.settings).next().is_none())
         };
-        let (nodes, base) = (
-            self.nodes.map(usize::from),
-            self.port_base.map(NonZeroU16::get),
-        );
+        let nodes = self.nodes.map(usize::from);
+        let base = self.port_base.map(NonZeroU16::get);
         let features = self.features(&Engine::Own)?;
         let option = if nodes.is_some() && nodes != spec.map(ClusterSpec::node_count) {
             "--nodes or CHRONIK_NODES"

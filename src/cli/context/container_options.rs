@@ -9,11 +9,11 @@ use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
 
 /// The name of the host in the containers of Docker and Podman.
-pub const CONTAINER_HOST: &str = "host.docker.internal";
+pub(crate) const CONTAINER_HOST: &str = "host.docker.internal";
 const BRIDGES: [&str; 3] = ["docker0", "podman0", "cni-podman0"];
 
 #[derive(Debug, clap::Args)]
-pub struct ContainerArgs {
+pub(crate) struct ContainerArgs {
     /// Also listen on the container bridge, or on this IPv4 address; false turns that off
     #[arg(long, env = "CHRONIK_LISTEN_CONTAINERS", value_name = "ADDRESS", num_args = 0..=1, require_equals = true, default_missing_value = "bridge", help_heading = "Clients")]
     listen_containers: Option<ContainerInterface>,
@@ -42,7 +42,7 @@ impl ContainerArgs {
     ///
     /// Fails if the option names a bridge or an address that this machine lacks. In the other cases that is a warning,
     /// because a project must also work while Docker is stopped.
-    pub fn listener(
+    pub(crate) fn listener(
         &self,
         printer: &Printer,
         project: &Project,
@@ -122,19 +122,19 @@ fn require_local(listener: ClientListener) -> Result<ClientListener, Failure> {
 ///
 /// On Linux, it is the container bridge; `None` if no known bridge has an IPv4 address. Elsewhere it is loopback,
 /// because the containers' virtual machine forwards to it.
-pub fn container_bridge() -> Option<(String, Ipv4Addr)> {
+pub(crate) fn container_bridge() -> Option<(String, Ipv4Addr)> {
     if !chronik_platform::HAS_CONTAINER_BRIDGE {
         return Some((String::from("loopback"), Ipv4Addr::LOCALHOST));
     }
-    let mut bridges = nix::ifaddrs::getifaddrs()
+    nix::ifaddrs::getifaddrs()
         .ok()?
-        .filter(|interface| BRIDGES.contains(&&*interface.interface_name));
-    bridges.find_map(|interface| {
-        Some((
-            interface.interface_name,
-            interface.address?.as_sockaddr_in()?.ip(),
-        ))
-    })
+        .filter(|interface| BRIDGES.contains(&&*interface.interface_name))
+        .find_map(|interface| {
+            Some((
+                interface.interface_name,
+                interface.address?.as_sockaddr_in()?.ip(),
+            ))
+        })
 }
 
 fn no_bridge() -> Failure {

@@ -5,12 +5,12 @@ use std::time::Duration;
 use chronik_model::{DurationError, parse_duration};
 
 /// Milliseconds with fractions, for JSON fields whose name ends in `_ms`.
-pub fn millis(duration: Duration) -> f64 {
+pub(crate) fn millis(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 1e6).round() / 1e3
 }
 
 /// Parses how long a fault lasts, such as `5s`. Fails if the duration is malformed or zero.
-pub fn parse_fault_duration(text: &str) -> Result<Duration, LastingError> {
+pub(crate) fn parse_fault_duration(text: &str) -> Result<Duration, LastingError> {
     let duration = parse_duration(text)?;
     if duration.is_zero() {
         return Err(LastingError::Zero);
@@ -19,7 +19,7 @@ pub fn parse_fault_duration(text: &str) -> Result<Duration, LastingError> {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LastingError {
+pub(crate) enum LastingError {
     #[error(transparent)]
     Syntax(#[from] DurationError),
     #[error("the duration must be longer than zero")]

@@ -14,7 +14,7 @@ use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
 
 #[derive(Debug, Clone, clap::Args)]
-pub struct EngineArgs {
+pub(crate) struct EngineArgs {
     /// What the nodes run: chronik (our own node), kafka, chronik-server, or an engine file
     #[arg(
         long,
@@ -30,7 +30,7 @@ pub struct EngineArgs {
 impl EngineArgs {
     /// Returns the broker implementation that `--engine` selects, or `None` without that flag. Fails if the
     /// implementation is unknown, has an invalid definition, or is not installed.
-    pub fn selected_engine(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
+    pub(crate) fn selected_engine(&self, printer: &Printer) -> Result<Option<Engine>, Failure> {
         let has_path = self.paths.engine_home.is_some() || self.paths.engine_bin.is_some();
         if has_path && self.engine.is_none() {
             printer.warn("--engine-home and --engine-bin have no effect without --engine");
@@ -44,7 +44,7 @@ impl EngineArgs {
     }
 
     /// The given `--engine*` options as text to append to a command line, such as `" --engine kafka"`.
-    pub fn command_line_suffix(&self) -> String {
+    pub(crate) fn command_line_suffix(&self) -> String {
         let options = [
             ("--engine", self.engine.as_deref().map(Path::new)),
             ("--engine-home", self.paths.engine_home.as_deref()),
@@ -59,7 +59,7 @@ impl EngineArgs {
 }
 
 #[derive(Debug, Clone, Default, clap::Args)]
-pub struct EnginePaths {
+pub(crate) struct EnginePaths {
     /// For kafka: a release, its archive, or a folder of jars [default: $KAFKA_HOME]
     #[arg(
         long,
@@ -81,7 +81,7 @@ pub struct EnginePaths {
 impl EnginePaths {
     /// Loads the definition of the broker implementation `name`, and locates its installation directory and executable.
     /// Fails if the definition file is invalid, or the directory or executable is missing.
-    pub fn load_engine(&self, name: &str) -> Result<Engine, Failure> {
+    pub(crate) fn load_engine(&self, name: &str) -> Result<Engine, Failure> {
         if name == Engine::OWN_NAME {
             return Ok(Engine::Own);
         }
@@ -102,7 +102,8 @@ impl EnginePaths {
     }
 
     fn warn_of_unused(&self, printer: &Printer, engine: &Engine) {
-        let (name, file) = (engine.name(), engine.file());
+        let name = engine.name();
+        let file = engine.file();
         if self.engine_home.is_some() && file.is_none_or(|file| file.home.is_none()) {
             printer.warn(format!("--engine-home has no effect with engine {name}"));
         }
@@ -122,9 +123,8 @@ impl EnginePaths {
         let home = self
             .engine_home
             .clone()
-            .or_else(|| environment::directory(variable?));
-        let home =
-            home.ok_or_else(|| failure(format!("the home of engine {engine} is not set")))?;
+            .or_else(|| environment::directory(variable?))
+            .ok_or_else(|| failure(format!("the home of engine {engine} is not set")))?;
         let wrong = || {
             failure(format!(
                 "{} is not a home of engine {engine}",
@@ -148,33 +148,36 @@ impl EnginePaths {
     }
 
     /// Finds the program of an engine. Fails if it is not installed.
-    pub fn program(&self, engine: &str, lookup: &ProgramLookup) -> Result<PathBuf, Failure> {
+    pub(crate) fn program(&self, engine: &str, lookup: &ProgramLookup) -> Result<PathBuf, Failure> {
         let name = self.engine_bin.as_deref().unwrap_or(lookup.name.as_ref());
         let candidates = if name.components().count() > 1 {
             vec![name.to_owned()]
         } else {
             let home = lookup.variable.as_deref().and_then(environment::directory);
-            let dirs = home
-                .map(|home| home.join("bin"))
+            home.map(|home| home.join("bin"))
                 .into_iter()
-                .chain(environment::program_dirs());
-            dirs.map(|dir| dir.join(name)).collect()
+                .chain(environment::program_dirs())
+                .map(|dir| dir.join(name))
+                .collect()
         };
         let runs = |path: &PathBuf| path.is_file() && access(path, AccessFlags::X_OK).is_ok();
-        let found = candidates.iter().flat_map(std::path::absolute).find(runs);
-        found.ok_or_else(|| {
-            let message = format!(
-                "cannot find the program {} for engine {engine}",
-                name.display()
-            );
-            missing(message, lookup.hint.as_deref()).hint("or give its path with --engine-bin")
-        })
+        candidates
+            .iter()
+            .flat_map(std::path::absolute)
+            .find(runs)
+            .ok_or_else(|| {
+                let message = format!(
+                    "cannot find the program {} for engine {engine}",
+                    name.display()
+                );
+                missing(message, lookup.hint.as_deref()).hint("or give its path with --engine-bin")
+            })
     }
 }
 
 /// Loads the definition of the broker implementation `name` for a remote cluster, so its program need not be installed
 /// on this machine. Fails if the definition file is missing or invalid.
-pub fn load_remote(name: &str) -> Result<Engine, Failure> {
+pub(crate) fn load_remote(name: &str) -> Result<Engine, Failure> {
     if name == Engine::OWN_NAME {
         return Ok(Engine::Own);
     }
@@ -183,7 +186,7 @@ pub fn load_remote(name: &str) -> Result<Engine, Failure> {
 
 /// Loads an engine file, which describes how to run an external broker such as Apache Kafka. `name` is a built-in
 /// engine or a file path. Fails if the file is missing or invalid.
-pub fn read(name: &str) -> Result<ExternalEngine, Failure> {
+pub(crate) fn read(name: &str) -> Result<ExternalEngine, Failure> {
     let example = "chronik-dev engine show kafka prints a complete engine file";
     let text = match BUILT_IN.iter().find(|(known, _)| *known == name) {
         Some((_, text)) => (*text).to_owned(),

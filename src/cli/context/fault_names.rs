@@ -2,11 +2,11 @@
 
 use chronik_application::fault::ApplicationFault;
 
-pub fn fault_of_run(name: &str) -> Result<ApplicationFault, String> {
+pub(crate) fn fault_of_run(name: &str) -> Result<ApplicationFault, String> {
     parse(name, &ApplicationFault::of_run())
 }
 
-pub fn round_of_crash_test(name: &str) -> Result<ApplicationFault, String> {
+pub(crate) fn round_of_crash_test(name: &str) -> Result<ApplicationFault, String> {
     parse(name, &ApplicationFault::of_crash_test())
 }
 

@@ -7,14 +7,14 @@ use super::cluster::Cluster;
 use super::target::Target;
 
 #[derive(Debug)]
-pub struct FullDisk {
+pub(crate) struct FullDisk {
     pub cause: String,
     pub hint: String,
 }
 
 impl Target {
     /// Names the full disk, as far as the supervisor and the file system show it.
-    pub async fn full_disk(&self) -> FullDisk {
+    pub(crate) async fn full_disk(&self) -> FullDisk {
         if let Some(cluster) = &self.cluster
             && let Some(found) = find_full_disk(cluster).await
         {
@@ -28,7 +28,7 @@ impl Target {
 }
 
 /// `None` if the disks of the cluster have space.
-pub async fn find_full_disk(cluster: &Cluster) -> Option<FullDisk> {
+pub(crate) async fn find_full_disk(cluster: &Cluster) -> Option<FullDisk> {
     let handle = cluster.connect().await.ok()?;
     if let Err(no_space) = handle.dir().check_space(LOW_DISK_SPACE) {
         let truncate = cluster.command_line("topic truncate TOPIC");

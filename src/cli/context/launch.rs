@@ -17,9 +17,10 @@ use crate::cli::output::render;
 use crate::cli::output::render::progress::StartProgress;
 
 /// Launches a supervisor in its own process. Fails if its log cannot be opened, or the spawn fails.
-pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {
-    let log = user_dirs().open_supervisor_log(&request.cluster);
-    let log = log.map_err(|error| ControlError::unusable_directory(&error))?;
+pub(crate) async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {
+    let log = user_dirs()
+        .open_supervisor_log(&request.cluster)
+        .map_err(|error| ControlError::unusable_directory(&error))?;
     let spawner = Spawner::for_current_exe()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     let launched = launch(&spawner, request, log).await;
@@ -28,7 +29,7 @@ pub async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure
 
 /// Waits until the cluster is ready, and shows the progress. Ctrl-C stops the cluster. Fails if the start
 /// fails or is interrupted.
-pub async fn wait_ready(
+pub(crate) async fn wait_ready(
     printer: &Printer,
     mut supervisor: SupervisorProcess,
 ) -> Result<(SupervisorProcess, ClusterStatus), ControlError> {
@@ -58,7 +59,7 @@ pub async fn wait_ready(
 
 /// Starts a cluster, waits until it is ready, and sets up the topics of the project file (`chronik.toml`). If any of
 /// this fails, stops the cluster and returns the error.
-pub async fn start_with_project(
+pub(crate) async fn start_with_project(
     printer: &Printer,
     request: &LaunchRequest,
     project: &Project,
@@ -79,7 +80,7 @@ pub async fn start_with_project(
 
 /// A cluster that has the topics of its project.
 #[derive(Debug)]
-pub struct ReadyCluster {
+pub(crate) struct ReadyCluster {
     pub status: ClusterStatus,
     /// The differences from the project file that could not be applied.
     pub warnings: Vec<String>,
@@ -91,7 +92,10 @@ impl ReadyCluster {
     ///
     /// Skips the setup while the cluster lacks a majority of its nodes. Fails if the brokers reject a change or do not
     /// respond.
-    pub async fn set_up(mut status: ClusterStatus, project: &Project) -> Result<Self, Failure> {
+    pub(crate) async fn set_up(
+        mut status: ClusterStatus,
+        project: &Project,
+    ) -> Result<Self, Failure> {
         let mut warnings = Vec::new();
         if let Some(registry) =
             RegistryClient::of(&[status.nodes[0].ports]).filter(|_| has_majority(&status))
@@ -124,7 +128,7 @@ impl ReadyCluster {
     }
 
     /// Prints the warnings from the cluster's startup on stderr.
-    pub fn print_warnings(&self, printer: &Printer) {
+    pub(crate) fn print_warnings(&self, printer: &Printer) {
         for warning in &self.warnings {
             printer.warn(format!("warning: {warning}"));
         }
@@ -132,7 +136,7 @@ impl ReadyCluster {
 
     /// Returns the command's output for a ready cluster: the `READY` line and any warnings from the start. In text
     /// format, also prints the URL of the cluster's browser page to stderr.
-    pub fn announce(self, printer: &Printer) -> Outcome {
+    pub(crate) fn announce(self, printer: &Printer) -> Outcome {
         if let Some(url) = self
             .status
             .page_url()
@@ -150,19 +154,19 @@ fn has_majority(status: &ClusterStatus) -> bool {
 
 /// Tells the supervisor to keep the cluster running after this process exits. Fails if the message cannot be written to
 /// the supervisor's stdin.
-pub async fn detach(supervisor: SupervisorProcess) -> Result<(), Failure> {
+pub(crate) async fn detach(supervisor: SupervisorProcess) -> Result<(), Failure> {
     let detached = supervisor.detach().await;
     detached.map_err(|source| Failure::system("cannot detach from the cluster", &source))
 }
 
 /// Builds the command output that reports a ready cluster: the status as JSON, and the `READY` line as text.
-pub fn ready_outcome(status: &ClusterStatus) -> Outcome {
+pub(crate) fn ready_outcome(status: &ClusterStatus) -> Outcome {
     Outcome::new(render::to_json(status)).with_text(ready_line(status))
 }
 
 /// Formats the `READY cluster=... nodes=...` line, a stable interface for scripts. `nodes` counts the ready nodes.
 /// If no majority is ready, as is possible with `--wait none`, the line begins with STARTED instead.
-pub fn ready_line(status: &ClusterStatus) -> String {
+pub(crate) fn ready_line(status: &ClusterStatus) -> String {
     // Another engine may have a leader that it does not show.
     let no_leader = status.engine.as_ref().map_or("none", |_| "unknown");
     format!(

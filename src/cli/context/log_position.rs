@@ -12,7 +12,7 @@ use time::format_description::well_known::Rfc3339;
 const EXPECTED: &str = "expected start, end, an offset, or a time: @-5m, @2026-01-31, @2026-01-31T09:00:00Z, or @MS since 1970";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogPosition {
+pub(crate) enum LogPosition {
     Start,
     End,
     Offset(i64),
@@ -61,7 +61,7 @@ fn unix_ms(text: &str) -> Option<i64> {
 
 impl LogPosition {
     /// The nearest offset that the log has, by partition. Fails if the topic is unknown or a leader does not answer.
-    pub async fn offsets(
+    pub(crate) async fn offsets(
         self,
         admin: &ClusterAdmin,
         topic: &str,

@@ -1,16 +1,16 @@
 //! What commands share: options, the cluster that they talk to, and the launch of a new one.
 
-pub mod client_options;
-pub mod cluster;
-pub mod cluster_options;
-pub mod container_options;
-pub mod duration;
-pub mod engine;
-pub mod fault_names;
-pub mod full_disk;
-pub mod launch;
-pub mod log_position;
-pub mod open_files;
-pub mod project;
-pub mod runtime;
-pub mod target;
+pub(super) mod client_options;
+pub(super) mod cluster;
+pub(super) mod cluster_options;
+pub(super) mod container_options;
+pub(super) mod duration;
+pub(super) mod engine;
+pub(super) mod fault_names;
+pub(super) mod full_disk;
+pub(super) mod launch;
+pub(super) mod log_position;
+pub(super) mod open_files;
+pub(super) mod project;
+pub(super) mod runtime;
+pub(super) mod target;

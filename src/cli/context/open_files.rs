@@ -13,7 +13,7 @@ const STANDARD: RawFd = 2;
 /// Raises the soft limit of open files to the hard limit. Child processes inherit the new limit.
 ///
 /// Errors are ignored: small clusters still run, and `doctor` reports which limit is needed.
-pub fn raise_limit() {
+pub(crate) fn raise_limit() {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else {
         return;
     };
@@ -29,7 +29,7 @@ pub fn raise_limit() {
 ///
 /// A supervisor runs longer than the process that started it. An inherited lock would stay locked,
 /// and an inherited pipe would stay open, until the cluster is down.
-pub fn close_inherited() {
+pub(crate) fn close_inherited() {
     for file in chronik_platform::open_files()
         .into_iter()
         .filter(|file| *file > STANDARD)

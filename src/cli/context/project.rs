@@ -15,7 +15,7 @@ use crate::cli::output::outcome::{Exit, Failure};
 const SHOWN_CHARS: usize = 120;
 
 /// The cluster of the current project file; `None` without such a file. Fails if the file yields no valid name.
-pub fn cluster_name() -> Result<Option<ClusterName>, Failure> {
+pub(crate) fn cluster_name() -> Result<Option<ClusterName>, Failure> {
     let Some(path) = environment::project_file() else {
         return Ok(None);
     };
@@ -27,7 +27,7 @@ pub fn cluster_name() -> Result<Option<ClusterName>, Failure> {
 }
 
 /// Runs `work` with the exclusive right to set up the topics of a running cluster, and returns its warnings as text.
-pub async fn set_up(
+pub(crate) async fn set_up(
     project: &Project,
     cluster: &Cluster,
     work: impl AsyncFnOnce(ProjectSetup<'_>) -> Result<Vec<SetupWarning>, SetupError>,

@@ -27,7 +27,7 @@ const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
-pub struct TargetArgs {
+pub(crate) struct TargetArgs {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Brokers of any Kafka-compatible cluster; overrides --cluster
@@ -36,7 +36,7 @@ pub struct TargetArgs {
 }
 
 #[derive(Debug)]
-pub struct Target {
+pub(crate) struct Target {
     pub brokers: Vec<BrokerAddress>,
     addresses: BrokerAddresses,
     /// A directory on the disk of the nodes, for measuring how long a sync takes. The temporary
@@ -56,7 +56,7 @@ impl TargetArgs {
     /// `dev`). Fails if `--bootstrap` is invalid or that cluster is not running.
     ///
     /// Unlike [`Self::resolve`], this never falls back to another cluster, so use it for commands that delete data.
-    pub async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
+    pub(crate) async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
         match self.bootstrap {
             Some(_) => self.resolve(printer).await,
             None => Target::from_cluster(self.cluster.cluster_for_deletion()?).await,
@@ -67,7 +67,7 @@ impl TargetArgs {
     /// `--bootstrap` is invalid or the cluster is not running.
     ///
     /// The default cluster is `dev`. If `dev` does not exist and exactly one cluster is running, uses that one.
-    pub async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
+    pub(crate) async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
         let Some(list) = &self.bootstrap else {
             return Target::from_cluster(self.cluster.choose(printer)?).await;
         };
@@ -91,7 +91,7 @@ impl TargetArgs {
 impl Target {
     /// Finds the broker addresses of a local cluster. Fails if its saved configuration cannot be loaded. Also fails if
     /// the cluster is not running, because another program may then be using its ports.
-    pub async fn from_cluster(cluster: Cluster) -> Result<Self, Failure> {
+    pub(crate) async fn from_cluster(cluster: Cluster) -> Result<Self, Failure> {
         cluster.spec()?;
         if cluster.is_stopped() {
             return Err(cluster.not_running());
@@ -125,7 +125,7 @@ impl Target {
 
     /// Runs `work`, which sends admin requests, and retries it after temporary errors such as a leader change. Fails
     /// with the message "cannot {action}" if a broker rejects a request, or after [`ADMIN_TIMEOUT`].
-    pub async fn run_admin<T>(
+    pub(crate) async fn run_admin<T>(
         &self,
         action: &str,
         work: impl AsyncFn(&ClusterAdmin) -> Result<T, CallError>,
@@ -135,7 +135,7 @@ impl Target {
     }
 
     /// Like [`Self::request_failure`], but a refused connection means that no broker answers.
-    pub fn admin_failure(&self, action: &str, error: CallError) -> Failure {
+    pub(crate) fn admin_failure(&self, action: &str, error: CallError) -> Failure {
         match error {
             CallError::Client(ClientError::Refused { .. }) => self.no_response_error(&[error]),
             _ => self.request_failure(action, &error),
@@ -143,7 +143,7 @@ impl Target {
     }
 
     /// Fails if the topic does not exist, or no broker answers.
-    pub async fn require_topic(&self, name: &str) -> Result<(), Failure> {
+    pub(crate) async fn require_topic(&self, name: &str) -> Result<(), Failure> {
         let exists = self
             .run_admin("list the topics", async |admin| {
                 Ok(admin.topic(name).is_ok())
@@ -153,7 +153,7 @@ impl Target {
     }
 
     /// Converts a bootstrap error into the CLI error that no broker answers.
-    pub fn unreachable(&self, error: &BootstrapError) -> Failure {
+    pub(crate) fn unreachable(&self, error: &BootstrapError) -> Failure {
         match error {
             BootstrapError::Unreachable(reasons) => self.no_response_error(reasons),
             other => self.no_response_error(&[]).fact(other.to_string()),
@@ -162,7 +162,7 @@ impl Target {
 
     /// Builds the error to show when no broker responds, with `call_errors` as details. For a stopped cluster, returns
     /// the plain "not running" error instead.
-    pub fn no_response_error(&self, call_errors: &[CallError]) -> Failure {
+    pub(crate) fn no_response_error(&self, call_errors: &[CallError]) -> Failure {
         let Some(cluster) = &self.cluster else {
             let failure = Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
                 .hint("check the addresses in --bootstrap, and that the brokers run");
@@ -179,7 +179,7 @@ impl Target {
 
     /// Whether the target is a chronik-dev cluster whose supervisor is not running. Returns false while the supervisor
     /// runs, even if all nodes are down.
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.cluster.as_ref().is_some_and(Cluster::is_stopped)
     }
 
@@ -196,7 +196,7 @@ impl Target {
     }
 
     /// Converts a failed broker request into a CLI error with the message "cannot {action}", and a hint if one applies.
-    pub fn request_failure(&self, action: &str, error: &CallError) -> Failure {
+    pub(crate) fn request_failure(&self, action: &str, error: &CallError) -> Failure {
         let (code, hint) = match error.code().map(|code| code.0) {
             Some(3) => ("NO_TOPIC", Some(self.command_line("topic list"))),
             Some(36) => ("TOPIC_EXISTS", Some(self.command_line("topic list"))),
@@ -220,7 +220,7 @@ impl Target {
     }
 
     /// Builds the error for a missing topic, with hints on how to create and list topics.
-    pub fn no_topic(&self, topic: &str) -> Failure {
+    pub(crate) fn no_topic(&self, topic: &str) -> Failure {
         let message = format!("there is no topic {topic:?}");
         Failure::new(Exit::Precondition, "NO_TOPIC", message)
             .hint(self.command_line(&format!("topic create {topic}")))
@@ -229,7 +229,7 @@ impl Target {
 
     /// Adds a "did you mean" hint to `result` if it failed because `topic` does not exist. Asks the brokers for a topic
     /// with a similar name. Returns `result` unchanged if there is none, or if no broker responds.
-    pub async fn suggest_topic<T>(
+    pub(crate) async fn suggest_topic<T>(
         &self,
         topic: &str,
         result: Result<T, Failure>,
@@ -249,7 +249,7 @@ impl Target {
 
     /// Polls the brokers until some partitions of `topic` have had no leader for 10 seconds, and returns those
     /// partitions. Waits forever if that never happens.
-    pub async fn wait_for_leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
+    pub(crate) async fn wait_for_leaderless(&self, topic: &str) -> Vec<LeaderlessPartition> {
         let mut since: BTreeMap<u32, Instant> = BTreeMap::new();
         loop {
             tokio::time::sleep(ANSWER_TIMEOUT).await;
@@ -272,14 +272,14 @@ impl Target {
     }
 
     /// Builds the error for a missing partition of `topic`, with a hint to run `topic describe`.
-    pub fn no_partition(&self, topic: &str, message: String) -> Failure {
+    pub(crate) fn no_partition(&self, topic: &str, message: String) -> Failure {
         Failure::new(Exit::Precondition, "NO_PARTITION", message)
             .hint(self.command_line(&format!("topic describe {topic}")))
     }
 
     /// Returns the advice to show when brokers do not answer. For a chronik-dev cluster, it suggests the `status`
     /// command. For other brokers, it suggests checking that they are running.
-    pub fn status_hint(&self) -> String {
+    pub(crate) fn status_hint(&self) -> String {
         match &self.cluster {
             Some(cluster) => {
                 let status = cluster.command_line("status");
@@ -290,7 +290,7 @@ impl Target {
     }
 
     /// Returns the hint for the error that a partition's replicas are down. It tells the user to start their nodes.
-    pub fn replicas_down_hint(&self) -> String {
+    pub(crate) fn replicas_down_hint(&self) -> String {
         match &self.cluster {
             Some(cluster) => {
                 let start = cluster.command_line("start all");
@@ -302,7 +302,7 @@ impl Target {
 
     /// Returns the `chronik-dev` command line that runs `subcommand`, such as `topic list`, on this cluster. The
     /// subcommand must accept `--bootstrap`, which is appended if the cluster is known only by its addresses.
-    pub fn command_line(&self, subcommand: &str) -> String {
+    pub(crate) fn command_line(&self, subcommand: &str) -> String {
         if let Some(cluster) = &self.cluster {
             return cluster.command_line(subcommand);
         }
@@ -312,14 +312,16 @@ impl Target {
 }
 
 /// A message such as `no leader for orders/0, orders/1`.
-pub fn no_leader_message(partitions: &[LeaderlessPartition]) -> String {
+pub(crate) fn no_leader_message(partitions: &[LeaderlessPartition]) -> String {
     let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     format!("no leader for {}", partitions.join(", "))
 }
 
 fn with_facts(failure: Failure, reasons: &[CallError]) -> Failure {
-    let reasons = reasons.iter().map(ToString::to_string);
-    reasons.fold(failure, Failure::fact)
+    reasons
+        .iter()
+        .map(ToString::to_string)
+        .fold(failure, Failure::fact)
 }
 
 impl From<RegistryCallError> for Failure {

@@ -19,7 +19,7 @@ const PORTS: &str = "chronik-dev ports shows which process uses which port";
 
 /// Formats a `chronik-dev` command line that targets `cluster`, to suggest to the user. `arguments` begins with the
 /// subcommand.
-pub fn command(cluster: &str, arguments: &str) -> String {
+pub(crate) fn command(cluster: &str, arguments: &str) -> String {
     // A detached supervisor runs in `/`, so it cannot see whether the user is in a project.
     let is_implied = cluster == "dev"
         && environment::default_cluster() == "dev"
@@ -33,7 +33,7 @@ pub fn command(cluster: &str, arguments: &str) -> String {
 }
 
 /// Hints that tell the user how to solve a problem of a cluster.
-pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
+pub(crate) fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
     let command = |words: &str| command(cluster, words);
     let logs = |node: &u64| format!("chronik-dev logs {node} --cluster {cluster}");
     match problem {
@@ -68,7 +68,8 @@ pub fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             logs.chain([DOCTOR.into()]).collect()
         }
         Problem::LostEntries(node) => {
-            let (up, repair) = (command("up -d --wait none"), command("repair"));
+            let up = command("up -d --wait none");
+            let repair = command("repair");
             let show = format!("{up} && {repair} shows what is lost, without changing anything");
             node.iter()
                 .map(|node| logs(&node.0))
@@ -110,7 +111,7 @@ fn client_links_hint(cluster: &str) -> String {
 }
 
 /// Converts the error into a [`ControlError`], with hints that contain commands for `cluster`.
-pub fn with_advice(error: &StartError, cluster: &ClusterName) -> ControlError {
+pub(crate) fn with_advice(error: &StartError, cluster: &ClusterName) -> ControlError {
     let (code, hints) = match error {
         StartError::Running(_) => (ControlErrorCode::AlreadyRunning, Vec::new()),
         StartError::Directory(error) => (
@@ -230,7 +231,7 @@ fn for_directory(error: &DirectoryError, cluster: &str) -> Vec<String> {
 }
 
 /// Hints that tell the user how to free a port, or how to use another one.
-pub fn for_port(conflict: &PortConflict) -> Vec<String> {
+pub(crate) fn for_port(conflict: &PortConflict) -> Vec<String> {
     let evade = match &conflict.stored {
         None => String::from(
             "or choose other ports: --port-base PORT (without it a new cluster finds free ports)",

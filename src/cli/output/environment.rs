@@ -9,11 +9,11 @@ use super::render::ColorChoice;
 
 /// The variable in which each `run` passes the name of its cluster to its command, separated by spaces.
 const RUN_CLUSTERS: &str = "CHRONIK_RUN_CLUSTERS";
-pub const PROJECT_FILE: &str = "chronik.toml";
+pub(crate) const PROJECT_FILE: &str = "chronik.toml";
 
 /// The user's preference for color; see <https://no-color.org> and
 /// <https://bixense.com/clicolors>.
-pub fn color() -> ColorChoice {
+pub(crate) fn color() -> ColorChoice {
     if variable("NO_COLOR").is_some() {
         return ColorChoice::Never;
     }
@@ -27,13 +27,13 @@ pub fn color() -> ColorChoice {
 }
 
 /// Whether the terminal does not support control codes.
-pub fn is_dumb_terminal() -> bool {
+pub(crate) fn is_dumb_terminal() -> bool {
     variable("TERM").is_some_and(|value| value == "dumb")
 }
 
 /// Parent directory of this user's clusters: `XDG_DATA_HOME` or `~/.local/share`. Falls back to a directory in
 /// [`temp_dir`] if there is no writable home, as in a container with an arbitrary user id.
-pub fn data_home() -> PathBuf {
+pub(crate) fn data_home() -> PathBuf {
     if let Some(chosen) = absolute("XDG_DATA_HOME") {
         return chosen;
     }
@@ -60,13 +60,13 @@ fn can_hold_clusters(data_home: &Path) -> bool {
 }
 
 /// The cluster name for a command without `--cluster`: `CHRONIK_CLUSTER`, or else `dev`.
-pub fn default_cluster() -> String {
+pub(crate) fn default_cluster() -> String {
     variable("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
 
 /// Returns the path of the project file: the value of `CHRONIK_PROJECT`, or else the nearest `chronik.toml` in or above
 /// the working directory. Returns `None` if no file is found, or if `CHRONIK_PROJECT=none` disables the lookup.
-pub fn project_file() -> Option<PathBuf> {
+pub(crate) fn project_file() -> Option<PathBuf> {
     match variable("CHRONIK_PROJECT") {
         Some(name) if name == "none" => None,
         Some(name) => Some(std::fs::canonicalize(&name).unwrap_or(name.into())),
@@ -79,7 +79,7 @@ pub fn project_file() -> Option<PathBuf> {
 }
 
 /// Whether `cluster` was created by a `chronik-dev run` that is an ancestor of this process.
-pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
+pub(crate) fn is_cluster_of_run(cluster: &ClusterName) -> bool {
     variable(RUN_CLUSTERS)
         .is_some_and(|names| names.split(' ').any(|name| name == cluster.as_str()))
 }
@@ -87,50 +87,50 @@ pub fn is_cluster_of_run(cluster: &ClusterName) -> bool {
 /// Returns the name and value of the environment variable that tells a child process which clusters `chronik-dev run`
 /// has created. The value lists `cluster` and the clusters of any enclosing `run` commands. [`is_cluster_of_run`] reads
 /// it.
-pub fn run_clusters_variable(cluster: &str) -> (&'static str, String) {
+pub(crate) fn run_clusters_variable(cluster: &str) -> (&'static str, String) {
     let outer = variable(RUN_CLUSTERS).map(|names| names + " ");
     (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
 }
 
 /// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`. `None` if it is not set.
-pub fn cluster_dir() -> Option<PathBuf> {
+pub(crate) fn cluster_dir() -> Option<PathBuf> {
     variable("CHRONIK_DATA_DIR").map(PathBuf::from)
 }
 
 /// The per-user runtime directory `XDG_RUNTIME_DIR`. `None` if it is unset, relative or not a directory.
-pub fn runtime_dir() -> Option<PathBuf> {
+pub(crate) fn runtime_dir() -> Option<PathBuf> {
     absolute("XDG_RUNTIME_DIR").filter(|path| path.is_dir())
 }
 
 /// Returns the system's temporary directory, which holds the data of temporary clusters. Returns `/tmp` if `TMPDIR` is
 /// a relative path, because the supervisor runs in another working directory and would resolve it differently.
-pub fn temp_dir() -> PathBuf {
+pub(crate) fn temp_dir() -> PathBuf {
     Some(std::env::temp_dir())
         .filter(|path| path.is_absolute())
         .unwrap_or_else(|| PathBuf::from("/tmp"))
 }
 
 /// Whether this process is a supervisor that another command, such as `up -d`, has started.
-pub fn is_detached_supervisor() -> bool {
+pub(crate) fn is_detached_supervisor() -> bool {
     std::env::args_os()
         .nth(1)
         .is_some_and(|word| word == "supervise")
 }
 
 /// Name of the login shell, such as `fish`. `None` if `SHELL` is not set.
-pub fn shell() -> Option<String> {
+pub(crate) fn shell() -> Option<String> {
     let shell = variable("SHELL")?;
     let name = Path::new(&shell).file_name()?;
     Some(name.to_string_lossy().into_owned())
 }
 
 /// The path in the environment variable `key`, such as `KAFKA_HOME`. `None` if it is not set.
-pub fn directory(key: &str) -> Option<PathBuf> {
+pub(crate) fn directory(key: &str) -> Option<PathBuf> {
     variable(key).map(PathBuf::from)
 }
 
 /// The directories in `PATH`.
-pub fn program_dirs() -> Vec<PathBuf> {
+pub(crate) fn program_dirs() -> Vec<PathBuf> {
     std::env::split_paths(&variable("PATH").unwrap_or_default()).collect()
 }
 
@@ -142,13 +142,13 @@ fn absolute(key: &str) -> Option<PathBuf> {
 }
 
 /// The cluster settings in the environment variable `CHRONIK_SET`, unparsed. Empty if the variable is not set.
-pub fn settings() -> String {
+pub(crate) fn settings() -> String {
     variable("CHRONIK_SET").unwrap_or_default()
 }
 
 /// Makes clap treat empty environment variables as unset. CI templates often leave variables empty.
 #[expect(clippy::disallowed_methods, reason = "this is the one file that reads")]
-pub fn without_empty_variables(command: clap::Command) -> clap::Command {
+pub(crate) fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |name| std::env::var_os(name).is_some_and(|value| value.is_empty());
     let command = command.mut_args(|arg| match arg.get_env() {
         Some(name) if is_empty(name.to_owned()) => arg.env(None),
@@ -159,6 +159,6 @@ pub fn without_empty_variables(command: clap::Command) -> clap::Command {
 
 /// The value of an environment variable; `None` if it is unset or empty.
 #[expect(clippy::disallowed_methods, reason = "this is the one file that reads")]
-pub fn variable(key: &str) -> Option<String> {
+pub(crate) fn variable(key: &str) -> Option<String> {
     std::env::var(key).ok().filter(|value| !value.is_empty())
 }

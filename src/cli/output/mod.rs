@@ -1,7 +1,7 @@
 //! The results and errors of commands, and how they are printed.
 
-pub mod advice;
-pub mod environment;
-pub mod outcome;
-pub mod printer;
-pub mod render;
+pub(super) mod advice;
+pub(super) mod environment;
+pub(super) mod outcome;
+pub(super) mod printer;
+pub(super) mod render;

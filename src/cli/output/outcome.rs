@@ -9,7 +9,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Exit {
+pub(crate) enum Exit {
     Ok,
     /// A scenario failed or an invariant was violated.
     Failed,
@@ -36,7 +36,7 @@ pub enum Exit {
 
 impl Exit {
     /// The process exit code.
-    pub fn code(self) -> u8 {
+    pub(crate) fn code(self) -> u8 {
         match self {
             Self::Ok => 0,
             Self::Failed => 1,
@@ -56,7 +56,10 @@ impl Exit {
 
 /// The exit code and the error code of a test with this conclusion. `None` for a pass. Each command has its own error code
 /// for a failed check.
-pub fn error_of(conclusion: Conclusion, failed: &'static str) -> Option<(Exit, &'static str)> {
+pub(crate) fn error_of(
+    conclusion: Conclusion,
+    failed: &'static str,
+) -> Option<(Exit, &'static str)> {
     Some(match conclusion {
         Conclusion::Pass => return None,
         Conclusion::Unknown => (Exit::Unknown, "UNKNOWN"),
@@ -66,11 +69,11 @@ pub fn error_of(conclusion: Conclusion, failed: &'static str) -> Option<(Exit, &
     })
 }
 
-pub type CommandResult = Result<Outcome, Failure>;
+pub(crate) type CommandResult = Result<Outcome, Failure>;
 
 /// The result of a command that completed.
 #[derive(Debug)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// The field `data` of the JSON output.
     pub data: Value,
     /// Used instead of `data` by `search`, whose output contains JSON records. Raw JSON keeps all
@@ -92,7 +95,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// Creates the result of a successful CLI command, with `data` as its JSON output. Its text output starts empty.
-    pub fn new(data: Value) -> Self {
+    pub(crate) fn new(data: Value) -> Self {
         Self {
             data,
             exact: None,
@@ -105,7 +108,7 @@ impl Outcome {
     }
 
     /// A successful outcome whose JSON `data` is printed verbatim, so that records in it are not reformatted.
-    pub fn from_raw_json(data: Box<RawValue>) -> Self {
+    pub(crate) fn from_raw_json(data: Box<RawValue>) -> Self {
         Self {
             exact: Some(data),
             ..Self::new(Value::Null)
@@ -113,7 +116,7 @@ impl Outcome {
     }
 
     /// Returns the successful outcome of a command that has already printed all its output.
-    pub fn already_printed() -> Self {
+    pub(crate) fn already_printed() -> Self {
         Self {
             printed: true,
             ..Self::new(Value::Null)
@@ -121,24 +124,24 @@ impl Outcome {
     }
 
     /// Sets the text that is printed without `--json`.
-    pub fn with_text(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn with_text(mut self, text: impl Into<String>) -> Self {
         self.text = text.into();
         self
     }
 
-    pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
+    pub(crate) fn with_warnings(mut self, warnings: Vec<String>) -> Self {
         self.warnings.extend(warnings);
         self
     }
 
-    pub fn with_exit(mut self, exit: Exit) -> Self {
+    pub(crate) fn with_exit(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self
     }
 
     /// Makes the command fail with the error and exit code of `failure`, while keeping its normal output, such as a
     /// report.
-    pub fn with_error(mut self, failure: Failure) -> Self {
+    pub(crate) fn with_error(mut self, failure: Failure) -> Self {
         self.exit = failure.exit;
         self.error = Some(Box::new(failure));
         self
@@ -146,7 +149,7 @@ impl Outcome {
 }
 
 #[derive(Debug)]
-pub struct Failure {
+pub(crate) struct Failure {
     pub exit: Exit,
     /// The error code in capitals, `error.code` in the JSON output.
     pub code: &'static str,
@@ -164,10 +167,10 @@ pub struct Failure {
 
 impl Failure {
     /// Error code of a write to a closed pipe, such as `| head`. `render` prints no message for it.
-    pub const STDOUT_CLOSED: &'static str = "STDOUT_CLOSED";
+    pub(crate) const STDOUT_CLOSED: &'static str = "STDOUT_CLOSED";
 
     /// An error without details or hints. `code` is `error.code` in the JSON output, such as `NO_TOPIC`.
-    pub fn new(exit: Exit, code: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn new(exit: Exit, code: &'static str, message: impl Into<String>) -> Self {
         Self {
             exit,
             code,
@@ -180,18 +183,18 @@ impl Failure {
     }
 
     /// An error for invalid command-line arguments (exit code 2).
-    pub fn usage(message: impl Into<String>) -> Self {
+    pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, "USAGE", message)
     }
 
     /// The error for a command that a signal such as Ctrl-C interrupted (exit code 130).
-    pub fn interrupted() -> Self {
+    pub(crate) fn interrupted() -> Self {
         Self::new(Exit::Interrupted, "INTERRUPTED", "interrupted")
     }
 
     /// Converts an error from writing to stdout into a CLI failure. A closed pipe results in exit code 0 and no
     /// message.
-    pub fn from_stdout_error(source: &std::io::Error) -> Self {
+    pub(crate) fn from_stdout_error(source: &std::io::Error) -> Self {
         if source.kind() == std::io::ErrorKind::BrokenPipe {
             return Self::new(Exit::Ok, Self::STDOUT_CLOSED, source.to_string());
         }
@@ -200,31 +203,31 @@ impl Failure {
     }
 
     /// The error for a failed call to the operating system, with the message `{action}: {source}`.
-    pub fn system(action: impl std::fmt::Display, source: &std::io::Error) -> Self {
+    pub(crate) fn system(action: impl std::fmt::Display, source: &std::io::Error) -> Self {
         Self::new(Exit::Precondition, "SYSTEM", format!("{action}: {source}"))
     }
 
     /// Adds a line of detail below the message, such as `caused by: ...`.
-    pub fn fact(mut self, fact: impl Into<String>) -> Self {
+    pub(crate) fn fact(mut self, fact: impl Into<String>) -> Self {
         self.facts.push(fact.into());
         self
     }
 
     /// Adds a `hint:` line that tells the user what to do next.
-    pub fn hint(mut self, hint: impl Into<String>) -> Self {
+    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
     }
 
     /// Sets `error.details` of the JSON output.
-    pub fn with_details(mut self, details: Value) -> Self {
+    pub(crate) fn with_details(mut self, details: Value) -> Self {
         self.details = Box::new(details);
         self
     }
 
     /// Attaches the results that the command obtained despite this failure. They appear in the `data` field of the JSON
     /// output.
-    pub fn with_data(mut self, data: Value) -> Self {
+    pub(crate) fn with_data(mut self, data: Value) -> Self {
         self.data = Box::new(data);
         self
     }
@@ -232,7 +235,7 @@ impl Failure {
 
 /// Listens for the signals that ask a process to stop: SIGINT (Ctrl-C), SIGTERM and SIGHUP. Fails if a
 /// handler cannot be installed.
-pub fn termination_signals() -> Result<TerminationSignals, Failure> {
+pub(crate) fn termination_signals() -> Result<TerminationSignals, Failure> {
     let failed = |source| Failure::system("cannot listen for signals", &source);
     TerminationSignals::listen().map_err(failed)
 }

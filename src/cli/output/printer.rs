@@ -14,7 +14,7 @@ use super::render::clock::timestamp;
 use super::render::{ColorChoice, Style};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Format {
+pub(crate) enum Format {
     Text,
     /// `--json`: one JSON object at the end of the command.
     Json,
@@ -22,7 +22,7 @@ pub enum Format {
 
 /// How much is printed on stderr.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verbosity {
+pub(crate) enum Verbosity {
     /// Errors and warnings.
     Quiet,
     /// Errors, warnings and progress.
@@ -32,7 +32,7 @@ pub enum Verbosity {
 }
 
 #[derive(Debug, Clone)]
-pub struct Printer {
+pub(crate) struct Printer {
     pub format: Format,
     pub verbosity: Verbosity,
     pub stdout: Style,
@@ -43,7 +43,7 @@ pub struct Printer {
 
 impl Printer {
     /// Takes format, verbosity and color from the global options. `command` is the name for the JSON output.
-    pub fn new(global: &Global, command: String) -> Self {
+    pub(crate) fn new(global: &Global, command: String) -> Self {
         let verbosity = match (global.quiet, global.verbose) {
             (true, _) => Verbosity::Quiet,
             (false, 0) => Verbosity::Normal,
@@ -63,7 +63,7 @@ impl Printer {
     }
 
     /// Prints a line of data on stdout; nothing with `--json`. Fails if stdout cannot be written.
-    pub fn line(&self, line: impl AsRef<str>) -> Result<(), Failure> {
+    pub(crate) fn line(&self, line: impl AsRef<str>) -> Result<(), Failure> {
         match self.format {
             Format::Json => Ok(()),
             Format::Text => print(line.as_ref()),
@@ -72,12 +72,12 @@ impl Printer {
 
     /// Prints JSON or text on stdout. Unlike [`line`](Self::line), it also prints with `--json`. Fails if
     /// stdout cannot be written.
-    pub fn raw(text: &str) -> Result<(), Failure> {
+    pub(crate) fn raw(text: &str) -> Result<(), Failure> {
         print(text)
     }
 
     /// Prints a progress message, unless `--quiet` is given.
-    pub fn print_progress(&self, line: impl AsRef<str>) {
+    pub(crate) fn print_progress(&self, line: impl AsRef<str>) {
         if self.verbosity >= Verbosity::Normal {
             print_error(line.as_ref());
         }
@@ -85,7 +85,7 @@ impl Printer {
 
     /// Formats an event message for stderr. On an interactive terminal, returns `text` unchanged. Elsewhere, such as in
     /// a log file, prefixes it with the current time.
-    pub fn event_line(&self, text: &str) -> String {
+    pub(crate) fn event_line(&self, text: &str) -> String {
         if self.stderr.can_redraw() {
             return text.to_owned();
         }
@@ -93,12 +93,12 @@ impl Printer {
     }
 
     /// Whether to draw progress that is updated in place.
-    pub fn draws_progress(&self) -> bool {
+    pub(crate) fn draws_progress(&self) -> bool {
         self.stderr.can_redraw() && self.verbosity >= Verbosity::Normal
     }
 
     /// Prints a message only with `--verbose`.
-    pub fn print_verbose(&self, line: impl AsRef<str>) {
+    pub(crate) fn print_verbose(&self, line: impl AsRef<str>) {
         if self.verbosity >= Verbosity::Verbose {
             print_error(line.as_ref());
         }
@@ -110,7 +110,7 @@ impl Printer {
         reason = "commands print only through the printer"
     )]
     /// Prints a line on stderr, even with `--quiet`.
-    pub fn warn(&self, line: impl AsRef<str>) {
+    pub(crate) fn warn(&self, line: impl AsRef<str>) {
         print_error(line.as_ref());
     }
 }
@@ -138,7 +138,7 @@ fn print_error(line: &str) {
 }
 
 #[derive(Debug, Args)]
-pub struct Global {
+pub(crate) struct Global {
     /// Print the result as one JSON object on stdout
     #[arg(long, global = true, help_heading = "Output")]
     pub json: bool,

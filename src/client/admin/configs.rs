@@ -8,8 +8,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::Admin;
 use crate::error::CallError;
 
-pub const TOPIC: i8 = 2;
-pub const BROKER: i8 = 4;
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConfigSource {

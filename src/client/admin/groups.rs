@@ -45,12 +45,13 @@ impl Admin {
     /// Returns the member ids of the consumer group `group`. Fails if no valid response arrives or the broker returns
     /// an error code, as it does if it is not the group's coordinator.
     pub async fn member_ids(&self, group: &str) -> Result<Vec<String>, CallError> {
-        let members = self
+        Ok(self
             .group_members(group)
             .await?
             .into_iter()
-            .flat_map(|group| group.members);
-        Ok(members.map(|member| member.id).collect())
+            .flat_map(|group| group.members)
+            .map(|member| member.id)
+            .collect())
     }
 
     /// Describes a group of either protocol; `None` if it does not exist. Fails as [`Self::member_ids`] does.

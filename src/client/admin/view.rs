@@ -110,7 +110,7 @@ impl ClusterView {
 
     /// Builds a view of the cluster from a Metadata response, and resolves the brokers' host names. If a lookup fails,
     /// that broker is listed without a socket address.
-    pub async fn from_response(response: MetadataResponse, profile: &BrokerProfile) -> Self {
+    pub(crate) async fn from_response(response: MetadataResponse, profile: &BrokerProfile) -> Self {
         let mut brokers = Vec::with_capacity(response.brokers.len());
         for broker in response.brokers {
             brokers.extend(broker_endpoint(broker, profile).await);
@@ -232,18 +232,20 @@ pub async fn leaderless_partitions(
 
 fn without_leader(first: &ClusterView, views: &[ClusterView]) -> Vec<LeaderlessPartition> {
     let partitions = first.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(move |partition| LeaderlessPartition {
-            topic: topic.name.clone(),
-            partition: partition.index,
-            replicas: partition.replicas.clone(),
-        })
+        topic
+            .partitions
+            .iter()
+            .map(move |partition| LeaderlessPartition {
+                topic: topic.name.clone(),
+                partition: partition.index,
+                replicas: partition.replicas.clone(),
+            })
     });
     let is_led = |candidate: &LeaderlessPartition| {
-        let mut leaders = views
+        views
             .iter()
-            .map(|view| view.leader(&candidate.topic, candidate.partition));
-        leaders.any(|leader| leader.is_some())
+            .map(|view| view.leader(&candidate.topic, candidate.partition))
+            .any(|leader| leader.is_some())
     };
     partitions.filter(|partition| !is_led(partition)).collect()
 }

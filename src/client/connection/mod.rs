@@ -117,8 +117,10 @@ impl Connection {
         let profile = broker.profile();
         connection.highest.clone_from(&profile.max_versions);
         let versions = connection.offered_versions(timeout).await?;
-        let mut features = versions.finalized_features.iter();
-        let transactions = features.find(|feature| &*feature.name == "transaction.version");
+        let transactions = versions
+            .finalized_features
+            .iter()
+            .find(|feature| &*feature.name == "transaction.version");
         connection.transaction_version =
             transactions.map_or(0, |feature| feature.max_version_level);
         for offered in versions.api_keys {
@@ -148,7 +150,8 @@ impl Connection {
             Ok(response) if response.error_code == 0 => Ok(response),
             // An older broker rejects the request with a response in version 0 (KIP-511).
             Ok(_) | Err(ClientError::Malformed { .. }) if self.close_reason().is_none() => {
-                let (version, request) = (0, ApiVersionsRequest::default());
+                let version = 0;
+                let request = ApiVersionsRequest::default();
                 self.call(InVersion { version, request }, timeout).await
             }
             response => response,
@@ -239,7 +242,8 @@ impl Connection {
         }
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
         let highest = self.highest.get(&(R::KEY as i16)).copied();
-        let (version, mut request) = (request.version(highest.unwrap_or(i16::MAX)), request.into());
+        let version = request.version(highest.unwrap_or(i16::MAX));
+        let mut request = request.into();
         // The flag needs version 7 (KIP-447). Java's consumer also goes on without it.
         if let (RequestKind::OffsetFetch(fetch), ..7) = (&mut request, version) {
             fetch.require_stable = false;
@@ -278,7 +282,7 @@ impl Connection {
 
 /// Awaits `future` and returns its value or error. Fails with [`ClientError::Timeout`] for the broker at `addr`
 /// if that takes longer than `time_limit`.
-pub async fn with_timeout<T, E: From<ClientError>>(
+pub(crate) async fn with_timeout<T, E: From<ClientError>>(
     addr: SocketAddr,
     time_limit: Duration,
     future: impl Future<Output = Result<T, E>>,

@@ -109,10 +109,10 @@ async fn fetch_isolated(
     for data in found {
         let at = positions
             .iter()
-            .find(|position| position.partition as i32 == data.partition_index);
-        let at = at.ok_or_else(|| {
-            ClientError::malformed(connection.addr(), "a partition that was not requested")
-        })?;
+            .find(|position| position.partition as i32 == data.partition_index)
+            .ok_or_else(|| {
+                ClientError::malformed(connection.addr(), "a partition that was not requested")
+            })?;
         fetched.push(read(connection.addr(), *at, data)?);
     }
     Ok(fetched)
@@ -151,8 +151,10 @@ pub fn partition_data(
         .responses
         .into_iter()
         .find(|one| one.topic.as_str() == topic);
-    let mut partitions = topic.into_iter().flat_map(|topic| topic.partitions);
-    let data = partitions.find(|data| u32::try_from(data.partition_index) == Ok(partition));
+    let data = topic
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .find(|data| u32::try_from(data.partition_index) == Ok(partition));
     // Apache Kafka's client treats a response without the partition as this error.
     let data = data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR.0)?;
     ErrorCode::check(data.error_code).map_err(|code| code.0)?;

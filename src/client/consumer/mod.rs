@@ -8,6 +8,7 @@
 mod fetch;
 mod isolation;
 mod resolve_offsets;
+mod settings;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -21,6 +22,7 @@ pub use fetch::{
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 pub use isolation::{AbortedBatches, Isolation};
+pub use settings::{ConsumerSettings, End, Partitions, Start};
 
 use super::admin::{self, ClusterView};
 use super::bootstrap::{self, BootstrapError};
@@ -30,64 +32,6 @@ use crate::BrokerAddress;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Start {
-    /// At the log start offset.
-    Earliest,
-    /// After the last record.
-    Latest,
-    /// At this offset, in each partition.
-    Offset(i64),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
-    /// Stop at the offset that was the high watermark when the consumer was opened.
-    Now,
-    Never,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Partitions {
-    All,
-    One(u32),
-    /// These partitions, each from its offset. A partition without an offset begins at
-    /// [`ConsumerSettings::start`].
-    From(BTreeMap<u32, Option<i64>>),
-}
-
-impl Partitions {
-    fn has(&self, partition: u32) -> bool {
-        match self {
-            Self::All => true,
-            Self::One(only) => *only == partition,
-            Self::From(offsets) => offsets.contains_key(&partition),
-        }
-    }
-
-    /// The start offset that is set for this partition, if any.
-    fn offset(&self, partition: u32) -> Option<i64> {
-        match self {
-            Self::From(offsets) => offsets.get(&partition).copied().flatten(),
-            Self::All | Self::One(_) => None,
-        }
-    }
-}
-
-#[derive(Debug, Clone)]
-pub struct ConsumerSettings {
-    pub bootstrap: Vec<BrokerAddress>,
-    pub topic: String,
-    pub partitions: Partitions,
-    pub start: Start,
-    pub end: End,
-    pub isolation: Isolation,
-    /// How long the lookup of start and end offsets is retried; zero means one attempt.
-    pub place_within: Duration,
-    /// Reading fails if a partition has had no successful fetch for this long.
-    pub give_up_after: Duration,
-}
 
 #[derive(Debug, Clone)]
 pub enum ConsumerEvent {
@@ -254,8 +198,9 @@ impl Consumer {
         };
         let position =
             move |reader: &Reader| next_pending(reader.partition).unwrap_or(reader.offset);
-        let readers = self.readers.iter();
-        readers.map(move |reader| (reader.partition, position(reader)))
+        self.readers
+            .iter()
+            .map(move |reader| (reader.partition, position(reader)))
     }
 
     fn next_to_ask(&mut self) -> BrokerAddress {
@@ -343,7 +288,8 @@ impl Consumer {
 
     fn start_refresh(&mut self) {
         self.refreshing = true;
-        let (addr, topic) = (self.next_to_ask(), self.settings.topic.clone());
+        let addr = self.next_to_ask();
+        let topic = self.settings.topic.clone();
         self.work.push(Box::pin(async move {
             tokio::time::sleep(RETRY_PAUSE).await;
             ReadOutcome::Refreshed(admin::metadata(&addr, Some(&[&topic]), TIMEOUT).await)
@@ -393,7 +339,8 @@ impl Consumer {
         match fetched.error {
             None => reader.last_success = Instant::now(),
             Some(ErrorCode::OFFSET_OUT_OF_RANGE) if fetched.log_start > reader.offset => {
-                let (from, to) = (reader.offset, fetched.log_start);
+                let from = reader.offset;
+                let to = fetched.log_start;
                 reader.offset = to;
                 self.pending.push_back(ConsumerEvent::Skipped {
                     partition,
@@ -403,7 +350,8 @@ impl Consumer {
                 return;
             }
             Some(code) => {
-                let (addr, message) = (connection.addr(), None);
+                let addr = connection.addr();
+                let message = None;
                 self.forget_leader(&[partition]);
                 return self.trouble(CallError::Broker {
                     addr,
@@ -462,11 +410,16 @@ impl Consumer {
 fn readers(settings: &ConsumerSettings, view: &ClusterView) -> Result<Vec<Reader>, ConsumeError> {
     let topic = view
         .topic(&settings.topic)
-        .filter(|topic| !topic.partitions.is_empty());
-    let topic = topic.ok_or_else(|| ConsumeError::NoTopic(settings.topic.clone()))?;
+        .filter(|topic| !topic.partitions.is_empty())
+        .ok_or_else(|| ConsumeError::NoTopic(settings.topic.clone()))?;
     let wanted = |partition: &u32| settings.partitions.has(*partition);
-    let indexes = topic.partitions.iter().map(|partition| partition.index);
-    let readers: Vec<Reader> = indexes.filter(wanted).map(reader).collect();
+    let readers: Vec<Reader> = topic
+        .partitions
+        .iter()
+        .map(|partition| partition.index)
+        .filter(wanted)
+        .map(reader)
+        .collect();
     match settings.partitions {
         Partitions::One(partition) if readers.is_empty() => Err(ConsumeError::NoPartition {
             topic: settings.topic.clone(),

@@ -14,7 +14,7 @@ use crate::error::CallError;
 impl Consumer {
     /// Looks up the start and end offsets of all partitions. After a retriable error, refreshes the metadata and tries
     /// again. Fails on any other error, or once the timeout `ConsumerSettings::place_within` has passed.
-    pub async fn find_offsets(&mut self) -> Result<(), ConsumeError> {
+    pub(crate) async fn find_offsets(&mut self) -> Result<(), ConsumeError> {
         let mut admins: BTreeMap<NodeId, Admin> = BTreeMap::new();
         let give_up = Instant::now() + self.settings.place_within;
         for at in 0..self.readers.len() {

@@ -69,7 +69,8 @@ async fn the_consumer_can_start_in_the_middle_of_a_batch() {
     cluster.create_topic("t", 2);
     write(&cluster, 1, 5).await;
     let mut settings = settings(&cluster);
-    (settings.partitions, settings.start) = (Partitions::One(1), Start::Offset(3));
+    settings.partitions = Partitions::One(1);
+    settings.start = Start::Offset(3);
     let mut consumer = Consumer::open(settings).await.unwrap();
     assert_eq!(read(&mut consumer).await[&1], [3, 4]);
     assert_eq!(consumer.positions().collect::<Vec<_>>(), [(1, 5)]);

@@ -235,13 +235,15 @@ impl GroupConsumer {
         };
         match &lost {
             MembershipError::Refused(source) => {
-                let (group, source) = (group(), source.clone());
+                let group = group();
+                let source = source.clone();
                 return Err(GroupError::Refused { group, source });
             }
             MembershipError::Seek(source) | MembershipError::Rejoin(source)
                 if self.last_success.elapsed() > self.settings.give_up_after =>
             {
-                let (group, source) = (group(), source.clone());
+                let group = group();
+                let source = source.clone();
                 return Err(GroupError::Stuck { group, source });
             }
             _ => {}

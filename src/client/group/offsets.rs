@@ -82,12 +82,11 @@ pub fn commit_request(
 /// Returns the error codes for `topic` in an OffsetCommit response, by partition. 0 means that the offset was
 /// committed.
 pub fn commit_codes(response: &OffsetCommitResponse, topic: &str) -> BTreeMap<u32, i16> {
-    let topics = response
+    response
         .topics
         .iter()
-        .filter(|one| one.name.as_str() == topic);
-    let partitions = topics.flat_map(|topic| &topic.partitions);
-    partitions
+        .filter(|one| one.name.as_str() == topic)
+        .flat_map(|topic| &topic.partitions)
         .map(|partition| (partition.partition_index as u32, partition.error_code))
         .collect()
 }

@@ -41,7 +41,7 @@ impl NewRecord<'_> {
 
 /// The batch to which new records are added.
 #[derive(Debug, Default)]
-pub struct OpenBatch {
+pub(super) struct OpenBatch {
     builder: BatchBuilder,
     due: Vec<ScheduledRecords>,
     weight: usize,
@@ -50,7 +50,7 @@ pub struct OpenBatch {
 impl OpenBatch {
     /// Adds `record` to the batch. `due_at` is the time at which the record was due to be sent; its latency is measured
     /// from then.
-    pub fn push(&mut self, record: NewRecord<'_>, due_at: Instant) {
+    pub(super) fn push(&mut self, record: NewRecord<'_>, due_at: Instant) {
         self.builder.push(
             record.timestamp.unwrap_or_else(now_ms),
             record.key,
@@ -67,30 +67,30 @@ impl OpenBatch {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.builder.is_empty()
     }
 
     /// Size in bytes, before compression.
-    pub fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         self.builder.size()
     }
 
     /// The number of records in the batch.
-    pub fn record_count(&self) -> u32 {
+    pub(super) fn record_count(&self) -> u32 {
         self.builder.len() as u32
     }
 
     /// Returns the scheduled send time of the batch's first record, as passed to [`Self::push`]. `None` if the batch is
     /// empty.
-    pub fn due_at(&self) -> Option<Instant> {
+    pub(super) fn due_at(&self) -> Option<Instant> {
         self.due.first().map(|one| one.at)
     }
 
     /// Encodes the collected records as a batch, and leaves `self` empty. `first_record_number` is the position of its
     /// first record among all records queued for the partition, from 0. `identity` is (producer id and epoch, base
     /// sequence), or `None` if the producer is not idempotent.
-    pub fn seal(
+    pub(super) fn seal(
         &mut self,
         first_record_number: u64,
         identity: Option<(ProducerIdentity, i32)>,
@@ -115,7 +115,7 @@ impl OpenBatch {
 
 /// A batch whose bytes are final: every attempt sends the same bytes.
 #[derive(Debug)]
-pub struct SealedBatch {
+pub(super) struct SealedBatch {
     pub bytes: Bytes,
     /// The number that [`super::Producer::push`] returned for the first record.
     pub first: u64,
@@ -130,7 +130,7 @@ pub struct SealedBatch {
 impl SealedBatch {
     /// Splits the batch into two batches, each with half of the records, in the same order. Returns `None` if it has
     /// only one record.
-    pub fn halves(&self) -> Option<[Self; 2]> {
+    pub(super) fn halves(&self) -> Option<[Self; 2]> {
         // Parsing cannot fail, because this module built the batch.
         let header = BatchHeader::parse(&self.bytes).ok()?;
         let records = records(&self.bytes).ok()?;
@@ -154,7 +154,8 @@ impl SealedBatch {
         }
         let mut weight = 0;
         for record in records {
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            let key = record.key.as_deref();
+            let value = record.value.as_deref();
             builder.push(record.timestamp, key, value, &record.headers);
             weight += NewRecord {
                 key,
@@ -182,7 +183,8 @@ fn due_part(due: &[ScheduledRecords], mut skip: u32, mut take: u32) -> Vec<Sched
     for one in due {
         let passed = one.records.min(skip);
         let records = (one.records - passed).min(take);
-        (skip, take) = (skip - passed, take - records);
+        skip -= passed;
+        take -= records;
         if records > 0 {
             part.push(ScheduledRecords {
                 records,

@@ -15,7 +15,7 @@ use crate::connection::Connection;
 const SUSPICION: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub enum BrokerLink {
+pub(super) enum BrokerLink {
     Down,
     Dialing,
     Up(Connection),
@@ -31,14 +31,14 @@ struct Broker {
 }
 
 #[derive(Debug)]
-pub struct Brokers {
+pub(super) struct Brokers {
     known: BTreeMap<NodeId, Broker>,
     /// All addresses with the time of their last failure. The first one is asked next.
     turn: Vec<(BrokerAddress, Option<Instant>)>,
 }
 
 impl Brokers {
-    pub fn new(bootstrap: &[BrokerAddress]) -> Self {
+    pub(super) fn new(bootstrap: &[BrokerAddress]) -> Self {
         Self {
             known: BTreeMap::new(),
             turn: bootstrap.iter().map(|addr| (addr.clone(), None)).collect(),
@@ -46,7 +46,7 @@ impl Brokers {
     }
 
     /// Updates the brokers' addresses from metadata. Drops the connection to a broker whose address has changed.
-    pub fn update_addresses(&mut self, view: &ClusterView) {
+    pub(super) fn update_addresses(&mut self, view: &ClusterView) {
         for broker in &view.brokers {
             let Some(addr) = broker.addr.clone() else {
                 continue;
@@ -60,7 +60,8 @@ impl Brokers {
                 generation: 0,
             });
             if known.addr != addr {
-                (known.addr, known.wire) = (addr, BrokerLink::Down);
+                known.addr = addr;
+                known.wire = BrokerLink::Down;
                 known.generation += 1;
             }
         }
@@ -68,7 +69,7 @@ impl Brokers {
 
     /// Picks the broker to ask for metadata or a producer id. Rotates through the brokers, preferring those that have
     /// not failed in the last second.
-    pub fn next_to_ask(&mut self, now: Instant) -> BrokerAddress {
+    pub(super) fn next_to_ask(&mut self, now: Instant) -> BrokerAddress {
         let trusted = |(_, failed): &(BrokerAddress, Option<Instant>)| {
             failed.is_none_or(|at| now.duration_since(at) > SUSPICION)
         };
@@ -80,21 +81,21 @@ impl Brokers {
 
     /// Returns all broker addresses in the order in which to try them. The order rotates between calls, so that the
     /// same broker is not always first.
-    pub fn rotated_addresses(&mut self) -> Vec<BrokerAddress> {
+    pub(super) fn rotated_addresses(&mut self) -> Vec<BrokerAddress> {
         let all = self.turn.iter().map(|(addr, _)| addr.clone()).collect();
         self.next_to_ask(Instant::now());
         all
     }
 
     /// Records a failure of the broker, so that [`Self::next_to_ask`] prefers other brokers for one second.
-    pub fn record_failure(&mut self, broker: NodeId, now: Instant) {
+    pub(super) fn record_failure(&mut self, broker: NodeId, now: Instant) {
         if let Some(addr) = self.known.get(&broker).map(|known| known.addr.clone()) {
             self.record_connect_failure(addr.socket, now);
         }
     }
 
     /// Records a failure of the broker at `addr`, so that [`Self::next_to_ask`] prefers other brokers for one second.
-    pub fn record_connect_failure(&mut self, addr: SocketAddr, now: Instant) {
+    pub(super) fn record_connect_failure(&mut self, addr: SocketAddr, now: Instant) {
         for (_, failed) in self
             .turn
             .iter_mut()
@@ -106,7 +107,7 @@ impl Brokers {
 
     /// Returns the connection to `broker` and its generation number, or `None` if the broker is not connected.
     /// [`Brokers::disconnect`] takes that number to tell this connection from a later one.
-    pub fn connection(&self, broker: NodeId) -> Option<(&Connection, u64)> {
+    pub(super) fn connection(&self, broker: NodeId) -> Option<(&Connection, u64)> {
         match self.known.get(&broker) {
             Some(Broker {
                 wire: BrokerLink::Up(connection),
@@ -119,7 +120,7 @@ impl Brokers {
 
     /// Marks `broker` as connecting. Returns its address and a generation number that distinguishes the new connection
     /// from earlier ones. Returns `None` if the broker is unknown, connected or already connecting.
-    pub fn mark_connecting(&mut self, broker: NodeId) -> Option<(BrokerAddress, u64)> {
+    pub(super) fn mark_connecting(&mut self, broker: NodeId) -> Option<(BrokerAddress, u64)> {
         let known = self.known.get_mut(&broker)?;
         if !matches!(known.wire, BrokerLink::Down) {
             return None;
@@ -131,7 +132,7 @@ impl Brokers {
 
     /// Records the result of connecting to `broker`; `connection` is `None` if that failed. Ignored unless `attempt` is
     /// the number of the broker's current connection attempt.
-    pub fn record_connect_result(
+    pub(super) fn record_connect_result(
         &mut self,
         broker: NodeId,
         attempt: u64,
@@ -146,12 +147,12 @@ impl Brokers {
 
     /// Closes the connection to `broker`. `generation` is the connection's number from [`Self::mark_connecting`]. Does
     /// nothing if a newer connection has replaced it.
-    pub fn disconnect(&mut self, broker: NodeId, generation: u64) {
+    pub(super) fn disconnect(&mut self, broker: NodeId, generation: u64) {
         self.record_connect_result(broker, generation, None);
     }
 
     /// Whether a metadata response has given an address for this broker.
-    pub fn knows(&self, broker: NodeId) -> bool {
+    pub(super) fn knows(&self, broker: NodeId) -> bool {
         self.known.contains_key(&broker)
     }
 }

@@ -22,7 +22,7 @@ impl Producer {
     /// connection error.
     ///
     /// A failed batch is queued for a retry if possible, and abandoned otherwise. A failed connection is closed.
-    pub fn handle_produce_result(&mut self, result: ProduceResult) {
+    pub(crate) fn handle_produce_result(&mut self, result: ProduceResult) {
         let flight = (result.broker, result.generation);
         match result.answer {
             Ok(answer) => self.answered(flight, &result.batch_refs, &answer),
@@ -87,7 +87,7 @@ impl Producer {
 
     /// Closes a broken broker connection, and records a failed attempt with `error` for each batch in `batch_refs`,
     /// which were sent on it.
-    pub fn handle_connection_loss(
+    pub(crate) fn handle_connection_loss(
         &mut self,
         connection_id: ConnectionId,
         batch_refs: &[BatchRef],
@@ -139,7 +139,7 @@ impl Producer {
 
     /// Handles the `result` of connecting to `broker` at `addr`: stores the new connection, or reports the broker as
     /// unreachable. `generation` is the number of the connection attempt.
-    pub fn handle_connect_result(
+    pub(crate) fn handle_connect_result(
         &mut self,
         (broker, generation): ConnectionId,
         addr: SocketAddr,
@@ -173,7 +173,7 @@ impl Producer {
 
     /// Fails the batches that have waited too long for their partition to get a leader. The limit is the delivery
     /// timeout or the request timeout, whichever is longer.
-    pub fn expire_batches(&mut self, now: Instant) {
+    pub(crate) fn expire_batches(&mut self, now: Instant) {
         // Even if `give_up_after` is zero, a batch may wait for a leader for `attempt_timeout`.
         let max_age = self
             .settings
@@ -201,7 +201,7 @@ impl Producer {
 
     /// Marks the broker at `addr` as recently failed, and queues a `ProducerEvent::Unreachable` with `error` for the
     /// producer's caller.
-    pub fn record_unreachable(&mut self, addr: SocketAddr, error: CallError) {
+    pub(crate) fn record_unreachable(&mut self, addr: SocketAddr, error: CallError) {
         self.brokers.record_connect_failure(addr, Instant::now());
         self.events.push_back(ProducerEvent::Unreachable(error));
     }
@@ -223,11 +223,10 @@ fn is_too_large(error: &AttemptError) -> bool {
 }
 
 fn result_of(answer: &ProduceResponse, partition: u32) -> Option<&PartitionProduceResponse> {
-    let results = answer
+    answer
         .responses
         .iter()
-        .flat_map(|topic| &topic.partition_responses);
-    results
+        .flat_map(|topic| &topic.partition_responses)
         .into_iter()
         .find(|result| result.index == partition as i32)
 }

@@ -189,8 +189,9 @@ impl Producer {
 
     /// Whether any record of the partition is queued or in flight.
     pub fn has_pending_records(&self, partition: u32) -> bool {
-        let queue = self.queues.get(partition as usize);
-        queue.is_some_and(PartitionQueue::is_busy)
+        self.queues
+            .get(partition as usize)
+            .is_some_and(PartitionQueue::is_busy)
     }
 
     /// Sends queued records and returns the next event, such as an ack or a failed attempt. Returns `None` if no
@@ -262,7 +263,8 @@ impl Producer {
         if batch_refs.is_empty() {
             return false;
         }
-        let (topic, timeout) = (&self.settings.topic, self.settings.attempt_timeout);
+        let topic = &self.settings.topic;
+        let timeout = self.settings.attempt_timeout;
         let request = produce_request(topic, batches, self.settings.acks, timeout);
         let flight = (broker, generation);
         match connection.try_send(request) {
@@ -369,7 +371,8 @@ fn load(
     broker: NodeId,
     batching: BatchingMode,
 ) -> (Vec<BatchRef>, Vec<(u32, Bytes)>) {
-    let (mut batch_refs, mut batches) = (Vec::new(), Vec::new());
+    let mut batch_refs = Vec::new();
+    let mut batches = Vec::new();
     for (partition, queue) in (0..).zip(queues) {
         if queue.next_broker() != Some(broker) {
             continue;
@@ -393,8 +396,9 @@ fn whole<'a>(
     view: &'a ClusterView,
     settings: &ProducerSettings,
 ) -> Result<&'a TopicView, OpenError> {
-    let topic = view.topic(&settings.topic).filter(|topic| is_whole(topic));
-    topic.ok_or_else(|| OpenError::NoTopic(settings.topic.clone()))
+    view.topic(&settings.topic)
+        .filter(|topic| is_whole(topic))
+        .ok_or_else(|| OpenError::NoTopic(settings.topic.clone()))
 }
 
 /// Whether the partitions are numbered from 0 without a gap.
@@ -421,8 +425,10 @@ async fn ask(
         Err(_empty) => return Err(OpenError::NoBootstrap),
     };
     let addr = admin.addr();
-    let view = admin.metadata(Some(&[&settings.topic])).await;
-    let view = view.map_err(OpenError::Unreachable)?;
+    let view = admin
+        .metadata(Some(&[&settings.topic]))
+        .await
+        .map_err(OpenError::Unreachable)?;
     if view.controller.is_none() {
         return Err(cut_off(addr));
     }

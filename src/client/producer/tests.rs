@@ -302,7 +302,8 @@ async fn the_producer_gives_up_on_records_for_a_partition_that_has_no_leader() {
     cluster.create_topic("t", 1);
     cluster.move_leader("t", 0, -1);
     let mut producer = open(&cluster, |s| {
-        (s.give_up_after, s.attempt_timeout) = (Duration::ZERO, Duration::from_millis(30));
+        s.give_up_after = Duration::ZERO;
+        s.attempt_timeout = Duration::from_millis(30);
     })
     .await;
     push(&mut producer, 0, 3);

@@ -24,13 +24,13 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Identifies a batch in flight.
 #[derive(Debug, Clone, Copy)]
-pub struct BatchRef {
+pub(crate) struct BatchRef {
     pub partition: u32,
     pub first: u64,
 }
 
 #[derive(Debug)]
-pub struct ProduceResult {
+pub(crate) struct ProduceResult {
     pub broker: NodeId,
     pub generation: u64,
     pub batch_refs: Vec<BatchRef>,
@@ -38,7 +38,7 @@ pub struct ProduceResult {
 }
 
 #[derive(Debug)]
-pub enum WorkOutcome {
+pub(super) enum WorkOutcome {
     Completed(ProduceResult),
     Dialed {
         broker: NodeId,
@@ -56,7 +56,7 @@ pub enum WorkOutcome {
     },
 }
 
-pub type PendingWork = Pin<Box<dyn Future<Output = WorkOutcome> + Send>>;
+pub(super) type PendingWork = Pin<Box<dyn Future<Output = WorkOutcome> + Send>>;
 
 /// Builds a Produce request from `batches`, which are (partition, encoded batch) pairs. `timeout` is how long the
 /// client waits. The broker is given 80% of it, so that the broker's more informative error arrives first.
@@ -87,7 +87,7 @@ pub fn produce_request(
 
 /// Returns a future that waits up to `timeout` for a Produce response. The future's result identifies the request: its
 /// batches (`batch_refs`), its `broker`, and the number of the connection to that broker (`generation`).
-pub fn await_response(
+pub(super) fn await_response(
     (broker, generation): (NodeId, u64),
     batch_refs: Vec<BatchRef>,
     response: PendingResponse<ProduceRequest>,
@@ -105,7 +105,7 @@ pub fn await_response(
 
 /// Returns a future that connects to the broker at `addr` and yields the connection or the error. The result also
 /// carries `broker` and `generation`, which identify this connection attempt.
-pub fn connect(
+pub(super) fn connect(
     (broker, generation): (NodeId, u64),
     addr: BrokerAddress,
     timeout: Duration,
@@ -122,7 +122,11 @@ pub fn connect(
 
 /// Returns a future that waits until `send_at`, then requests the metadata of `topic` from the broker at `addr`. It
 /// yields the metadata or the error.
-pub fn refresh_metadata(addr: BrokerAddress, topic: String, send_at: Instant) -> PendingWork {
+pub(super) fn refresh_metadata(
+    addr: BrokerAddress,
+    topic: String,
+    send_at: Instant,
+) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(send_at.into()).await;
         let view = admin::metadata(&addr, Some(&[&topic]), ASK_TIMEOUT).await;
@@ -135,7 +139,7 @@ pub fn refresh_metadata(addr: BrokerAddress, topic: String, send_at: Instant) ->
 
 /// Returns a future that waits until `start_at`, then requests a new producer id from the broker at `addr`. The future
 /// yields the id or the request's error.
-pub fn request_producer_id(addr: BrokerAddress, start_at: Instant) -> PendingWork {
+pub(super) fn request_producer_id(addr: BrokerAddress, start_at: Instant) -> PendingWork {
     Box::pin(async move {
         tokio::time::sleep_until(start_at.into()).await;
         let identity = init_producer_id(&addr, ASK_TIMEOUT).await;
@@ -147,7 +151,7 @@ pub fn request_producer_id(addr: BrokerAddress, start_at: Instant) -> PendingWor
 }
 
 /// Gets a new producer id on a new connection. Fails if the broker is unreachable or returns an error code.
-pub async fn init_producer_id(
+pub(super) async fn init_producer_id(
     addr: &BrokerAddress,
     timeout: Duration,
 ) -> Result<ProducerIdentity, CallError> {

@@ -102,11 +102,12 @@ impl GroupConfigs<'_> {
         let Text(default) = key.default else {
             unreachable!("group configs have constant defaults")
         };
-        let set = self
+        let millis = self
             .own
             .and_then(|own| own.get(key.name))
-            .or_else(|| self.settings.get(key.broker_name?));
-        let millis = set.map_or(default, String::as_str).parse();
+            .or_else(|| self.settings.get(key.broker_name?))
+            .map_or(default, String::as_str)
+            .parse();
         Duration::from_millis(millis.unwrap_or_default())
     }
 }

@@ -108,7 +108,7 @@ impl AllowedValues {
     }
 
     /// Describes the allowed values for an error message, such as "true or false".
-    pub fn in_words(self) -> String {
+    pub(crate) fn in_words(self) -> String {
         match self {
             Self::Boolean => "true or false".to_owned(),
             Self::OneOf([word]) => format!("{word} (the only supported value)"),
@@ -244,10 +244,11 @@ impl ConfigKey {
     /// cluster's settings, its node count and the replication factor.
     pub fn default_value(&self, inputs: &DefaultValueInputs<'_>) -> String {
         match self.default {
-            DefaultValue::Text(text) => {
-                let set = inputs.settings.get(self.broker_name.unwrap_or(self.name));
-                set.map_or(text, String::as_str).to_owned()
-            }
+            DefaultValue::Text(text) => inputs
+                .settings
+                .get(self.broker_name.unwrap_or(self.name))
+                .map_or(text, String::as_str)
+                .to_owned(),
             DefaultValue::Computed(compute) => compute(inputs),
         }
     }
@@ -345,27 +346,30 @@ impl ConfigLayers<'_> {
             Some(_) => key.broker_name,
             None => Some(key.name),
         };
-        let topic = self.topic.and_then(|configs| configs.get(key.name));
-        let topic = topic.map(|value| ConfigValue {
-            name: key.name,
-            value: if key.kind == ConfigType::Boolean {
-                value.to_lowercase()
-            } else {
-                value.clone()
-            },
-            source: if topic_key(key.name).is_some() {
-                ConfigSource::Topic
-            } else {
-                ConfigSource::Group
-            },
-        });
+        let topic = self
+            .topic
+            .and_then(|configs| configs.get(key.name))
+            .map(|value| ConfigValue {
+                name: key.name,
+                value: if key.kind == ConfigType::Boolean {
+                    value.to_lowercase()
+                } else {
+                    value.clone()
+                },
+                source: if topic_key(key.name).is_some() {
+                    ConfigSource::Topic
+                } else {
+                    ConfigSource::Group
+                },
+            });
         let dynamic = broker_name.into_iter().flat_map(|name| {
-            let values = self.dynamic.values(name);
-            values.map(move |(source, value)| ConfigValue {
-                name,
-                value: value.clone(),
-                source,
-            })
+            self.dynamic
+                .values(name)
+                .map(move |(source, value)| ConfigValue {
+                    name,
+                    value: value.clone(),
+                    source,
+                })
         });
         let setting = self.setting(key, broker_name.unwrap_or(key.name));
         topic.into_iter().chain(dynamic).chain([setting]).collect()

@@ -32,8 +32,9 @@ impl<'a> TopicConfigs<'a> {
         let own = self.configs.get(name);
         own.or_else(|| {
             let broker_name = topic_key(name)?.broker_name?;
-            let dynamic = self.dynamic.values(broker_name).next();
-            dynamic
+            self.dynamic
+                .values(broker_name)
+                .next()
                 .map(|(_, value)| value)
                 .or_else(|| self.settings.get(broker_name))
         })

@@ -3,7 +3,7 @@
 use super::AllowedValues::{self, Anything, Between, OneOf};
 
 #[derive(Debug)]
-pub struct UnappliedConfigs {
+pub(super) struct UnappliedConfigs {
     /// Separated by spaces. A name that ends with `*` is a prefix.
     pub names: &'static str,
     /// The values that are accepted without effect. Others are refused, because ignoring them would mislead a test.
@@ -14,7 +14,7 @@ pub struct UnappliedConfigs {
 impl UnappliedConfigs {
     /// Whether `name` is in this list of Kafka configs that the broker does not apply. A list entry that ends in `*`
     /// matches every name that starts with the text before the `*`.
-    pub fn contains(&self, name: &str) -> bool {
+    pub(super) fn contains(&self, name: &str) -> bool {
         self.names.split(' ').any(|known| {
             known
                 .strip_suffix('*')
@@ -23,11 +23,11 @@ impl UnappliedConfigs {
     }
 }
 
-pub const SECURITY_TABLE: &str =
+pub(super) const SECURITY_TABLE: &str =
     "SASL and TLS are set by --sasl, --tls, or [security] in chronik.toml";
 
 /// The first row that contains a name applies.
-pub const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
+pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
     UnappliedConfigs {
         names: "authorizer.class.name",
         accepted: OneOf(&[""]),
@@ -228,7 +228,7 @@ pub const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
     },
 ];
 
-pub const UNAPPLIED_TOPIC: &[UnappliedConfigs] = &[
+pub(super) const UNAPPLIED_TOPIC: &[UnappliedConfigs] = &[
     UnappliedConfigs {
         names: "remote.copy.lag.bytes remote.copy.lag.ms",
         accepted: Anything,

@@ -268,11 +268,10 @@ impl EngineFile {
     /// given name.
     pub fn uses(&self, placeholder: &str) -> bool {
         let entries = self.lists.values().map(|list| &list.each);
-        let mut names = self
-            .templates()
+        self.templates()
             .chain(entries)
-            .flat_map(Template::placeholders);
-        names.any(|name| name == placeholder)
+            .flat_map(Template::placeholders)
+            .any(|name| name == placeholder)
     }
 
     /// Whether this engine listens on a port for `service`. True if the engine's file sets a fixed port for the service
@@ -283,8 +282,10 @@ impl EngineFile {
 
     /// All templates except the entries of lists.
     fn templates(&self) -> impl Iterator<Item = &Template> {
-        let format = self.format.iter();
-        let format = format.flat_map(|step| step.command.iter().chain([&step.unless]));
+        let format = self
+            .format
+            .iter()
+            .flat_map(|step| step.command.iter().chain([&step.unless]));
         let env = self.env.keys().chain(self.env.values());
         self.command
             .iter()

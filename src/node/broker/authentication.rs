@@ -44,7 +44,10 @@ struct SaslExchange<'a, 'b> {
 }
 
 /// Authenticates the client, if the cluster has SASL. Fails if the connection must be closed.
-pub async fn authenticate(stream: &mut Stream<'_>, cluster: &Cluster) -> Result<(), CloseReason> {
+pub(super) async fn authenticate(
+    stream: &mut Stream<'_>,
+    cluster: &Cluster,
+) -> Result<(), CloseReason> {
     let security = &cluster.spec().security;
     if !security.options.has_sasl() {
         return Ok(());
@@ -70,7 +73,7 @@ pub async fn authenticate(stream: &mut Stream<'_>, cluster: &Cluster) -> Result<
 }
 
 /// The response to SaslHandshake or SaslAuthenticate on a connection that needs neither.
-pub fn out_of_turn(request: &RequestKind) -> ResponseKind {
+pub(super) fn out_of_turn(request: &RequestKind) -> ResponseKind {
     let code = ResponseError::IllegalSaslState.code();
     match request {
         RequestKind::SaslHandshake(_) => SaslHandshakeResponse::default()
@@ -267,7 +270,8 @@ async fn find_credential(
     first: &[u8],
 ) -> Option<ScramCredential> {
     let mut fields = str::from_utf8(first).ok()?.split(',').skip(1);
-    let (acts_as, user) = (fields.next()?, fields.next()?.strip_prefix("n=")?);
+    let acts_as = fields.next()?;
+    let user = fields.next()?.strip_prefix("n=")?;
     if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(user) {
         return None;
     }

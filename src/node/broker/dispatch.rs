@@ -34,7 +34,7 @@ use crate::consumer_groups::GroupCoordinators;
 /// A request that closes a fetch session is far smaller.
 const MAX_PREVIEW_BYTES: usize = 64 << 10;
 
-pub struct Dispatcher {
+pub(super) struct Dispatcher {
     transport: Transport,
     context: Arc<HandlerContext>,
     groups: GroupCoordinators,
@@ -43,7 +43,7 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// Creates the dispatcher that routes each Kafka request to its handler. `context` is the node state that the
     /// handlers share, and `groups` serves the consumer group requests.
-    pub fn new(context: HandlerContext, groups: GroupCoordinators) -> Self {
+    pub(super) fn new(context: HandlerContext, groups: GroupCoordinators) -> Self {
         let context = Arc::new(context);
         Self {
             transport: Transport::of(&context.cluster.spec().security),
@@ -75,10 +75,8 @@ impl FrameHandler for Dispatcher {
     }
 
     fn is_request(&self, [key, low, version, rest]: [u8; 4]) -> bool {
-        let (key, version) = (
-            i16::from_be_bytes([key, low]),
-            i16::from_be_bytes([version, rest]),
-        );
+        let key = i16::from_be_bytes([key, low]);
+        let version = i16::from_be_bytes([version, rest]);
         supported_api(key).is_some_and(|api| (api.min..=api.max).contains(&version))
     }
 
@@ -189,15 +187,18 @@ impl RequestTask {
         body: ProduceRequest,
         order: &mut AppendOrder,
     ) -> BoxFuture<'static, Reply> {
-        let (version, needs_codec) = (head.api_version, produce::needs_codec(&self.context, &body));
+        let version = head.api_version;
+        let needs_codec = produce::needs_codec(&self.context, &body);
         if body.transactional_id.is_none() && !needs_codec && order.is_idle() {
             let checked = produce::validate(&self.context, version, body);
             let started = produce::start(&self.context, client_id, checked, HashMap::new());
             return self.finish_produce(head, started).boxed();
         }
-        let (client_id, turn) = (client_id.map(str::to_owned), order.next_turn());
+        let client_id = client_id.map(str::to_owned);
+        let turn = order.next_turn();
         async move {
-            let (cx, turn) = (&self.context, turn.await);
+            let cx = &self.context;
+            let turn = turn.await;
             let checked = if needs_codec {
                 produce::validate_in_thread(cx, version, body).await
             } else {

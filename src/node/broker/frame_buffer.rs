@@ -16,7 +16,7 @@ const LARGE_READ: usize = 64 << 10;
 /// A length prefix above the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a frame of {declared} bytes exceeds the limit of {limit}{}", self.guess())]
-pub struct FrameTooLarge {
+pub(super) struct FrameTooLarge {
     declared: u32,
     limit: usize,
 }
@@ -35,7 +35,7 @@ impl FrameTooLarge {
 
 /// Received bytes that are not processed yet.
 #[derive(Debug)]
-pub struct FrameBuffer {
+pub(super) struct FrameBuffer {
     buffer: BytesMut,
     limit: usize,
     /// The size of the largest frame that has arrived completely.
@@ -44,7 +44,7 @@ pub struct FrameBuffer {
 
 impl FrameBuffer {
     /// An empty buffer that accepts frames of at most `limit` bytes.
-    pub fn new(limit: usize) -> Self {
+    pub(super) fn new(limit: usize) -> Self {
         Self {
             buffer: BytesMut::new(),
             limit,
@@ -52,13 +52,13 @@ impl FrameBuffer {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }
 
     /// The size of the next frame in bytes, without its length prefix. `None` until the prefix has arrived. Fails if
     /// the size exceeds this buffer's maximum frame size.
-    pub fn frame_size(&self) -> Result<Option<usize>, FrameTooLarge> {
+    pub(super) fn frame_size(&self) -> Result<Option<usize>, FrameTooLarge> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX>() else {
             return Ok(None);
         };
@@ -73,19 +73,19 @@ impl FrameBuffer {
     }
 
     /// The first four bytes of the next frame: its API key and version. `None` until they have arrived.
-    pub fn head(&self) -> Option<&[u8; 4]> {
+    pub(super) fn head(&self) -> Option<&[u8; 4]> {
         self.buffer.get(PREFIX..)?.first_chunk()
     }
 
     /// Returns the next frame without removing it; `None` until all of it has arrived. `size` comes from
     /// [`Self::frame_size`].
-    pub fn peek(&self, size: usize) -> Option<&[u8]> {
+    pub(super) fn peek(&self, size: usize) -> Option<&[u8]> {
         self.buffer.get(PREFIX..PREFIX + size)
     }
 
     /// Removes the next frame from the buffer and returns its body. `size` is the body's length in bytes, which
     /// excludes the length prefix. Panics unless the whole frame is buffered.
-    pub fn take(&mut self, size: usize) -> Bytes {
+    pub(super) fn take(&mut self, size: usize) -> Bytes {
         self.largest = self.largest.max(size);
         self.buffer.advance(PREFIX);
         let frame = self.buffer.split_to(size).freeze();
@@ -98,7 +98,10 @@ impl FrameBuffer {
 
     /// Reads from `reader` into the buffer and returns the number of bytes, 0 at the end of the stream. Canceling the
     /// read loses no data. Fails if the connection is broken.
-    pub async fn fill(&mut self, reader: &mut (impl AsyncRead + Unpin)) -> std::io::Result<usize> {
+    pub(super) async fn fill(
+        &mut self,
+        reader: &mut (impl AsyncRead + Unpin),
+    ) -> std::io::Result<usize> {
         self.make_room();
         match reader.read_buf(&mut self.buffer).await {
             // Many clients close their socket without the last message of TLS.

@@ -17,7 +17,7 @@ const SHARES: usize = 4;
 const SCARCE_BELOW: usize = 32;
 
 #[derive(Debug, Clone)]
-pub struct Limits {
+pub(super) struct Limits {
     /// Maximum number of open connections.
     pub connections: usize,
     /// Maximum frame size.
@@ -50,7 +50,7 @@ pub struct Limits {
 impl Limits {
     /// Builds the broker's limits for client connections, such as their number, frame size and timeouts, from
     /// `settings` and fixed defaults.
-    pub fn new(settings: &Settings) -> Self {
+    pub(super) fn new(settings: &Settings) -> Self {
         Self {
             connections: settings.max_connections(),
             frame_bytes: settings.request_max_bytes(),
@@ -79,21 +79,21 @@ impl Limits {
 /// A memory budget for all connections together. Waiting requests get memory first come, first
 /// served.
 #[derive(Debug, Clone)]
-pub struct MemoryBudget {
+pub(super) struct MemoryBudget {
     kilobytes: Arc<Semaphore>,
     total_kilobytes: usize,
 }
 
 /// Memory reserved from a [`MemoryBudget`]; released on drop.
 #[derive(Debug)]
-pub struct MemoryPermit {
+pub(super) struct MemoryPermit {
     kilobytes: OwnedSemaphorePermit,
     total_kilobytes: usize,
 }
 
 impl MemoryBudget {
     /// Creates a memory budget of `bytes` that all client connections share.
-    pub fn new(bytes: usize) -> Self {
+    pub(super) fn new(bytes: usize) -> Self {
         let total_kilobytes = bytes.div_ceil(1024);
         Self {
             kilobytes: Arc::new(Semaphore::new(total_kilobytes)),
@@ -103,13 +103,13 @@ impl MemoryBudget {
 
     /// Returns the maximum number of bytes that one response should reserve: a quarter of the budget that is currently
     /// free.
-    pub fn max_response_bytes(&self) -> usize {
+    pub(super) fn max_response_bytes(&self) -> usize {
         self.kilobytes.available_permits() / SHARES * 1024
     }
 
     /// Reserves `bytes` of the memory budget without waiting. Returns `None` if not enough is free, or if other
     /// requests are already waiting for memory.
-    pub fn try_reserve(&self, bytes: usize) -> Option<MemoryPermit> {
+    pub(super) fn try_reserve(&self, bytes: usize) -> Option<MemoryPermit> {
         let kilobytes = Arc::clone(&self.kilobytes).try_acquire_many_owned(cost(bytes));
         Some(MemoryPermit {
             kilobytes: kilobytes.ok()?,
@@ -119,7 +119,7 @@ impl MemoryBudget {
 
     /// Waits until `bytes` of the budget are free, and reserves them until the returned permit is dropped. Never
     /// returns if `bytes` exceeds the whole budget.
-    pub async fn reserve(self, bytes: usize) -> MemoryPermit {
+    pub(super) async fn reserve(self, bytes: usize) -> MemoryPermit {
         let kilobytes = self.kilobytes.acquire_many_owned(cost(bytes)).await;
         MemoryPermit {
             kilobytes: kilobytes.expect("the budget is never closed"),
@@ -129,7 +129,7 @@ impl MemoryBudget {
 
     /// Grows or shrinks the memory reservation `permit` to `bytes`. Returns `None` if too little memory is free; the
     /// old reservation is then released too.
-    pub fn resize(&self, mut permit: MemoryPermit, bytes: usize) -> Option<MemoryPermit> {
+    pub(super) fn resize(&self, mut permit: MemoryPermit, bytes: usize) -> Option<MemoryPermit> {
         let held = permit.kilobytes.num_permits();
         if let Some(excess) = held.checked_sub(cost(bytes) as usize) {
             drop(permit.kilobytes.split(excess));
@@ -143,7 +143,7 @@ impl MemoryBudget {
 impl MemoryPermit {
     /// Whether the shared memory budget that issued this permit is nearly used up. Always false for a permit that holds
     /// no memory.
-    pub fn is_budget_low(&self) -> bool {
+    pub(super) fn is_budget_low(&self) -> bool {
         let free = self.kilobytes.semaphore().available_permits();
         self.kilobytes.num_permits() > 0 && free * SCARCE_BELOW < self.total_kilobytes
     }

@@ -23,7 +23,7 @@ mod stats;
 
 use std::sync::{Arc, Mutex};
 
-pub use stats::{BrokerStats, Counter};
+pub(crate) use stats::{BrokerStats, Counter};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -38,7 +38,7 @@ use super::consumer_groups::GroupCoordinators;
 use super::transactions::TransactionCoordinators;
 
 #[derive(Clone)]
-pub struct Broker {
+pub(crate) struct Broker {
     cluster: Cluster,
     groups: GroupCoordinators,
     transactions: TransactionCoordinators,
@@ -47,7 +47,7 @@ pub struct Broker {
 
 impl Broker {
     /// Creates the broker and its coordinators. The Kafka port stays closed until [`Broker::run`] opens it.
-    pub fn new(cluster: Cluster) -> Self {
+    pub(crate) fn new(cluster: Cluster) -> Self {
         Self {
             groups: GroupCoordinators::new(cluster.clone()),
             transactions: TransactionCoordinators::new(cluster.clone()),
@@ -56,14 +56,14 @@ impl Broker {
         }
     }
 
-    pub fn stats(&self) -> &Arc<BrokerStats> {
+    pub(crate) fn stats(&self) -> &Arc<BrokerStats> {
         &self.stats
     }
 
     /// Runs the broker. Once `should_open` is true, binds the Kafka port, sets `is_open` and serves clients. Once
     /// `should_stop` is true, finishes the pending requests and returns. The returned text says why the broker ended:
     /// it was stopped, or the port could not be bound.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         mut should_open: watch::Receiver<bool>,
         is_open: watch::Sender<bool>,

@@ -13,7 +13,7 @@ impl Broker {
     /// Executes a transaction request from another broker, such as WriteTxnMarkers, and returns the encoded response.
     /// Neither `frame` nor the response has a length prefix. Fails if the request is malformed or not an inter-broker
     /// API, or if the response cannot be encoded.
-    pub async fn handle_peer_request(self, frame: Bytes) -> Result<Bytes, PeerError> {
+    pub(crate) async fn handle_peer_request(self, frame: Bytes) -> Result<Bytes, PeerError> {
         let request = decode_request(frame).map_err(PeerError::malformed)?;
         let version = request.head.api_version;
         let response = match request.body {

@@ -12,7 +12,7 @@ use super::limits::MemoryPermit;
 const SLICES: usize = 32;
 
 #[derive(Debug)]
-pub struct EncodedResponse {
+pub(super) struct EncodedResponse {
     /// The unsent parts of the frame, which begins with its length prefix.
     parts: VecDeque<Bytes>,
     /// Memory reserved for the response; released when it is completely written.
@@ -22,21 +22,21 @@ pub struct EncodedResponse {
 impl EncodedResponse {
     /// Wraps the parts of a frame, including its length prefix. `memory` is the memory reserved for the response, if any,
     /// and is released once the frame is sent.
-    pub fn new(parts: Vec<Bytes>, memory: Option<MemoryPermit>) -> Self {
+    pub(super) fn new(parts: Vec<Bytes>, memory: Option<MemoryPermit>) -> Self {
         Self {
             parts: parts.into(),
             memory,
         }
     }
 
-    pub fn unsent_bytes(&self) -> usize {
+    pub(super) fn unsent_bytes(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
     }
 }
 
 /// Unsent responses, in order.
 #[derive(Debug, Default)]
-pub struct ResponseQueue {
+pub(super) struct ResponseQueue {
     responses: VecDeque<EncodedResponse>,
     bytes: usize,
     /// Whether TLS may still buffer a part of the last response.
@@ -44,7 +44,7 @@ pub struct ResponseQueue {
 }
 
 impl ResponseQueue {
-    pub fn push(&mut self, response: EncodedResponse) {
+    pub(super) fn push(&mut self, response: EncodedResponse) {
         assert!(
             response.unsent_bytes() > 0,
             "a response has at least a length prefix"
@@ -54,23 +54,27 @@ impl ResponseQueue {
     }
 
     /// The number of queued bytes that have not been sent yet.
-    pub fn unsent_bytes(&self) -> usize {
+    pub(super) fn unsent_bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.responses.is_empty() && !self.needs_flush
     }
 
     /// The memory that is reserved for the unsent responses.
-    pub fn memory_permits(&self) -> impl Iterator<Item = &MemoryPermit> {
-        let responses = self.responses.iter();
-        responses.filter_map(|response| response.memory.as_ref())
+    pub(super) fn memory_permits(&self) -> impl Iterator<Item = &MemoryPermit> {
+        self.responses
+            .iter()
+            .filter_map(|response| response.memory.as_ref())
     }
 
     /// Sends queued responses with a single write to `writer`; bytes that it does not accept stay queued. Canceling the
     /// future neither loses nor repeats data. Fails if the connection is broken.
-    pub async fn write_to(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    pub(super) async fn write_to(
+        &mut self,
+        writer: &mut (impl AsyncWrite + Unpin),
+    ) -> io::Result<()> {
         if !self.responses.is_empty() {
             self.write_some(writer).await?;
             self.needs_flush = true;
@@ -83,8 +87,13 @@ impl ResponseQueue {
     }
 
     async fn write_some(&mut self, writer: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
-        let parts = self.responses.iter().flat_map(|response| &response.parts);
-        let slices: Vec<_> = parts.take(SLICES).map(|part| IoSlice::new(part)).collect();
+        let slices: Vec<_> = self
+            .responses
+            .iter()
+            .flat_map(|response| &response.parts)
+            .take(SLICES)
+            .map(|part| IoSlice::new(part))
+            .collect();
         let written = writer.write_vectored(&slices).await?;
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());

@@ -24,7 +24,7 @@ const LOGGED_REASONS: usize = 100;
 
 /// Accepts and serves Kafka connections until `shared.shutdown` is canceled. Then gives the open connections a grace
 /// period to finish, and closes the rest. An error on one connection does not stop the server.
-pub async fn serve<S: FrameHandler>(
+pub(super) async fn serve<S: FrameHandler>(
     listeners: Vec<TcpListener>,
     shared: Arc<ConnectionContext<S>>,
     stats: Arc<BrokerStats>,
@@ -43,7 +43,8 @@ pub async fn serve<S: FrameHandler>(
                     continue;
                 }
                 stats.accepted.add(1);
-                let (shared, stats) = (Arc::clone(&shared), Arc::clone(&stats));
+                let shared = Arc::clone(&shared);
+                let stats = Arc::clone(&stats);
                 connections.spawn(serve_one(stream, client, shared, stats));
             }
         }
@@ -135,7 +136,8 @@ mod tests {
 
     #[test]
     fn repeated_log_messages_are_rate_limited() {
-        let (mut log, now) = (ConnectionLog::default(), Instant::now());
+        let mut log = ConnectionLog::default();
+        let now = Instant::now();
         assert!(log.is_due("a", now) && log.is_due("b", now));
         assert!(!log.is_due("a", now + LOG_PAUSE / 2));
         assert!(log.is_due("a", now + LOG_PAUSE));

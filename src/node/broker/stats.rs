@@ -8,24 +8,24 @@ use chronik_protocol::api::SUPPORTED_APIS;
 const BUCKETS: usize = 14;
 
 #[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
+pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
-    pub fn get(&self) -> u64 {
+    pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub fn add(&self, amount: u64) {
+    pub(crate) fn add(&self, amount: u64) {
         self.0.fetch_add(amount, Ordering::Relaxed);
     }
 
-    pub fn subtract(&self, amount: u64) {
+    pub(crate) fn subtract(&self, amount: u64) {
         self.0.fetch_sub(amount, Ordering::Relaxed);
     }
 }
 
 #[derive(Debug, Default)]
-pub struct ApiStats {
+pub(crate) struct ApiStats {
     /// Requests with a response, and finished requests with acks=0.
     pub requests: Counter,
     /// Total time from the last byte of a request to its response, in microseconds.
@@ -37,7 +37,7 @@ pub struct ApiStats {
 
 impl ApiStats {
     /// Counts one request and its latency.
-    pub fn record(&self, latency: Duration) {
+    pub(crate) fn record(&self, latency: Duration) {
         let bucket = BrokerStats::LATENCY_BOUNDS.partition_point(|bound| *bound < latency);
         self.requests.add(1);
         self.micros.add(latency.as_micros() as u64);
@@ -47,7 +47,7 @@ impl ApiStats {
 
 /// In the order of [`SUPPORTED_APIS`].
 #[derive(Debug)]
-pub struct StatsByApi(pub [ApiStats; SUPPORTED_APIS.len()]);
+pub(crate) struct StatsByApi(pub [ApiStats; SUPPORTED_APIS.len()]);
 
 impl Default for StatsByApi {
     fn default() -> Self {
@@ -58,7 +58,7 @@ impl Default for StatsByApi {
 
 /// Counters of this node's broker since its start.
 #[derive(Debug, Default)]
-pub struct BrokerStats {
+pub(crate) struct BrokerStats {
     pub apis: StatsByApi,
     /// Open connections.
     pub connections: Counter,
@@ -76,7 +76,7 @@ pub struct BrokerStats {
 
 impl BrokerStats {
     /// Upper bounds of the latency buckets. One more bucket counts slower requests.
-    pub const LATENCY_BOUNDS: [Duration; BUCKETS] = [
+    pub(crate) const LATENCY_BOUNDS: [Duration; BUCKETS] = [
         Duration::from_micros(100),
         Duration::from_micros(250),
         Duration::from_micros(500),
@@ -94,7 +94,7 @@ impl BrokerStats {
     ];
 
     /// The request statistics of the API with this key; `None` if the broker does not serve it.
-    pub fn api(&self, key: i16) -> Option<&ApiStats> {
+    pub(crate) fn api(&self, key: i16) -> Option<&ApiStats> {
         let row = SUPPORTED_APIS
             .iter()
             .position(|served| served.key as i16 == key)?;

@@ -18,7 +18,7 @@ const ALTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Partitions that a topic gets in addition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewPartitions {
+pub(crate) struct NewPartitions {
     pub topic: Arc<TopicImage>,
     /// How many to add. The caller has checked the cluster's limit.
     pub count: u32,
@@ -29,7 +29,7 @@ pub struct NewPartitions {
 impl Cluster {
     /// Changes a topic's configs. Returns when every live node uses the new ones. Fails if the topic
     /// was deleted or the metadata leader does not respond in time.
-    pub async fn alter_configs(
+    pub(crate) async fn alter_configs(
         &self,
         topic: TopicId,
         change: ConfigChange,
@@ -58,7 +58,7 @@ impl Cluster {
 
     /// Commits a command that cannot be rejected, such as a change of a broker's configs. Other nodes may apply it
     /// after this call returns. Fails if no metadata leader responds in time.
-    pub async fn commit_command(&self, command: Command) -> Result<(), ApiError> {
+    pub(crate) async fn commit_command(&self, command: Command) -> Result<(), ApiError> {
         let deadline = Instant::now() + ALTER_TIMEOUT;
         let altered = self.propose(&command, deadline).await;
         altered.map(drop).map_err(leader_timeout_error)
@@ -69,7 +69,7 @@ impl Cluster {
     ///
     /// Returns one result per topic, in order. A topic fails if its partitions cannot be added, or have no leaders
     /// within `timeout`.
-    pub async fn create_partitions(
+    pub(crate) async fn create_partitions(
         &self,
         topics: Vec<NewPartitions>,
         timeout: Duration,
@@ -86,7 +86,8 @@ impl Cluster {
         deadline: Instant,
         mode: CreateMode,
     ) -> Result<(), ApiError> {
-        let (topic, count) = (new.topic.id, new.count);
+        let topic = new.topic.id;
+        let count = new.count;
         let first = new.topic.partitions.len();
         let command = Command::CreatePartitions {
             topic,
@@ -117,8 +118,11 @@ impl Cluster {
         let replicas = if let Some(assignments) = new.assignments {
             assignments
         } else {
-            let existing = new.topic.partitions.first();
-            let factor = existing.map(|partition| partition.replicas.len());
+            let factor = new
+                .topic
+                .partitions
+                .first()
+                .map(|partition| partition.replicas.len());
             self.assign_replicas(Some(new.count), factor, live.clone())?
         };
         self.partition_images(replicas, &live)

@@ -35,7 +35,7 @@ impl Cluster {
     ///
     /// If a new topic has the name of a deleted one, first waits until the deleted topic rejects writes. Otherwise it
     /// could still receive records meant for the new topic, and lose them.
-    pub async fn create_topics(
+    pub(crate) async fn create_topics(
         &self,
         topics: Vec<NewTopic>,
         timeout: Duration,
@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     /// Deletes topics and returns one result for each. A topic fails if it is unknown or not deleted within `timeout`.
-    pub async fn delete_topics(
+    pub(crate) async fn delete_topics(
         &self,
         topics: Vec<TopicId>,
         timeout: Duration,
@@ -124,15 +124,16 @@ impl Cluster {
 
     /// Returns a producer id that this cluster has never assigned before. Each node reserves ids in blocks through the
     /// metadata log. Fails with `CoordinatorNotAvailable` if this node needs a new block and cannot reserve one.
-    pub async fn allocate_producer_id(&self) -> Result<i64, ResponseError> {
+    pub(crate) async fn allocate_producer_id(&self) -> Result<i64, ResponseError> {
         let ids = || self.producer_ids.lock().expect("no holder panics");
         // A new producer must be younger than every topic: see `TopicImage::next_producer_id`.
         let image = self.image();
         let lowest = image
             .topics
             .values()
-            .map(|topic| topic.first_remembered_producer());
-        let lowest = lowest.max().unwrap_or(0);
+            .map(|topic| topic.first_remembered_producer())
+            .max()
+            .unwrap_or(0);
         if let Some(id) = ids().find(|id| *id >= lowest) {
             return Ok(id);
         }
@@ -150,7 +151,7 @@ impl Cluster {
     /// Waits until this node has applied all metadata changes that were committed before the call
     /// (ReadIndex). Request handlers call it so that their responses include changes made through
     /// other nodes. Fails if no metadata leader responds in time.
-    pub async fn read_barrier(&self) -> Result<(), ResponseError> {
+    pub(crate) async fn read_barrier(&self) -> Result<(), ResponseError> {
         let index = self.metadata_read_index().await?;
         self.wait_until_applied(index).await
     }
@@ -168,11 +169,12 @@ impl Cluster {
 
     /// The metadata leader's commit index, confirmed by a majority. Fails if no leader is known or it
     /// cannot confirm its leadership in time.
-    pub async fn metadata_read_index(&self) -> Result<u64, ResponseError> {
+    pub(crate) async fn metadata_read_index(&self) -> Result<u64, ResponseError> {
         let leader = self.controller().ok_or(ResponseError::RequestTimedOut)?;
         if leader == self.spec.node {
-            let group = self.groups.get(GroupId::METADATA);
-            let index = group
+            let index = self
+                .groups
+                .get(GroupId::METADATA)
                 .ok_or(ResponseError::NotController)?
                 .read_index()
                 .await;
@@ -196,7 +198,7 @@ impl Cluster {
     ///
     /// Fails with `RequestTimedOut` if `deadline` passes or an attempt's result is unknown. The change may then still
     /// take effect.
-    pub async fn propose(
+    pub(crate) async fn propose(
         &self,
         command: &Command,
         deadline: Instant,
@@ -247,9 +249,14 @@ impl Cluster {
     /// Proposes an encoded metadata command to this node's replica of the metadata Raft group, and returns the outcome
     /// once the command is applied. Fails with `NotStored` if this node is not the group's leader. Any other failure is
     /// `Unknown`, which means that the command may still take effect.
-    pub async fn propose_here(&self, payload: Bytes) -> Result<MetadataOutcome, ProposeFailure> {
-        let group = self.groups.get(GroupId::METADATA);
-        let group = group.ok_or(ProposeFailure::NotStored)?;
+    pub(crate) async fn propose_here(
+        &self,
+        payload: Bytes,
+    ) -> Result<MetadataOutcome, ProposeFailure> {
+        let group = self
+            .groups
+            .get(GroupId::METADATA)
+            .ok_or(ProposeFailure::NotStored)?;
         let status = group.status();
         if !status.leads {
             return Err(ProposeFailure::NotStored);
@@ -285,15 +292,14 @@ impl Cluster {
 
     /// Builds the metadata of new partitions; `replicas` has one list of nodes per partition. Picks a node from each
     /// list to initialize the partition's Raft group, preferring one in `live_nodes`. Fails if a list is empty.
-    pub fn partition_images(
+    pub(crate) fn partition_images(
         &self,
         replicas: Vec<Vec<NodeId>>,
         live_nodes: &[NodeId],
     ) -> Result<Vec<PartitionImage>, ApiError> {
         let image = |replicas: Vec<NodeId>| {
             let alive = replicas.iter().find(|node| live_nodes.contains(node));
-            let initializer = alive.or(replicas.first()).copied();
-            let initializer = initializer.ok_or_else(|| {
+            let initializer = alive.or(replicas.first()).copied().ok_or_else(|| {
                 let code = ResponseError::InvalidReplicaAssignment;
                 ApiError::new(code, "each partition needs a replica")
             })?;
@@ -312,7 +318,7 @@ impl Cluster {
     /// Chooses the replicas for each partition of a new topic, preferring the nodes in `live_nodes`. If `partitions` or
     /// `replication_factor` is `None`, the cluster's default applies. Fails if the replication factor is 0 or exceeds
     /// the number of nodes.
-    pub fn assign_replicas(
+    pub(crate) fn assign_replicas(
         &self,
         partitions: Option<u32>,
         replication_factor: Option<usize>,
@@ -348,7 +354,7 @@ impl Cluster {
 
 /// Whether topics or partitions are created or only validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CreateMode {
+pub(crate) enum CreateMode {
     /// For requests with `validate_only`.
     ValidateOnly,
     Create,
@@ -356,7 +362,7 @@ pub enum CreateMode {
 
 /// Why a proposal returned no outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ProposeFailure {
+pub(crate) enum ProposeFailure {
     /// The command was certainly not stored, so it can be proposed again.
     NotStored,
     /// The command may have been stored.
@@ -364,14 +370,14 @@ pub enum ProposeFailure {
 }
 
 impl ApiError {
-    pub fn new(code: ResponseError, message: impl Into<String>) -> Self {
+    pub(crate) fn new(code: ResponseError, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { code, message }
     }
 }
 
 /// Builds an error with `code` whose message says that the metadata leader did not answer in time.
-pub fn leader_timeout_error(code: ResponseError) -> ApiError {
+pub(super) fn leader_timeout_error(code: ResponseError) -> ApiError {
     let message = "the metadata leader did not answer in time; try again";
     ApiError::new(code, message)
 }
@@ -392,7 +398,7 @@ fn check_created(topic: &TopicImage, outcome: &MetadataOutcome) -> Result<(), Ap
 
 /// Builds the `InvalidPartitions` error for a request whose additional partitions would exceed the cluster's partition
 /// `limit`.
-pub fn too_many_partitions(
+pub(crate) fn too_many_partitions(
     additional_count: usize,
     current_count: usize,
     limit: usize,
@@ -405,7 +411,7 @@ pub fn too_many_partitions(
 }
 
 /// Builds the `UnknownServerError` to return when a response from the metadata Raft group does not match the request.
-pub fn unexpected_response() -> ApiError {
+pub(super) fn unexpected_response() -> ApiError {
     let message = "unexpected response from the metadata group";
     ApiError::new(ResponseError::UnknownServerError, message)
 }

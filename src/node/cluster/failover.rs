@@ -20,12 +20,13 @@ const RECENT_FAILURE: Duration = Duration::from_secs(1);
 impl Cluster {
     /// Returns when none of `partitions` is about to get a new leader after a failure. Takes one round trip in a healthy
     /// cluster, and at most [`defaults::LEADER_PROBE_TIMEOUT`] plus [`defaults::FAILOVER_WAIT_TIMEOUT`].
-    pub async fn wait_for_failover(&self, partitions: &[GroupId]) {
+    pub(crate) async fn wait_for_failover(&self, partitions: &[GroupId]) {
         if !self.spec.settings.election_delay().is_zero() {
             return;
         }
         self.probe_leaders(partitions).await;
-        let (mut peers, mut leaders) = (self.links.peers(), self.watch_leaders());
+        let mut peers = self.links.peers();
+        let mut leaders = self.watch_leaders();
         let elected = async {
             for partition in partitions {
                 while self.is_failing_over(*partition) {
@@ -42,7 +43,7 @@ impl Cluster {
 
     /// Returns when the peers that are up know that this node shuts down, or after [`defaults::DEAD_AFTER`]. Otherwise they
     /// would keep listing it as a failed broker.
-    pub async fn confirm_shutdown(&self) {
+    pub(crate) async fn confirm_shutdown(&self) {
         let peers = self.context.peers.borrow().clone();
         let reached = peers
             .peers
@@ -54,10 +55,11 @@ impl Cluster {
     /// The client may have noticed a kill before this node. The probe of a killed leader ends with the loss of its
     /// connection, which the peer table then shows.
     async fn probe_leaders(&self, partitions: &[GroupId]) {
-        let leaders = partitions
+        let peers: BTreeSet<NodeId> = partitions
             .iter()
-            .filter_map(|partition| self.leadership(*partition).leader);
-        let peers: BTreeSet<NodeId> = leaders.filter(|leader| *leader != self.spec.node).collect();
+            .filter_map(|partition| self.leadership(*partition).leader)
+            .filter(|leader| *leader != self.spec.node)
+            .collect();
         join_all(
             peers
                 .into_iter()

@@ -15,7 +15,7 @@ impl Cluster {
     /// Sends a Kafka request, encoded without its length prefix, to `node` and returns the response. If `node` is not
     /// directly reachable, another node forwards the request. Returns `None` if there is no route or the call fails or
     /// times out; the request may still have taken effect.
-    pub async fn call_broker(
+    pub(crate) async fn call_broker(
         &self,
         node: NodeId,
         request: Bytes,
@@ -51,9 +51,15 @@ impl Cluster {
         frame: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, LinkError> {
-        let (channel, group) = (Channel::Control, GroupId::METADATA);
         self.links
-            .call(to, channel, method, group, frame, timeout)
+            .call(
+                to,
+                Channel::Control,
+                method,
+                GroupId::METADATA,
+                frame,
+                timeout,
+            )
             .await
     }
 

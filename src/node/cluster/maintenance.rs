@@ -25,13 +25,15 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// Also announces this node when it becomes the metadata leader, once it has committed the no-op entry that starts its
 /// term. `noop_term` holds the term of the latest committed no-op entry.
-pub async fn run_node_maintenance(
+pub(crate) async fn run_node_maintenance(
     cluster: Cluster,
     ticks: watch::Sender<u64>,
     mut noop_term: watch::Receiver<u64>,
 ) {
-    let metadata = cluster.groups.get(GroupId::METADATA);
-    let metadata = metadata.expect("the metadata group runs first");
+    let metadata = cluster
+        .groups
+        .get(GroupId::METADATA)
+        .expect("the metadata group runs first");
     let mut status = metadata.watch_status();
     let mut peers = cluster.context.peers.clone();
     let mut announcer = Announcer::new(metadata, cluster.context.gossip.clone());
@@ -107,7 +109,8 @@ impl Cluster {
     }
 
     fn replace_initializers(&self, replacer: &mut InitializerReplacer) {
-        let (image, live) = (self.image(), self.live_nodes());
+        let image = self.image();
+        let live = self.live_nodes();
         for command in replacer.replacement_commands(&image, self.leaders(), &live) {
             self.tasks.spawn(propose(self.clone(), command));
         }

@@ -32,13 +32,14 @@ const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 ///
 /// If this node is itself the metadata leader and a peer can reach more nodes, transfers the metadata leadership to
 /// that peer.
-pub async fn run_metadata_contact(cluster: Cluster) {
+pub(crate) async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }
 
 async fn fence(cluster: &Cluster) {
     let mut ticks = cluster.context.ticks.clone();
-    let (mut without_leader, mut last_tick) = (0, Instant::now());
+    let mut without_leader = 0;
+    let mut last_tick = Instant::now();
     while ticks.changed().await.is_ok() {
         without_leader = if cluster.reaches_controller() {
             0
@@ -55,7 +56,8 @@ async fn fence(cluster: &Cluster) {
 /// Transfers the partitions of a fenced node, and the metadata group if another node reaches more nodes.
 async fn hand_over(cluster: &Cluster) {
     let mut ticks = cluster.context.ticks.clone();
-    let (mut fenced, mut with_better_leader) = (0, 0);
+    let mut fenced = 0;
+    let mut with_better_leader = 0;
     while ticks.changed().await.is_ok() {
         fenced = if cluster.is_metadata_current() {
             0
@@ -80,11 +82,19 @@ async fn hand_over(cluster: &Cluster) {
 
 /// All peers except those that reach every node that this one reaches, and at least one more.
 fn reach_no_more(me: NodeId, peers: &PeerTable) -> Vec<NodeId> {
-    let nodes = peers.peers.keys().copied().chain([me]);
-    let own: BTreeSet<NodeId> = nodes.filter(|node| peers.reaches(me, *node)).collect();
-    let others = peers.peers.iter();
-    let others = others.filter(|(_, peer)| peer.reaches == own || !peer.reaches.is_superset(&own));
-    others.map(|(node, _)| *node).collect()
+    let own: BTreeSet<NodeId> = peers
+        .peers
+        .keys()
+        .copied()
+        .chain([me])
+        .filter(|node| peers.reaches(me, *node))
+        .collect();
+    peers
+        .peers
+        .iter()
+        .filter(|(_, peer)| peer.reaches == own || !peer.reaches.is_superset(&own))
+        .map(|(node, _)| *node)
+        .collect()
 }
 
 impl Cluster {
@@ -93,7 +103,7 @@ impl Cluster {
     ///
     /// Waits at most [`defaults::FENCING_TIMEOUT`], because by then any node that missed the deletion has stopped
     /// serving.
-    pub async fn wait_until_closed(&self, topic_filter: impl Fn(&TopicImage) -> bool) {
+    pub(crate) async fn wait_until_closed(&self, topic_filter: impl Fn(&TopicImage) -> bool) {
         let image = self.image();
         for deleted in &image.recently_deleted {
             if topic_filter(&deleted.topic) && deleted.closed_by > Instant::now() {
@@ -143,13 +153,13 @@ impl Cluster {
 
     /// Whether this node's cluster metadata is up to date. It is `false` after a start or a loss of contact with the
     /// metadata Raft group, until the node has caught up. During that time, the node's replicas reject appends.
-    pub fn is_metadata_current(&self) -> bool {
+    pub(crate) fn is_metadata_current(&self) -> bool {
         *self.context.is_metadata_current.borrow()
     }
 
     /// Waits until this node has applied all committed metadata. Returns `false` if the wait fails or times out, or if
     /// the metadata leader is unknown or unreachable.
-    pub async fn confirm_metadata(&self) -> bool {
+    pub(crate) async fn confirm_metadata(&self) -> bool {
         let Some(leader) = self.controller() else {
             return false;
         };
@@ -161,7 +171,7 @@ impl Cluster {
     /// Waits until this node has applied all committed metadata. Use this when the metadata leader is not directly
     /// reachable: a peer forwards the request for the leader's commit index. Returns `false` if no peer can forward it,
     /// or if the request or the wait fails.
-    pub async fn confirm_metadata_through_peer(&self) -> bool {
+    pub(crate) async fn confirm_metadata_through_peer(&self) -> bool {
         let last_known = self.context.leaders.get(GroupId::METADATA);
         let Some(peer) = last_known.and_then(|info| self.peer_reaching(info.leader?)) else {
             return false;
@@ -183,8 +193,9 @@ impl Cluster {
     /// Waits until this node has applied all committed metadata. Returns `false` if the wait times out or the node
     /// shuts down. `timeout` is raised to at least [`defaults::TICK_EVERY`], so that even a zero timeout leaves time to
     /// ask the metadata leader.
-    pub async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
-        let (mut leaders, mut ticks) = (self.watch_leaders(), self.context.ticks.clone());
+    pub(crate) async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
+        let mut leaders = self.watch_leaders();
+        let mut ticks = self.context.ticks.clone();
         let confirmed = async {
             while !self.confirm_metadata().await {
                 tokio::select! {

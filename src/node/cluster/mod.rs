@@ -24,20 +24,20 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, RwLock};
 
-pub use alter_topics::NewPartitions;
-pub use changes::{CreateMode, too_many_partitions};
+pub(crate) use alter_topics::NewPartitions;
+pub(crate) use changes::{CreateMode, too_many_partitions};
 use chronik_model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
 use kafka_protocol::ResponseError;
-pub use maintenance::run_node_maintenance;
-pub use metadata_contact::run_metadata_contact;
-pub use preferred_leaders::run_preferred_leaders;
-pub use quorum::{QuorumState, VoterState};
-pub use readiness::{KafkaPortGate, Readiness, run_readiness};
-pub use reassignments::{NewReplicas, run_reassignments};
-pub use recovery::run_recovery;
-pub use replicas::reconcile_replicas;
-pub use requests::handle_request;
-pub use space::monitor_disk_space;
+pub(crate) use maintenance::run_node_maintenance;
+pub(crate) use metadata_contact::run_metadata_contact;
+pub(crate) use preferred_leaders::run_preferred_leaders;
+pub(crate) use quorum::{QuorumState, VoterState};
+pub(crate) use readiness::{KafkaPortGate, Readiness, run_readiness};
+pub(crate) use reassignments::{NewReplicas, run_reassignments};
+pub(crate) use recovery::run_recovery;
+pub(crate) use replicas::reconcile_replicas;
+pub(crate) use requests::handle_request;
+pub(crate) use space::monitor_disk_space;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
@@ -53,7 +53,7 @@ use super::storage::Storage;
 /// The leader of a partition, from the announcements that leaders send to all nodes. The
 /// announcement with the highest term wins.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Leadership {
+pub(crate) struct Leadership {
     /// `None` while there is no leader or the leader is known to be down.
     pub leader: Option<NodeId>,
     /// The leader epoch (Raft term). Without a leader it is the last known epoch, or -1 if there
@@ -64,7 +64,7 @@ pub struct Leadership {
 }
 
 #[derive(Debug, Clone)]
-pub struct NewTopic {
+pub(crate) struct NewTopic {
     /// The caller has validated the name.
     pub name: String,
     /// `None` for the setting `num.partitions`.
@@ -81,14 +81,14 @@ pub struct NewTopic {
 /// An error of the Kafka protocol with a message for the user.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct ApiError {
+pub(crate) struct ApiError {
     pub code: ResponseError,
     pub message: String,
 }
 
 /// The cluster as this node's broker sees it. Clones share their state.
 #[derive(Clone)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub spec: Arc<NodeSpec>,
     pub boot: BootId,
     pub storage: Storage,
@@ -115,37 +115,37 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn spec(&self) -> &NodeSpec {
+    pub(crate) fn spec(&self) -> &NodeSpec {
         &self.spec
     }
 
     /// This node's connections to its peers.
-    pub fn links(&self) -> &Links {
+    pub(crate) fn links(&self) -> &Links {
         &self.links
     }
 
     /// The last announced leader of each Raft group.
-    pub fn leaders(&self) -> &LeaderTable {
+    pub(crate) fn leaders(&self) -> &LeaderTable {
         &self.context.leaders
     }
 
     /// A snapshot of the cluster metadata that this node has applied so far.
-    pub fn image(&self) -> Arc<MetadataImage> {
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.context.images.borrow())
     }
 
     /// Returns a receiver that is notified when this node's copy of the cluster metadata changes.
-    pub fn watch_image(&self) -> watch::Receiver<Arc<MetadataImage>> {
+    pub(crate) fn watch_image(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.context.images.clone()
     }
 
     /// Returns a receiver that is notified when a leader, a term or an ISR changes.
-    pub fn watch_leaders(&self) -> watch::Receiver<Leaders> {
+    pub(crate) fn watch_leaders(&self) -> watch::Receiver<Leaders> {
         self.context.leaders.watch()
     }
 
     /// The nodes that are up according to the failure detector, including this one, in order.
-    pub fn live_nodes(&self) -> Vec<NodeId> {
+    pub(crate) fn live_nodes(&self) -> Vec<NodeId> {
         let peers = self.context.peers.borrow();
         let is_live = |node: &NodeId| {
             *node == self.spec.node || peers.peers.get(node).is_some_and(|peer| peer.alive)
@@ -165,7 +165,7 @@ impl Cluster {
     }
 
     /// The nodes that have failed within the last [`defaults::FAILED_BROKER_LISTED_FOR`].
-    pub fn recently_failed_nodes(&self) -> Vec<NodeId> {
+    pub(crate) fn recently_failed_nodes(&self) -> Vec<NodeId> {
         let table = self.context.peers.borrow();
         let failed = table.peers.iter().filter(|(_, peer)| {
             peer.failed_at
@@ -175,9 +175,12 @@ impl Cluster {
     }
 
     /// The brokers to list in responses to clients, in order: all nodes except those known to be down.
-    pub fn advertised_nodes(&self) -> Vec<NodeId> {
-        let nodes = self.spec().node_ids().into_iter();
-        nodes.filter(|node| self.is_advertised(*node)).collect()
+    pub(crate) fn advertised_nodes(&self) -> Vec<NodeId> {
+        self.spec()
+            .node_ids()
+            .into_iter()
+            .filter(|node| self.is_advertised(*node))
+            .collect()
     }
 
     /// Whether a broker is reported as up. If this node reaches no majority, it
@@ -189,14 +192,15 @@ impl Cluster {
     }
 
     /// Whether this node reaches a majority of all nodes, which a change of metadata requires.
-    pub fn reaches_node_majority(&self) -> bool {
-        let (me, nodes) = (self.spec().node, self.spec().node_ids());
+    pub(crate) fn reaches_node_majority(&self) -> bool {
+        let me = self.spec().node;
+        let nodes = self.spec().node_ids();
         let peers = self.context.peers.borrow();
         peers.reaches_majority(me, &Voters::uniform(&nodes))
     }
 
     /// Whether this node and every other node receive each other's pings.
-    pub fn reaches_all_nodes(&self) -> bool {
+    pub(crate) fn reaches_all_nodes(&self) -> bool {
         let peers = self.context.peers.borrow();
         peers
             .peers
@@ -206,7 +210,7 @@ impl Cluster {
 
     /// The controller to report to clients. `None` if it is unknown, or if this node reaches no majority, so that
     /// clients ask another broker, whose metadata is up to date.
-    pub fn advertised_controller(&self) -> Option<NodeId> {
+    pub(crate) fn advertised_controller(&self) -> Option<NodeId> {
         let leader = self.advertised_leadership(GroupId::METADATA).leader;
         leader.filter(|_| self.reaches_node_majority())
     }
@@ -214,7 +218,7 @@ impl Cluster {
     /// The partition leader to report to clients. Differs from [`Self::leadership`] in two cases:
     /// - A fenced node does not report itself as the leader.
     /// - An unreachable leader is still reported if a peer gets its pings, or if this node reaches no majority.
-    pub fn advertised_leadership(&self, group: GroupId) -> Leadership {
+    pub(crate) fn advertised_leadership(&self, group: GroupId) -> Leadership {
         let known = self.leadership(group);
         let last = self.context.leaders.get(group).and_then(|info| info.leader);
         let is_cut_off = |leader: &NodeId| {
@@ -230,13 +234,13 @@ impl Cluster {
     }
 
     /// The leader of the metadata group, if known.
-    pub fn controller(&self) -> Option<NodeId> {
+    pub(crate) fn controller(&self) -> Option<NodeId> {
         self.leadership(GroupId::METADATA).leader
     }
 
     /// Returns the leader, leader epoch and ISR of the partition `group`, as far as this node knows. This node does not
     /// name itself as the leader while it cannot reach a majority.
-    pub fn leadership(&self, group: GroupId) -> Leadership {
+    pub(crate) fn leadership(&self, group: GroupId) -> Leadership {
         let Some(info) = self.context.leaders.get(group) else {
             return Leadership {
                 leader: None,
@@ -259,7 +263,11 @@ impl Cluster {
     /// Returns `UnknownTopicOrPartition` if metadata has no such partition, and
     /// `NotLeaderOrFollower` if the partition exists but its replica is not on this node or has not
     /// started yet.
-    pub fn partition(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, ResponseError> {
+    pub(crate) fn partition(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Arc<Partition>, ResponseError> {
         let image = self.image();
         let topic = image
             .topic(topic)
@@ -270,7 +278,7 @@ impl Cluster {
     /// Returns this node's replica of a partition. Fails with `UnknownTopicId` if the topic does not exist,
     /// `UnknownTopicOrPartition` if the partition does not, and `NotLeaderOrFollower` if this node has no replica of
     /// it.
-    pub fn partition_by_id(
+    pub(crate) fn partition_by_id(
         &self,
         topic: TopicId,
         partition: i32,
@@ -288,8 +296,9 @@ impl Cluster {
         partition: i32,
     ) -> Result<Arc<Partition>, ResponseError> {
         let index = u32::try_from(partition).ok();
-        let index = index.filter(|index| (*index as usize) < topic.partitions.len());
-        let index = index.ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let index = index
+            .filter(|index| (*index as usize) < topic.partitions.len())
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let partitions = self.partitions.read().expect("no holder panics");
         partitions
             .get(&topic.group(index))
@@ -298,7 +307,7 @@ impl Cluster {
     }
 
     /// The partition replicas that run on this node.
-    pub fn local_replicas(&self) -> Vec<Arc<Partition>> {
+    pub(crate) fn local_replicas(&self) -> Vec<Arc<Partition>> {
         let partitions = self.partitions.read().expect("no holder panics");
         partitions.values().cloned().collect()
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use chronik_model::NodeId;
 
 /// Chooses the nodes for the partitions of a topic, one partition per call.
-pub struct ReplicaPlacer {
+pub(super) struct ReplicaPlacer {
     /// All nodes, in the order in which replicas are placed.
     pub nodes: Vec<NodeId>,
     /// The nodes that are up.
@@ -23,10 +23,13 @@ pub struct ReplicaPlacer {
 impl ReplicaPlacer {
     /// Chooses the replicas of the next partition, with the preferred leader first: `replication_factor` nodes, or all
     /// nodes if the cluster has fewer. Prefers live nodes.
-    pub fn next_replicas(&mut self, replication_factor: usize) -> Vec<NodeId> {
+    pub(super) fn next_replicas(&mut self, replication_factor: usize) -> Vec<NodeId> {
         let first = self.first();
-        let at = self.nodes.iter().position(|node| *node == first);
-        let at = at.expect("the first node is one of all nodes");
+        let at = self
+            .nodes
+            .iter()
+            .position(|node| *node == first)
+            .expect("the first node is one of all nodes");
         let ring = self.nodes.iter().cycle().skip(at).take(self.nodes.len());
         let (living, dead): (Vec<NodeId>, Vec<NodeId>) =
             ring.partition(|node| self.live.contains(node));
@@ -40,8 +43,12 @@ impl ReplicaPlacer {
 
     fn first(&self) -> NodeId {
         let leads = |node: &&NodeId| self.led.get(node).copied().unwrap_or(0);
-        let living = self.nodes.iter().filter(|node| self.live.contains(node));
-        let first = living.min_by_key(leads).or(self.nodes.first());
+        let first = self
+            .nodes
+            .iter()
+            .filter(|node| self.live.contains(node))
+            .min_by_key(leads)
+            .or(self.nodes.first());
         *first.expect("a cluster has nodes")
     }
 }
@@ -49,7 +56,11 @@ impl ReplicaPlacer {
 /// Picks a third Raft voter from `nodes` for a partition with two `replicas`, so that a majority survives the loss of
 /// one node. Prefers one of `live_nodes`. Returns `None` if there are not exactly two replicas, or there is no third
 /// node.
-pub fn extra_voter(nodes: &[NodeId], live_nodes: &[NodeId], replicas: &[NodeId]) -> Option<NodeId> {
+pub(super) fn extra_voter(
+    nodes: &[NodeId],
+    live_nodes: &[NodeId],
+    replicas: &[NodeId],
+) -> Option<NodeId> {
     let [_, second] = replicas else { return None };
     let at = nodes.iter().position(|node| node == second).unwrap_or(0);
     let ring = nodes.iter().copied().cycle().skip(at).take(nodes.len());
@@ -103,7 +114,8 @@ mod tests {
 
     #[test]
     fn only_a_partition_with_two_replicas_gets_an_additional_node_as_a_raft_voter() {
-        let (four, live) = (ids(&[1, 2, 3, 4]), ids(&[1, 2, 4]));
+        let four = ids(&[1, 2, 3, 4]);
+        let live = ids(&[1, 2, 4]);
         let extra = |replicas: &[u64]| extra_voter(&four, &live, &ids(replicas));
         assert_eq!(extra(&[1, 2]), Some(NodeId(4)));
         assert_eq!(extra(&[2, 4]), Some(NodeId(1)));

@@ -33,7 +33,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// At each partition tick, tries to hand the partitions that this node leads back to their preferred leaders. Runs until the
 /// node shuts down; `shutdown` signals that the shutdown has begun.
-pub async fn run_preferred_leaders(cluster: Cluster, shutdown: watch::Receiver<bool>) {
+pub(crate) async fn run_preferred_leaders(cluster: Cluster, shutdown: watch::Receiver<bool>) {
     let mut ticks = cluster.context.partition_ticks.subscribe();
     let mut returner = PartitionReturner {
         cluster,
@@ -100,7 +100,8 @@ impl PartitionReturner {
     /// The voters to which this node must not transfer a partition. It may transfer the partition
     /// to the preferred leader, or to any in-sync replica if this node is only the extra voter.
     fn excluded(&self, group: &RaftGroup, peers: &PeerTable) -> Vec<NodeId> {
-        let (me, replicas) = (group.node_id(), group.replicas());
+        let me = group.node_id();
+        let replicas = group.replicas();
         let is_extra = !replicas.contains(&me);
         let returns = self.cluster.spec.settings.auto_leader_rebalance();
         let is_better = |node: &NodeId| {
@@ -114,15 +115,16 @@ impl PartitionReturner {
 
     fn is_settled(&self, node: NodeId, peers: &PeerTable) -> bool {
         let boot = peers.peers.get(&node).and_then(|peer| peer.boot);
-        let up = self.up_since.get(&node);
-        up.is_some_and(|(old, since)| boot == Some(*old) && since.elapsed() >= SETTLED_AFTER)
+        self.up_since
+            .get(&node)
+            .is_some_and(|(old, since)| boot == Some(*old) && since.elapsed() >= SETTLED_AFTER)
     }
 }
 
 impl Cluster {
     /// Transfers the leadership of a partition's Raft `group` to `preferred_leader`, and waits until this node sees the
     /// new leader. Fails if the transfer is rejected or takes longer than `timeout`.
-    pub async fn elect_preferred_leader(
+    pub(crate) async fn elect_preferred_leader(
         &self,
         group: GroupId,
         preferred_leader: NodeId,
@@ -145,8 +147,10 @@ impl Cluster {
 
     async fn request_handover(&self, group: GroupId, timeout: Duration) -> Result<(), ApiError> {
         let refused = |why| ApiError::new(ResponseError::PreferredLeaderNotAvailable, why);
-        let leader = self.leadership(group).leader;
-        let leader = leader.ok_or_else(|| refused("the partition has no leader".to_owned()))?;
+        let leader = self
+            .leadership(group)
+            .leader
+            .ok_or_else(|| refused("the partition has no leader".to_owned()))?;
         let handed = if leader == self.spec.node {
             self.transfer_to_preferred(group).await
         } else {
@@ -166,9 +170,12 @@ impl Cluster {
 
     /// Transfers a partition's leadership from this node to its preferred leader. Fails if this node does not lead, or
     /// if the preferred leader is behind, declines or is not elected in time.
-    pub async fn transfer_to_preferred(&self, id: GroupId) -> Result<(), HandoverError> {
-        let group = self.groups.get(id).filter(|group| group.status().leads);
-        let group = group.ok_or(HandoverError::NotLeader)?;
+    pub(crate) async fn transfer_to_preferred(&self, id: GroupId) -> Result<(), HandoverError> {
+        let group = self
+            .groups
+            .get(id)
+            .filter(|group| group.status().leads)
+            .ok_or(HandoverError::NotLeader)?;
         let preferred = group.replicas()[0];
         if preferred == group.node_id() {
             return Ok(());
@@ -211,7 +218,7 @@ impl Cluster {
 
 /// Why the preferred leader of a partition cannot take over now.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
-pub enum HandoverError {
+pub(crate) enum HandoverError {
     #[error("the partition has another leader now")]
     NotLeader,
     #[error("{0} is down or lacks the newest records")]

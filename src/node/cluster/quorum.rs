@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All ends and the high watermark are exclusive: the index of the next entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct QuorumState {
+pub(crate) struct QuorumState {
     pub leader: NodeId,
     pub term: u64,
     pub high_watermark: i64,
@@ -24,7 +24,7 @@ pub struct QuorumState {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoterState {
+pub(crate) struct VoterState {
     pub node: NodeId,
     /// -1 if the leader does not know it.
     pub log_end: i64,
@@ -36,7 +36,7 @@ pub struct VoterState {
 impl Cluster {
     /// Asks the leader of the metadata Raft group for its term, its high watermark and each voter's progress. Fails
     /// with `NotLeaderOrFollower` if no leader is known or it does not respond.
-    pub async fn quorum(&self) -> Result<QuorumState, ResponseError> {
+    pub(crate) async fn quorum(&self) -> Result<QuorumState, ResponseError> {
         let no_leader = ResponseError::NotLeaderOrFollower;
         let leader = self.controller().ok_or(no_leader)?;
         if leader == self.spec.node {
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// The metadata group's term, high watermark and voter progress. `None` if this node does not lead that group.
-    pub fn quorum_if_leader(&self) -> Option<QuorumState> {
+    pub(crate) fn quorum_if_leader(&self) -> Option<QuorumState> {
         let group = self.groups.get(GroupId::METADATA)?;
         let status = group.status();
         if !status.leads {
@@ -57,7 +57,8 @@ impl Cluster {
         let last = group.log().state().last.map_or(0, |last| last.index);
         let mut matched = group.match_indexes();
         matched.insert(group.node_id(), last);
-        let (now, silences) = (now_ms(), self.links.peers_and_silence());
+        let now = now_ms();
+        let silences = self.links.peers_and_silence();
         let last_ping_ms = |voter| match silences.iter().find(|(peer, ..)| *peer == voter) {
             Some((_, _, silence)) => silence.map_or(-1, |silence| now - silence as i64),
             None => now,

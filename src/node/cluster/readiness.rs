@@ -23,7 +23,7 @@ const PORT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The response of `/health/ready`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Readiness {
+pub(crate) enum Readiness {
     Ready,
     /// The text completes "waiting for ...".
     NotReady(String),
@@ -34,7 +34,7 @@ pub enum Readiness {
 
 impl Readiness {
     /// Why the node is not ready; `None` if it is ready.
-    pub fn reason(&self) -> Option<&str> {
+    pub(crate) fn reason(&self) -> Option<&str> {
         match self {
             Self::Ready => None,
             Self::NotReady(reason) | Self::LostEntries(reason) => Some(reason),
@@ -44,7 +44,7 @@ impl Readiness {
 
 /// A partition without a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeaderlessPartition {
+pub(crate) struct LeaderlessPartition {
     /// For example `orders/0`.
     pub name: String,
     /// Number of voters that are up. The partition can elect a leader only if more than half of its
@@ -54,7 +54,7 @@ pub struct LeaderlessPartition {
 }
 
 /// Lets the broker open the Kafka port once the node is ready, or waits only for leaders of partitions.
-pub struct KafkaPortGate {
+pub(crate) struct KafkaPortGate {
     /// Tells the broker to open the Kafka port.
     pub open: watch::Sender<bool>,
     /// Set to true by the broker when the Kafka port is open.
@@ -66,7 +66,7 @@ pub struct KafkaPortGate {
 ///
 /// Opens the Kafka `port` when the node first becomes ready. If the node is only waiting for some partitions to elect
 /// leaders, the port opens after `PORT_TIMEOUT`, so that clients can use the other partitions.
-pub async fn run_readiness(
+pub(crate) async fn run_readiness(
     cluster: Cluster,
     mut port: KafkaPortGate,
     ready: watch::Sender<Readiness>,
@@ -75,7 +75,8 @@ pub async fn run_readiness(
     let mut leaders = cluster.watch_leaders();
     let mut image = cluster.watch_image();
     let mut is_current = cluster.context.is_metadata_current.subscribe();
-    let (mut waits_since, mut was_ready) = (None, false);
+    let mut waits_since = None;
+    let mut was_ready = false;
     let mut last_report = LastReport::default();
     loop {
         last_report.update(&cluster);
@@ -174,10 +175,14 @@ impl LastReport {
 
 impl Cluster {
     /// The peers that this node is connected to in both directions, sorted by node id.
-    pub fn connected_peers(&self) -> Vec<NodeId> {
+    pub(crate) fn connected_peers(&self) -> Vec<NodeId> {
         let peers = self.context.peers.borrow();
-        let linked = peers.peers.iter().filter(|(_, peer)| peer.linked);
-        linked.map(|(id, _)| *id).collect()
+        peers
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.linked)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// The nodes or the metadata leader that this node waits for. `None` once it reaches a majority
@@ -186,7 +191,8 @@ impl Cluster {
     /// A peer counts as reached only if pings arrive in both directions: an open connection may
     /// carry no data, or data in one direction only.
     fn waits_for(&self) -> Option<Readiness> {
-        let (me, linked) = (self.spec.node, self.connected_peers());
+        let me = self.spec.node;
+        let linked = self.connected_peers();
         let table = self.context.peers.borrow().clone();
         let peers = self.spec.peers.iter().map(|peer| peer.id);
         let is_missing = |id: &NodeId| !linked.contains(id) || !table.reaches(me, *id);
@@ -219,7 +225,8 @@ impl Cluster {
 impl Cluster {
     /// Why this node does not have the leader's metadata yet.
     fn waits_for_metadata(&self) -> String {
-        let (mut down, live) = (self.spec.node_ids(), self.live_nodes());
+        let mut down = self.spec.node_ids();
+        let live = self.live_nodes();
         down.retain(|node| !live.contains(node));
         let metadata = self.groups.get(GroupId::METADATA);
         if metadata.is_some_and(|group| group.recovery_state().needs_log_ends()) && !down.is_empty()
@@ -249,15 +256,16 @@ impl Cluster {
     }
 
     /// The partitions that have no leader, as far as this node knows.
-    pub fn leaderless_partitions(&self) -> Vec<LeaderlessPartition> {
-        let (image, live) = (self.image(), self.live_nodes());
+    pub(crate) fn leaderless_partitions(&self) -> Vec<LeaderlessPartition> {
+        let image = self.image();
+        let live = self.live_nodes();
         let partitions = image.topics.values().flat_map(|topic| {
-            let partitions = (0..).zip(&topic.partitions);
-            partitions.map(move |(index, partition)| (topic, index, partition))
+            (0..)
+                .zip(&topic.partitions)
+                .map(move |(index, partition)| (topic, index, partition))
         });
-        let leaderless = partitions
-            .filter(|(topic, index, _)| self.leadership(topic.group(*index)).leader.is_none());
-        leaderless
+        partitions
+            .filter(|(topic, index, _)| self.leadership(topic.group(*index)).leader.is_none())
             .map(|(topic, index, partition)| LeaderlessPartition {
                 name: format!("{}/{index}", topic.name),
                 running: partition

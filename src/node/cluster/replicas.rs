@@ -20,10 +20,11 @@ use crate::storage::{GroupLog, LogKind};
 /// Starts and stops this node's partition replicas to match the cluster metadata, and deletes the logs of removed
 /// replicas. Runs until the node shuts down. If a replica cannot start, for example on a full disk, retries
 /// periodically.
-pub async fn reconcile_replicas(cluster: Cluster) {
+pub(crate) async fn reconcile_replicas(cluster: Cluster) {
     let mut image = cluster.watch_image();
     let mut ticks = cluster.context.ticks.clone();
-    let (mut seen, mut retry) = (HashSet::new(), Retry::default());
+    let mut seen = HashSet::new();
+    let mut retry = Retry::default();
     let mut removal = Retry::default();
     loop {
         let now = Arc::clone(&image.borrow_and_update());
@@ -61,7 +62,8 @@ impl Cluster {
     async fn host_all(&self, image: &MetadataImage, retry: &mut Retry) -> bool {
         let wanted = wanted(image, self.spec.node);
         self.stop_unwanted(&wanted).await;
-        let (mut complete, mut failure) = (true, None);
+        let mut complete = true;
+        let mut failure = None;
         if let Err(error) = self.prepare_new_members(&wanted, image.applied).await {
             tracing::error!(%error, "cannot start the replicas that move to this node");
             let new = wanted.iter().find(|(_, replica)| self.is_new(replica));
@@ -69,7 +71,8 @@ impl Cluster {
         }
         let running = self.partitions.read().expect("no holder panics").clone();
         for (group, replica) in wanted.iter().filter(|(_, replica)| !self.is_new(replica)) {
-            let (topic, index) = (&replica.topic, &group.partition);
+            let topic = &replica.topic;
+            let index = &group.partition;
             if let Some(partition) = running.get(group) {
                 let nodes = ReplicaNodes::from(&topic.partitions[*index as usize]);
                 partition.raft().set_nodes(nodes);
@@ -156,7 +159,8 @@ impl Cluster {
     ///
     /// After a start, the metadata may be older than such a log. So a majority has to confirm it first.
     async fn remove_moved_logs(&self, image: &MetadataImage) -> Result<(), (GroupId, io::Error)> {
-        let (wanted, mut moved) = (wanted(image, self.spec.node), self.storage.group_ids());
+        let wanted = wanted(image, self.spec.node);
+        let mut moved = self.storage.group_ids();
         moved.retain(|id| !wanted.contains_key(id) && image.topic_by_id(id.topic).is_some());
         let Some(&first) = moved.first() else {
             return Ok(());
@@ -175,8 +179,11 @@ impl Cluster {
     /// Removes the logs of deleted topics that are left because the node was killed before it
     /// removed the files.
     fn remove_deleted_logs(&self, image: &MetadataImage) {
-        let groups = self.storage.group_ids().into_iter();
-        let left = groups.filter(|id| image.deleted.contains(&id.topic));
+        let left = self
+            .storage
+            .group_ids()
+            .into_iter()
+            .filter(|id| image.deleted.contains(&id.topic));
         for id in left.filter(|id| self.groups.get(*id).is_none()) {
             self.remove_log(id);
         }
@@ -195,8 +202,10 @@ impl Cluster {
         index: u32,
     ) -> io::Result<()> {
         logging::name_partition(id, &topic.name);
-        let log = self.storage.open_log(id, LogKind::Records);
-        let log = log.map_err(io::Error::other)?;
+        let log = self
+            .storage
+            .open_log(id, LogKind::Records)
+            .map_err(io::Error::other)?;
         let (machine, applied) = PartitionApplier::new(log.clone());
         let partition = &topic.partitions[index as usize];
         let members = GroupMembership {
@@ -226,7 +235,7 @@ impl Cluster {
     /// to `applier`. The caller must add the result to the node's table of Raft groups.
     ///
     /// Fails if the newest snapshot cannot be restored or openraft does not start.
-    pub async fn start_group(
+    pub(crate) async fn start_group(
         &self,
         id: GroupId,
         members: GroupMembership,
@@ -243,7 +252,8 @@ impl Cluster {
 
     /// Initializes a new group if metadata names this node as its initializer.
     fn initialize(&self, group: &Arc<RaftGroup>, topic: &TopicImage, index: u32) {
-        let (partition, me) = (&topic.partitions[index as usize], self.spec.node);
+        let partition = &topic.partitions[index as usize];
+        let me = self.spec.node;
         // A partition whose replicas have moved was initialized before.
         let named = partition.initializer == me && partition.reassignment.since.is_empty();
         let is_new = group.log().state().last.is_none()
@@ -259,11 +269,15 @@ impl Cluster {
     /// Whether this node may have had records of a partition on a disk that was lost. As long as
     /// the metadata log itself has to recover, the answer is yes for every partition.
     fn may_have_hosted(&self, topic: &TopicImage, index: u32) -> bool {
-        let metadata = self.groups.get(GroupId::METADATA);
-        let knows = metadata.is_some_and(|group| !group.recovery_state().needs_log_ends());
+        let knows = self
+            .groups
+            .get(GroupId::METADATA)
+            .is_some_and(|group| !group.recovery_state().needs_log_ends());
         let moved = &topic.partitions[index as usize].reassignment.since;
-        let since = moved.get(&self.spec.node).copied();
-        let since = since.unwrap_or_else(|| topic.partition_created_at(index));
+        let since = moved
+            .get(&self.spec.node)
+            .copied()
+            .unwrap_or_else(|| topic.partition_created_at(index));
         !knows || since <= self.disk_loss.get()
     }
 

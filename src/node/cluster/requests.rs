@@ -22,7 +22,7 @@ const AWAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Proposes a metadata command, given as the JSON that the log stores.
 #[derive(Serialize, Deserialize)]
-pub struct Propose(pub String);
+pub(super) struct Propose(pub String);
 
 impl PeerCall for Propose {
     const METHOD: PeerMethod = PeerMethod::Propose;
@@ -31,7 +31,7 @@ impl PeerCall for Propose {
 
 /// Asks the metadata leader for its confirmed commit index. `raft::handle_request` answers.
 #[derive(Serialize, Deserialize)]
-pub struct ReadIndex;
+pub(super) struct ReadIndex;
 
 impl PeerCall for ReadIndex {
     const METHOD: PeerMethod = PeerMethod::ReadIndex;
@@ -40,7 +40,7 @@ impl PeerCall for ReadIndex {
 
 /// Asks a peer to send [`ReadIndex`] for this node.
 #[derive(Serialize, Deserialize)]
-pub struct ForwardReadIndex;
+pub(super) struct ForwardReadIndex;
 
 impl PeerCall for ForwardReadIndex {
     const METHOD: PeerMethod = PeerMethod::ForwardReadIndex;
@@ -49,7 +49,7 @@ impl PeerCall for ForwardReadIndex {
 
 /// Asks for the state of these groups, whose replicas on the sender may have lost entries.
 #[derive(Serialize, Deserialize)]
-pub struct ReportReplicas(pub Vec<GroupId>);
+pub(super) struct ReportReplicas(pub Vec<GroupId>);
 
 impl PeerCall for ReportReplicas {
     const METHOD: PeerMethod = PeerMethod::Repair;
@@ -58,7 +58,7 @@ impl PeerCall for ReportReplicas {
 
 /// Asks whether a peer still runs.
 #[derive(Serialize, Deserialize)]
-pub struct Probe;
+pub(super) struct Probe;
 
 impl PeerCall for Probe {
     const METHOD: PeerMethod = PeerMethod::Probe;
@@ -67,7 +67,7 @@ impl PeerCall for Probe {
 
 /// Tells a peer that the sender is shutting down.
 #[derive(Serialize, Deserialize)]
-pub struct Leaving;
+pub(super) struct Leaving;
 
 impl PeerCall for Leaving {
     const METHOD: PeerMethod = PeerMethod::Leaving;
@@ -76,7 +76,7 @@ impl PeerCall for Leaving {
 
 /// Asks whether a peer can take over partitions.
 #[derive(Serialize, Deserialize)]
-pub struct CanLead;
+pub(super) struct CanLead;
 
 impl PeerCall for CanLead {
     const METHOD: PeerMethod = PeerMethod::CanLead;
@@ -85,7 +85,7 @@ impl PeerCall for CanLead {
 
 /// Asks the metadata leader for the log ends of all voters.
 #[derive(Serialize, Deserialize)]
-pub struct DescribeQuorum;
+pub(super) struct DescribeQuorum;
 
 impl PeerCall for DescribeQuorum {
     const METHOD: PeerMethod = PeerMethod::Quorum;
@@ -94,7 +94,7 @@ impl PeerCall for DescribeQuorum {
 
 /// Asks the leader of a partition to hand it to the preferred leader.
 #[derive(Serialize, Deserialize)]
-pub struct ElectPreferred(pub GroupId);
+pub(super) struct ElectPreferred(pub GroupId);
 
 impl PeerCall for ElectPreferred {
     const METHOD: PeerMethod = PeerMethod::Elect;
@@ -112,7 +112,7 @@ impl PeerCall for TopicUpdate {
 ///
 /// Fails if this node is still starting (`cluster` is `None`), the request is malformed, or the method itself fails.
 /// For example, a method that needs the metadata leader fails on any other node.
-pub async fn handle_request(
+pub(crate) async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,
     method: PeerMethod,

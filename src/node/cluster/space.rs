@@ -17,7 +17,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks the free disk space once per second, until shutdown. While space is low, transfers this node's partition
 /// leaderships to other nodes.
-pub async fn monitor_disk_space(cluster: Cluster) {
+pub(crate) async fn monitor_disk_space(cluster: Cluster) {
     let mut ticks = cluster.context.ticks.clone();
     let mut before = SpaceLevel::Enough;
     while ticks.changed().await.is_ok() {
@@ -59,15 +59,16 @@ pub(super) async fn hand_over_partitions(cluster: &Cluster) {
 async fn unfit_peers(cluster: &Cluster) -> Vec<NodeId> {
     let peers = cluster.spec.peers.iter();
     let responses = join_all(peers.map(async |peer| (peer.id, can_lead(cluster, peer.id).await)));
-    let unfit = responses
+    responses
         .await
         .into_iter()
-        .filter(|(_, can_lead)| !can_lead);
-    unfit.map(|(node, _)| node).collect()
+        .filter(|(_, can_lead)| !can_lead)
+        .map(|(node, _)| node)
+        .collect()
 }
 
 /// Asks `peer` whether it can take over the leadership of partitions. False if it does not respond in time, is
 /// recovering a replica, has stale metadata, or is low on disk space.
-pub async fn can_lead(cluster: &Cluster, peer: NodeId) -> bool {
+pub(super) async fn can_lead(cluster: &Cluster, peer: NodeId) -> bool {
     cluster.links.ask(peer, &CanLead, ASK_TIMEOUT).await == Ok(true)
 }

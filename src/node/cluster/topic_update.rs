@@ -15,7 +15,7 @@ use crate::link::LinkError;
 
 /// A committed change of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopicUpdate {
+pub(crate) struct TopicUpdate {
     pub topic: TopicId,
     /// The index of the change in the metadata log. 0 if the new partitions show that a node has
     /// applied the change.
@@ -27,7 +27,7 @@ pub struct TopicUpdate {
 impl Cluster {
     /// Waits until every live node has applied a topic change and knows the leaders of its new partitions. Fails with
     /// `RequestTimedOut` at `deadline`.
-    pub async fn await_update(
+    pub(crate) async fn await_update(
         &self,
         update: &TopicUpdate,
         deadline: Instant,
@@ -49,7 +49,8 @@ impl Cluster {
     /// its connections open.
     async fn update_known_by(&self, peer: NodeId, update: &TopicUpdate, timeout: Duration) -> bool {
         let call = self.links.ask(peer, update, timeout);
-        let (me, mut peers) = (self.spec.node, self.context.peers.clone());
+        let me = self.spec.node;
+        let mut peers = self.context.peers.clone();
         tokio::select! {
             result = call => !matches!(result, Err(LinkError::Timeout(_) | LinkError::Refused(..))),
             _ = peers.wait_for(|peers| !peers.reaches(me, peer)) => true,
@@ -58,7 +59,7 @@ impl Cluster {
 
     /// Waits until this node has applied a topic change and knows the leaders of its new partitions. Returns `false`
     /// after `timeout` or at shutdown.
-    pub async fn await_update_here(&self, update: &TopicUpdate, timeout: Duration) -> bool {
+    pub(crate) async fn await_update_here(&self, update: &TopicUpdate, timeout: Duration) -> bool {
         let mut leaders = self.watch_leaders();
         let mut image = self.watch_image();
         let mut peers = self.context.peers.clone();

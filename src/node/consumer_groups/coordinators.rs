@@ -11,19 +11,20 @@ use crate::coordinator::{self, HostedCoordinators, InternalTopic};
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The coordinator of a group, or the error for the client.
-pub type CoordinatorLookup<L> = coordinator::CoordinatorLookup<Coordinator, L>;
+pub(super) type CoordinatorLookup<L> = coordinator::CoordinatorLookup<Coordinator, L>;
 
 /// The group coordinators of this node. Clones share their state.
 #[derive(Clone)]
-pub struct GroupCoordinators {
+pub(crate) struct GroupCoordinators {
     pub hosted: Arc<HostedCoordinators<Coordinator>>,
 }
 
 impl GroupCoordinators {
     /// Creates this node's set of group coordinators. Each starts later, with its first request or with
     /// [`GroupCoordinators::run`].
-    pub fn new(cluster: Cluster) -> Self {
-        let (settings, nodes) = (&cluster.spec().settings, cluster.spec().node_ids().len());
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        let settings = &cluster.spec().settings;
+        let nodes = cluster.spec().node_ids().len();
         let topic = InternalTopic::new(OFFSETS_TOPIC, settings.offsets_topic(nodes));
         let create = |cluster: &Cluster| {
             let delay = cluster.spec().settings.initial_rebalance_delay_ms();
@@ -36,7 +37,7 @@ impl GroupCoordinators {
     /// Keeps a group coordinator running for each local replica of `__consumer_offsets`, so that consumer groups are
     /// loaded as soon as the replica becomes the leader. Periodically removes committed offsets that have expired or
     /// whose topic was deleted. Returns when the coordinators are closed.
-    pub async fn run(&self) {
+    pub(crate) async fn run(&self) {
         let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
         ticks.mark_changed();
         let mut expired = Instant::now();

@@ -5,32 +5,32 @@
 
 use std::time::Duration;
 
-pub use crate::coordinator::limits::{RECORD, RESPONSE_SLACK};
+pub(super) use crate::coordinator::limits::{RECORD, RESPONSE_SLACK};
 
 /// A new member is removed if the response to its first JoinGroup takes longer than this, as in
 /// Kafka. The session timeout applies only after that response, when the member sends heartbeats.
-pub const NEW_MEMBER_JOIN: Duration = Duration::from_mins(5);
+pub(super) const NEW_MEMBER_JOIN: Duration = Duration::from_mins(5);
 /// Minimum extension of a join phase at whose end only static members remain and none has rejoined.
 /// The phase is extended by their rebalance timeout, which clients choose and which may be tiny.
-pub const MIN_JOIN_PHASE: Duration = Duration::from_secs(1);
+pub(super) const MIN_JOIN_PHASE: Duration = Duration::from_secs(1);
 /// Kafka's `offset.metadata.max.bytes`, counted in UTF-16 units as Kafka does.
-pub const OFFSET_METADATA: usize = 4096;
+pub(super) const OFFSET_METADATA: usize = 4096;
 
 /// Maximum bytes of a group id. Kafka allows 32 KiB, but no readable name is that long.
-pub const GROUP_ID: usize = 1024;
+pub(super) const GROUP_ID: usize = 1024;
 /// Maximum bytes of a member id or an instance id.
-pub const MEMBER_ID: usize = 1024;
+pub(super) const MEMBER_ID: usize = 1024;
 /// A new member's id begins with its instance id or client id, cut to this many bytes.
-pub const CLIENT_ID_IN_MEMBER: usize = 255;
+pub(super) const CLIENT_ID_IN_MEMBER: usize = 255;
 /// Maximum number of groups per partition of `__consumer_offsets`.
-pub const GROUPS: usize = 10_000;
+pub(super) const GROUPS: usize = 10_000;
 
 /// Maximum number of assignment strategies per member.
-pub const PROTOCOLS: usize = 64;
+pub(super) const PROTOCOLS: usize = 64;
 /// Maximum bytes of the members' metadata per group, over all assignment strategies.
-pub const GROUP_METADATA: usize = 16 << 20;
+pub(super) const GROUP_METADATA: usize = 16 << 20;
 /// Maximum bytes of the members' metadata and assignments per partition of `__consumer_offsets`.
-pub const PARTITION_METADATA: usize = 64 << 20;
+pub(super) const PARTITION_METADATA: usize = 64 << 20;
 
 const _: () = assert!(RECORD < GROUP_METADATA);
 const _: () = assert!(GROUP_METADATA < PARTITION_METADATA);

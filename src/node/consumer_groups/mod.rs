@@ -24,4 +24,4 @@ mod limits;
 mod records;
 mod shard;
 
-pub use coordinators::GroupCoordinators;
+pub(crate) use coordinators::GroupCoordinators;

@@ -7,7 +7,7 @@ use crate::partition::TransactionGuard;
 
 /// The time of an event: a monotonic clock for timeouts, wall time for stored values.
 #[derive(Debug, Clone, Copy)]
-pub struct EventTime {
+pub(crate) struct EventTime {
     pub at: Instant,
     /// Unix time in ms.
     pub wall_ms: i64,
@@ -15,18 +15,18 @@ pub struct EventTime {
 
 /// Identifies a request that waits for its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u64);
+pub(crate) struct RequestId(pub u64);
 
 /// A producer's transaction on a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OpenTransaction {
+pub(crate) struct OpenTransaction {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub guard: TransactionGuard,
 }
 
 /// Records to append together. Writes are appended in the order in which they are made.
-pub trait LogWrite: Send + 'static {
+pub(crate) trait LogWrite: Send + 'static {
     fn records(&self) -> &[LogRecord];
 
     /// Bytes of all keys and values.
@@ -42,7 +42,7 @@ pub trait LogWrite: Send + 'static {
 
 /// The time of an event, and the responses and writes that it causes.
 #[derive(Debug)]
-pub struct Effects<R, W> {
+pub(crate) struct Effects<R, W> {
     pub now: EventTime,
     /// At most one response per request.
     pub responses: Vec<(RequestId, R)>,
@@ -53,7 +53,7 @@ pub struct Effects<R, W> {
 impl<R, W> Effects<R, W> {
     /// Creates an empty collection for the responses and log writes that one coordinator event causes. `now` is the
     /// time of that event.
-    pub fn new(now: EventTime) -> Self {
+    pub(crate) fn new(now: EventTime) -> Self {
         Self {
             now,
             responses: Vec::new(),

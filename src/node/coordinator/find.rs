@@ -7,13 +7,13 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
 /// The first FindCoordinator version whose requests can ask for several keys.
-pub const BATCHED: i16 = 4;
+pub(crate) const BATCHED: i16 = 4;
 /// Every node of a cluster listens on this address.
 const HOST: &str = "127.0.0.1";
 
 /// Builds the entry of a FindCoordinator response that names `node` as the coordinator. `port` is the Kafka port at
 /// which clients reach that node.
-pub fn coordinator(node: NodeId, port: u16) -> Coordinator {
+pub(crate) fn coordinator(node: NodeId, port: u16) -> Coordinator {
     Coordinator::default()
         .with_node_id(BrokerId(node.broker_id()))
         .with_host(StrBytes::from_static_str(HOST))
@@ -22,7 +22,7 @@ pub fn coordinator(node: NodeId, port: u16) -> Coordinator {
 }
 
 /// Builds the FindCoordinator response entry that reports the error `code` instead of a coordinator's address.
-pub fn error_entry(code: ResponseError, message: impl Into<String>) -> Coordinator {
+pub(crate) fn error_entry(code: ResponseError, message: impl Into<String>) -> Coordinator {
     Coordinator::default()
         .with_node_id(BrokerId(-1))
         .with_port(-1)
@@ -32,13 +32,15 @@ pub fn error_entry(code: ResponseError, message: impl Into<String>) -> Coordinat
 
 /// Builds a FindCoordinator response. `coordinators` holds the answer for each of `keys`, in the same order. Before API
 /// version 4 (KIP-699), there must be exactly one key.
-pub fn response(
+pub(crate) fn response(
     version: i16,
     keys: Vec<StrBytes>,
     coordinators: Vec<Coordinator>,
 ) -> FindCoordinatorResponse {
-    let coordinators = keys.into_iter().zip(coordinators);
-    let mut coordinators = coordinators.map(|(key, found)| found.with_key(key));
+    let mut coordinators = keys
+        .into_iter()
+        .zip(coordinators)
+        .map(|(key, found)| found.with_key(key));
     let response = FindCoordinatorResponse::default().with_error_message(None);
     if version >= BATCHED {
         return response.with_coordinators(coordinators.collect());

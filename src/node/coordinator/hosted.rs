@@ -19,12 +19,12 @@ use crate::metadata::TopicImage;
 use crate::partition::Partition;
 
 /// The coordinator of a key, or the error for the client.
-pub type CoordinatorLookup<M, L> = Result<Arc<CoordinatorShard<M, L>>, ResponseError>;
+pub(crate) type CoordinatorLookup<M, L> = Result<Arc<CoordinatorShard<M, L>>, ResponseError>;
 
-pub type LocalCoordinator<M> = Arc<CoordinatorShard<M, Partition>>;
+pub(crate) type LocalCoordinator<M> = Arc<CoordinatorShard<M, Partition>>;
 
 /// The coordinators of one internal topic on this node.
-pub struct HostedCoordinators<M: StateMachine> {
+pub(crate) struct HostedCoordinators<M: StateMachine> {
     pub cluster: Cluster,
     topic: InternalTopic,
     create: fn(&Cluster) -> M,
@@ -45,7 +45,7 @@ struct LocalShard<M: StateMachine> {
 impl<M: StateMachine> HostedCoordinators<M> {
     /// Creates this node's set of group or transaction coordinators. Each stores its state in one partition of `topic`,
     /// and starts on first use. `create` builds a coordinator's empty state.
-    pub fn new(cluster: Cluster, topic: InternalTopic, create: fn(&Cluster) -> M) -> Self {
+    pub(crate) fn new(cluster: Cluster, topic: InternalTopic, create: fn(&Cluster) -> M) -> Self {
         Self {
             cluster,
             topic,
@@ -58,12 +58,12 @@ impl<M: StateMachine> HostedCoordinators<M> {
     }
 
     /// Runs `work` until it finishes or [`HostedCoordinators::close`] cancels it.
-    pub async fn run_until_closed(&self, work: impl Future<Output = ()>) {
+    pub(crate) async fn run_until_closed(&self, work: impl Future<Output = ()>) {
         self.stop.run_until_cancelled(work).await;
     }
 
     /// Stops every coordinator. Waiting requests get NOT_COORDINATOR.
-    pub async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.stop.cancel();
         self.tasks.close();
         self.tasks.wait().await;
@@ -71,43 +71,50 @@ impl<M: StateMachine> HostedCoordinators<M> {
 
     /// Waits until the state of a coordinator on this node may have changed, that is, until one has loaded its log or
     /// completed an append. Each change wakes only one waiter, so call this from a single task.
-    pub async fn wait_for_change(&self) {
+    pub(crate) async fn wait_for_change(&self) {
         self.applied.notified().await;
     }
 
     /// Returns the coordinator for `key`, a consumer group id or transactional id. Fails with `NotCoordinator` if this
     /// node has no replica of the internal topic's partition for that key.
-    pub fn coordinator_for(&self, key: &str) -> CoordinatorLookup<M, Partition> {
+    pub(crate) fn coordinator_for(&self, key: &str) -> CoordinatorLookup<M, Partition> {
         let image = self.cluster.image();
-        let topic = image.topic(self.topic.name);
-        let topic = topic.ok_or(ResponseError::NotCoordinator)?;
+        let topic = image
+            .topic(self.topic.name)
+            .ok_or(ResponseError::NotCoordinator)?;
         self.coordinator_of(partition_of(key, topic.partitions.len() as u32))
     }
 
     /// Returns the coordinator for a `partition` of `__consumer_offsets` or `__transaction_state`, and starts it if
     /// necessary. Fails with `NotCoordinator` if this node has no replica of the partition.
-    pub fn coordinator_of(&self, partition: u32) -> CoordinatorLookup<M, Partition> {
-        let replica = self.cluster.partition(self.topic.name, partition as i32);
-        let replica = replica.map_err(|_| ResponseError::NotCoordinator)?;
+    pub(crate) fn coordinator_of(&self, partition: u32) -> CoordinatorLookup<M, Partition> {
+        let replica = self
+            .cluster
+            .partition(self.topic.name, partition as i32)
+            .map_err(|_| ResponseError::NotCoordinator)?;
         Ok(self.start(partition, replica))
     }
 
     /// Returns the topic name and partition index where the state of `key`, a consumer group id or transactional id, is
     /// stored. Creates that internal topic if it is missing. Fails with `CoordinatorNotAvailable` if it cannot be
     /// created.
-    pub async fn partition_for(&self, key: &str) -> Result<(String, i32), ResponseError> {
-        let topic = self.topic.get_or_create(&self.cluster).await;
-        let topic = topic.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+    pub(crate) async fn partition_for(&self, key: &str) -> Result<(String, i32), ResponseError> {
+        let topic = self
+            .topic
+            .get_or_create(&self.cluster)
+            .await
+            .map_err(|_| ResponseError::CoordinatorNotAvailable)?;
         let partition = partition_of(key, topic.partitions.len() as u32);
         Ok((topic.name.clone(), partition.cast_signed()))
     }
 
     /// Returns the node that coordinates `key`, a consumer group id or transactional id, as far as this node knows.
     /// Fails with `CoordinatorNotAvailable` if the internal topic is missing or the key's partition has no leader.
-    pub fn leader_of(&self, key: &str) -> Result<NodeId, ResponseError> {
+    pub(crate) fn leader_of(&self, key: &str) -> Result<NodeId, ResponseError> {
         let image = self.cluster.image();
-        let topic = image.topic(self.topic.name);
-        let topic = topic.ok_or(ResponseError::CoordinatorNotAvailable)?;
+        let topic = image
+            .topic(self.topic.name)
+            .ok_or(ResponseError::CoordinatorNotAvailable)?;
         let partition = partition_of(key, topic.partitions.len() as u32);
         let leader = self
             .cluster
@@ -118,7 +125,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
 
     /// Returns the coordinators that have been started on this node. Each serves one partition of an internal topic,
     /// such as `__consumer_offsets`.
-    pub fn running(&self) -> Vec<LocalCoordinator<M>> {
+    pub(crate) fn running(&self) -> Vec<LocalCoordinator<M>> {
         let shards = self.shards();
         shards
             .values()
@@ -130,7 +137,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
     /// (`__consumer_offsets` or `__transaction_state`).
     ///
     /// As a side effect, starts a coordinator for each new replica, and stops coordinators whose replica is gone.
-    pub fn all(&self) -> Vec<LocalCoordinator<M>> {
+    pub(crate) fn all(&self) -> Vec<LocalCoordinator<M>> {
         let mut hosted = self.cluster.local_replicas();
         hosted.retain(|replica| replica.topic() == self.topic.name);
         self.shards().retain(|_, shard| {
@@ -154,7 +161,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
     ///
     /// A coordinator is the leader of a partition of an internal topic. This call creates that topic if it is missing,
     /// and waits up to [`limits::LEADER_WAIT`] for leaders to be elected.
-    pub async fn find(&self, keys: &[StrBytes]) -> Vec<Coordinator> {
+    pub(crate) async fn find(&self, keys: &[StrBytes]) -> Vec<Coordinator> {
         let topic = match self.topic.get_or_create(&self.cluster).await {
             Ok(topic) => topic,
             Err(error) => {
@@ -167,8 +174,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
         tokio::pin!(wait);
         loop {
             leaders.borrow_and_update();
-            let found = keys.iter().map(|key| self.leader(&topic, key));
-            let found: Vec<_> = found.collect();
+            let found: Vec<_> = keys.iter().map(|key| self.leader(&topic, key)).collect();
             if found.iter().all(|coordinator| coordinator.error_code == 0) {
                 return found;
             }
@@ -205,7 +211,8 @@ impl<M: StateMachine> HostedCoordinators<M> {
             }
             local.stop.cancel();
         }
-        let (create, cluster) = (self.create, self.cluster.clone());
+        let create = self.create;
+        let cluster = self.cluster.clone();
         let applied = Arc::clone(&self.applied);
         let shard = CoordinatorShard::new(Arc::clone(&replica), move || create(&cluster), applied);
         let shard = Arc::new(shard);

@@ -24,14 +24,14 @@ type Pending = Shared<BoxFuture<'static, Created>>;
 
 /// A topic that holds the state of coordinators. Concurrent requests on this node share one attempt
 /// to create it, and its result.
-pub struct InternalTopic {
+pub(crate) struct InternalTopic {
     pub name: &'static str,
     settings: InternalTopicSettings,
     pending: Mutex<Option<Pending>>,
 }
 
 impl InternalTopic {
-    pub fn new(name: &'static str, settings: InternalTopicSettings) -> Self {
+    pub(crate) fn new(name: &'static str, settings: InternalTopicSettings) -> Self {
         Self {
             name,
             settings,
@@ -41,7 +41,7 @@ impl InternalTopic {
 
     /// Returns the metadata of this internal topic, such as `__consumer_offsets`. Creates the topic first if it does
     /// not exist. Fails if the creation is rejected, times out, or cannot reach a majority of the nodes.
-    pub async fn get_or_create(&self, cluster: &Cluster) -> Created {
+    pub(crate) async fn get_or_create(&self, cluster: &Cluster) -> Created {
         if let Some(topic) = cluster.image().topic(self.name) {
             return Ok(Arc::clone(topic));
         }
@@ -122,7 +122,7 @@ fn missing(name: &str) -> ApiError {
 
 /// The partition that holds `key`. Uses Kafka's formula, `Utils.abs(key.hashCode) % partition_count`, so that tools
 /// which read the topic look in the right partition.
-pub fn partition_of(key: &str, partition_count: u32) -> u32 {
+pub(super) fn partition_of(key: &str, partition_count: u32) -> u32 {
     assert!(partition_count > 0, "a topic has partitions");
     let hash = java_hash(key);
     let positive = if hash == i32::MIN { 0 } else { hash.abs() };

@@ -11,11 +11,11 @@
 //! - `records`: reads and writes the fields of keys and values.
 
 mod effects;
-pub mod find;
+pub(crate) mod find;
 mod hosted;
 mod internal_topic;
-pub mod limits;
-pub mod records;
+pub(crate) mod limits;
+pub(crate) mod records;
 mod shard;
 mod timers;
 
@@ -23,18 +23,18 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_protocol::records::TransactionResult;
-pub use effects::{Effects, EventTime, LogWrite, OpenTransaction, RequestId};
-pub use hosted::{CoordinatorLookup, HostedCoordinators, LocalCoordinator};
-pub use internal_topic::InternalTopic;
+pub(crate) use effects::{Effects, EventTime, LogWrite, OpenTransaction, RequestId};
+pub(crate) use hosted::{CoordinatorLookup, HostedCoordinators, LocalCoordinator};
+pub(crate) use internal_topic::InternalTopic;
 use kafka_protocol::ResponseError;
 use records::RecordError;
 #[cfg(test)]
-pub use shard::memory_log;
-pub use shard::{CoordinatorShard, StateLog};
-pub use timers::Timers;
+pub(crate) use shard::memory_log;
+pub(crate) use shard::{CoordinatorShard, StateLog};
+pub(crate) use timers::Timers;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplayMode {
+pub(crate) enum ReplayMode {
     /// The coordinator loads the log: all records are applied.
     Load,
     /// The coordinator serves requests, and these records are not from its own successful appends.
@@ -45,7 +45,7 @@ pub enum ReplayMode {
 
 /// A record of the log, with the producer of its batch.
 #[derive(Debug, Clone, Copy)]
-pub struct LoggedRecord<'a> {
+pub(crate) struct LoggedRecord<'a> {
     pub offset: i64,
     pub key: &'a [u8],
     pub value: Option<&'a Bytes>,
@@ -54,7 +54,7 @@ pub struct LoggedRecord<'a> {
 }
 
 /// The state of all groups or transactions of one partition.
-pub trait StateMachine: Send + 'static {
+pub(crate) trait StateMachine: Send + 'static {
     /// The response to a request that waits for a write or for other requests.
     type Response: Send + 'static;
     type Write: LogWrite;

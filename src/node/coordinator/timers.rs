@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 #[derive(Debug, Default)]
-pub struct Timers {
+pub(crate) struct Timers {
     /// The earliest deadline first.
     queue: BTreeSet<(Instant, String)>,
     /// The same deadlines by key, to find a key's entry in `queue`.
@@ -13,19 +13,22 @@ pub struct Timers {
 
 impl Timers {
     /// The earliest deadline; `None` if no timer is set.
-    pub fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.queue.first().map(|(at, _)| *at)
     }
 
     /// Returns the keys (consumer group ids or transactional ids) of the timers that have expired at `now`, earliest
     /// first. Does not remove the timers.
-    pub fn expired_keys(&self, now: Instant) -> Vec<String> {
-        let due = self.queue.iter().take_while(|(at, _)| *at <= now);
-        due.map(|(_, key)| key.clone()).collect()
+    pub(crate) fn expired_keys(&self, now: Instant) -> Vec<String> {
+        self.queue
+            .iter()
+            .take_while(|(at, _)| *at <= now)
+            .map(|(_, key)| key.clone())
+            .collect()
     }
 
     /// Sets the deadline of the timer that `key` names, replacing any previous deadline. `None` cancels the timer.
-    pub fn set_deadline(&mut self, key: &str, deadline: Option<Instant>) {
+    pub(crate) fn set_deadline(&mut self, key: &str, deadline: Option<Instant>) {
         if self.armed.get(key).copied() == deadline {
             return;
         }

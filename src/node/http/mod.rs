@@ -19,7 +19,7 @@ use super::cluster::{Cluster, Readiness};
 
 /// Shared state of the routes: the components that status and metrics are read from.
 #[derive(Clone)]
-pub struct StatusSources {
+pub(crate) struct StatusSources {
     pub cluster: Cluster,
     pub broker: Arc<BrokerStats>,
     pub ready: watch::Receiver<Readiness>,
@@ -27,7 +27,7 @@ pub struct StatusSources {
     pub started: Instant,
 }
 
-pub fn router(sources: StatusSources) -> Router {
+pub(crate) fn router(sources: StatusSources) -> Router {
     Router::new()
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
@@ -52,7 +52,9 @@ async fn ready(State(sources): State<StatusSources>) -> Response {
 fn ready_text(cluster: &Cluster) -> String {
     let leaderless = cluster.leaderless_partitions();
     let lines = leaderless.iter().map(|partition| {
-        let (name, running, voters) = (&partition.name, partition.running, partition.voters);
+        let name = &partition.name;
+        let running = partition.running;
+        let voters = partition.voters;
         format!("no leader for {name}: {running} of {voters} voters run\n")
     });
     std::iter::once("ready\n".to_owned()).chain(lines).collect()

@@ -15,15 +15,15 @@ use crate::storage::SpaceLevel;
 
 impl StatusSources {
     /// Collects the node's current status: readiness, metadata group, peer links and partition replicas.
-    pub fn status(&self) -> NodeStatus {
+    pub(crate) fn status(&self) -> NodeStatus {
         let cluster = &self.cluster;
         let spec = cluster.spec();
         let readiness = self.ready.borrow().clone();
         let hosted = cluster.local_replicas();
-        let partitions = hosted
+        let mut partitions: Vec<PartitionStatus> = hosted
             .iter()
-            .map(|replica| partition_status(cluster, replica));
-        let mut partitions: Vec<PartitionStatus> = partitions.collect();
+            .map(|replica| partition_status(cluster, replica))
+            .collect();
         partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         NodeStatus {
             node: spec.node,

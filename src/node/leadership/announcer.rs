@@ -8,7 +8,7 @@ use super::{GossipSender, LeaderInfo};
 use crate::link::PeerTable;
 use crate::raft::RaftGroup;
 
-pub struct Announcer {
+pub(crate) struct Announcer {
     group: Arc<RaftGroup>,
     gossip: GossipSender,
     /// The last announcement; `None` while this node does not lead.
@@ -18,7 +18,7 @@ pub struct Announcer {
 impl Announcer {
     /// Creates an announcer that notifies the other nodes, through `gossip`, when this node starts or stops leading
     /// `group`.
-    pub fn new(group: Arc<RaftGroup>, gossip: GossipSender) -> Self {
+    pub(crate) fn new(group: Arc<RaftGroup>, gossip: GossipSender) -> Self {
         Self {
             group,
             gossip,
@@ -27,18 +27,18 @@ impl Announcer {
     }
 
     /// Whether this node has announced itself as the Raft group's leader and has not stepped down since.
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         self.last.is_some()
     }
 
     /// The announced in-sync replicas; empty while this node does not lead.
-    pub fn isr(&self) -> &[NodeId] {
+    pub(crate) fn isr(&self) -> &[NodeId] {
         self.last.as_ref().map_or(&[], |last| &last.isr)
     }
 
     /// Announces to the peers that this node leads the Raft group in `term`, with the in-sync replicas `isr`. Does
     /// nothing if the last announcement said the same.
-    pub fn announce_leadership(&mut self, term: u64, isr: Vec<NodeId>) {
+    pub(crate) fn announce_leadership(&mut self, term: u64, isr: Vec<NodeId>) {
         let last = self.last.as_ref();
         if last.is_some_and(|last| last.term == term && last.isr == isr) {
             return;
@@ -57,7 +57,7 @@ impl Announcer {
 
     /// Announces to the other nodes that this node no longer leads the Raft group. Does nothing if it was not the
     /// announced leader.
-    pub fn step_down(&mut self) {
+    pub(crate) fn step_down(&mut self) {
         if let Some(last) = self.last.take() {
             self.gossip.announce(LeaderInfo {
                 leader: None,
@@ -69,7 +69,7 @@ impl Announcer {
 
     /// Updates the log end offset that this leader announces to its peers. They receive it with the next periodic
     /// announcement, not immediately.
-    pub fn update_log_end(&self) {
+    pub(crate) fn update_log_end(&self) {
         if let Some(last) = self.last.clone() {
             self.gossip.leaders.record(LeaderInfo {
                 log_end: self.group.log().log_end(),
@@ -82,7 +82,7 @@ impl Announcer {
     /// Otherwise withdraws the announcement. `noop_term` is the term of the latest committed no-op entry.
     ///
     /// The announced in-sync replicas are the voters that are up according to `peers`.
-    pub fn update_metadata_leader(&mut self, noop_term: u64, peers: &PeerTable) {
+    pub(crate) fn update_metadata_leader(&mut self, noop_term: u64, peers: &PeerTable) {
         let status = self.group.status();
         if !status.leads || noop_term != status.term {
             return self.step_down();

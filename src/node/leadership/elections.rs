@@ -39,7 +39,7 @@ const THROTTLE_PAUSE: Duration = Duration::from_millis(5);
 const SHORT_ROUND: Duration = Duration::from_micros(500);
 
 /// Events that wake the election task, in addition to changes of peers, leaders and groups.
-pub struct ElectionTriggers {
+pub(crate) struct ElectionTriggers {
     pub log_ends: mpsc::Receiver<(NodeId, LogEnds)>,
     /// True when this node is shutting down: it no longer campaigns.
     pub leaving: watch::Receiver<bool>,
@@ -54,13 +54,14 @@ pub struct ElectionTriggers {
 ///
 /// `delay` (the setting `election.delay.ms`) postpones the elections of partition leaders. It does not apply to the
 /// metadata leader.
-pub async fn run_elections(
+pub(crate) async fn run_elections(
     gossip: GossipSender,
     groups: RaftGroups,
     mut triggers: ElectionTriggers,
     delay: Duration,
 ) {
-    let (mut leaders, mut started) = (gossip.leaders.watch(), groups.watch());
+    let mut leaders = gossip.leaders.watch();
+    let mut started = groups.watch();
     let mut elections = ElectionTask {
         peers: gossip.links.peers(),
         gossip,
@@ -147,9 +148,11 @@ impl ElectionTask {
     fn receive(&mut self, (from, ends): (NodeId, LogEnds)) {
         let me = (self.gossip.me, self.gossip.boot);
         let peers = self.peers.borrow();
-        let known = ends.iter();
-        let known = known.filter_map(|(group, _)| self.gossip.leaders.get(*group));
-        let valid = known.filter(|info| info.is_valid(me, &peers)).collect();
+        let valid = ends
+            .iter()
+            .filter_map(|(group, _)| self.gossip.leaders.get(*group))
+            .filter(|info| info.is_valid(me, &peers))
+            .collect();
         drop(peers);
         self.gossip.send([from], &GossipMessage::Leaders(valid));
         for (group, end) in ends {
@@ -169,11 +172,14 @@ impl ElectionTask {
         let now = Instant::now();
         let groups = self.groups.all();
         self.forget_stopped();
-        let (mut free, mut outcome) = (self.free(now), RoundOutcome::All);
+        let mut free = self.free(now);
+        let mut outcome = RoundOutcome::All;
         let mut log_ends: BTreeMap<NodeId, LogEnds> = BTreeMap::new();
         let mut due = Vec::new();
         for group in groups {
-            let (id, end, status) = (group.id(), group.log().state().last, group.status());
+            let id = group.id();
+            let end = group.log().state().last;
+            let status = group.status();
             let view = self.view(&group, &peers, now);
             if status.leads || !group.can_campaign() || !view.may_campaign() {
                 // Log ends from other voters are kept for a short time: these voters may have

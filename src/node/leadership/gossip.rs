@@ -9,18 +9,18 @@ use crate::link::{Links, PeerMethod};
 use crate::storage::LogPosition;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GossipMessage {
+pub(crate) enum GossipMessage {
     Leaders(Vec<LeaderInfo>),
     LogEnds(LogEnds),
 }
 
 /// The last log position of the sender's replica, for each group of which the sender knows no valid
 /// leader. `None` if the position is unknown.
-pub type LogEnds = Vec<(GroupId, Option<LogPosition>)>;
+pub(crate) type LogEnds = Vec<(GroupId, Option<LogPosition>)>;
 
 /// Sends leader announcements and log ends to the peers. Clones share the leader table.
 #[derive(Clone)]
-pub struct GossipSender {
+pub(crate) struct GossipSender {
     pub me: NodeId,
     pub boot: BootId,
     pub leaders: LeaderTable,
@@ -29,13 +29,13 @@ pub struct GossipSender {
 
 impl GossipSender {
     /// Records a change of leadership and immediately sends it to all peers.
-    pub fn announce(&self, info: LeaderInfo) {
+    pub(crate) fn announce(&self, info: LeaderInfo) {
         self.leaders.record(info.clone());
         self.send_to_all(&GossipMessage::Leaders(vec![info]));
     }
 
     /// Resends this node's announcements of which Raft groups it leads or has stopped leading, in one message per peer.
-    pub fn announce_all(&self) {
+    pub(crate) fn announce_all(&self) {
         self.send_to_all(&GossipMessage::Leaders(
             self.leaders.own_announcements(self.boot),
         ));
@@ -43,7 +43,7 @@ impl GossipSender {
 
     /// Relays leader announcements around broken links: if peer A receives no pings from peer B, sends B's
     /// announcements to A.
-    pub fn forward_announcements(&self) {
+    pub(crate) fn forward_announcements(&self) {
         let table = self.links.peers().borrow().clone();
         let alive = table.peers.iter().filter(|(_, peer)| peer.alive);
         for (node, peer) in alive.clone() {
@@ -60,7 +60,7 @@ impl GossipSender {
     }
 
     /// Resends this node's leader announcements to `peer`, which may have missed them while it was disconnected.
-    pub fn announce_all_to(&self, peer: NodeId) {
+    pub(crate) fn announce_all_to(&self, peer: NodeId) {
         self.send(
             [peer],
             &GossipMessage::Leaders(self.leaders.own_announcements(self.boot)),
@@ -74,21 +74,20 @@ impl GossipSender {
 
     /// Sends `message` to `peers` without waiting for delivery; a failed delivery is not reported. Sends nothing if
     /// `message` is an empty list of leaders.
-    pub fn send(&self, peers: impl IntoIterator<Item = NodeId>, message: &GossipMessage) {
+    pub(crate) fn send(&self, peers: impl IntoIterator<Item = NodeId>, message: &GossipMessage) {
         if matches!(message, GossipMessage::Leaders(leaders) if leaders.is_empty()) {
             return;
         }
         let payload = rmp_serde::to_vec(message).expect("a message is plain data");
         let payload = bytes::Bytes::from(payload);
         for peer in peers {
-            let (method, group) = (PeerMethod::Gossip, GroupId::METADATA);
             self.links
-                .send_one_way(peer, method, group, payload.clone());
+                .send_one_way(peer, PeerMethod::Gossip, GroupId::METADATA, payload.clone());
         }
     }
 }
 
-pub struct GossipReceiver {
+pub(crate) struct GossipReceiver {
     pub leaders: LeaderTable,
     /// Passes log ends on to the election task.
     pub log_ends: mpsc::Sender<(NodeId, LogEnds)>,
@@ -97,7 +96,7 @@ pub struct GossipReceiver {
 impl GossipReceiver {
     /// Reads a gossip message from the peer `from`. Records announced leaders in the leader table, and passes reported
     /// log ends to the election task. Logs and drops a malformed message.
-    pub fn receive(&self, from: NodeId, payload: &[u8]) {
+    pub(crate) fn receive(&self, from: NodeId, payload: &[u8]) {
         match rmp_serde::from_slice(payload) {
             Ok(GossipMessage::Leaders(leaders)) => self.on_leaders(from, leaders),
             // If the queue is full, the log ends are dropped. An election does not depend on them:
@@ -111,8 +110,11 @@ impl GossipReceiver {
     /// like a node that knows no leader, and sends it the current leader's announcement.
     fn on_leaders(&self, from: NodeId, leaders: Vec<LeaderInfo>) {
         let stale = |info: &&LeaderInfo| info.term < self.leaders.term(info.group);
-        let stale = leaders.iter().filter(stale);
-        let ends: LogEnds = stale.map(|info| (info.group, None)).collect();
+        let ends: LogEnds = leaders
+            .iter()
+            .filter(stale)
+            .map(|info| (info.group, None))
+            .collect();
         if !ends.is_empty() {
             // If the queue is full, `from` does not learn about the current leader yet. It repeats
             // its announcement a second later, and gets the current leader's announcement then.

@@ -19,7 +19,7 @@ const MAX_LAG: u64 = 64;
 ///
 /// Waits until the new leaders have announced themselves, because they may need this node's vote to be elected. After
 /// [`defaults::HANDOVER_BUDGET`], logs a warning and gives up.
-pub async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &LeaderTable) {
+pub(crate) async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &LeaderTable) {
     let led = groups
         .all()
         .into_iter()
@@ -69,9 +69,11 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
 /// Transfers the leadership of each partition that this node leads to a follower that is not in `excluded_nodes`. A
 /// partition without an available follower keeps its leader. If a transfer times out, this node steps down, and the
 /// replicas elect a leader.
-pub async fn move_partitions(groups: &RaftGroups, links: &Links, excluded_nodes: &[NodeId]) {
-    let led = groups.all().into_iter();
-    let led = led.filter(|group| group.status().leads && !group.id().is_metadata());
+pub(crate) async fn move_partitions(groups: &RaftGroups, links: &Links, excluded_nodes: &[NodeId]) {
+    let led = groups
+        .all()
+        .into_iter()
+        .filter(|group| group.status().leads && !group.id().is_metadata());
     join_all(led.map(async |group| {
         let next = next_candidate(&group, &links.peers().borrow(), excluded_nodes);
         if let Some(next) = next {
@@ -85,7 +87,7 @@ pub async fn move_partitions(groups: &RaftGroups, links: &Links, excluded_nodes:
 /// stopped leading within `timeout`. If not, it steps down, so that the voters elect a leader.
 ///
 /// Do not cancel this future: the partition rejects records until the transfer ends.
-pub async fn transfer_partition_leadership(
+pub(crate) async fn transfer_partition_leadership(
     group: &RaftGroup,
     successor: NodeId,
     timeout: Duration,
@@ -127,7 +129,7 @@ async fn lost_leadership(group: &RaftGroup, timeout: Duration) -> bool {
 /// Chooses the Raft voter to which this node should transfer leadership; `None` if no voter qualifies. The voter must
 /// be connected, not shutting down, not in `excluded_nodes`, and at most [`MAX_LAG`] entries behind. Voters that Kafka
 /// clients see as the partition's replicas rank first, and the longest log breaks ties.
-pub fn next_candidate(
+pub(crate) fn next_candidate(
     group: &RaftGroup,
     peers: &PeerTable,
     excluded_nodes: &[NodeId],
@@ -138,8 +140,10 @@ pub fn next_candidate(
         !excluded_nodes.contains(node)
             && peer.is_some_and(|peer| peer.linked && peer.alive && !peer.leaving)
     };
-    let (voters, matched) = (group.voters(), group.match_indexes().into_iter());
-    matched
+    let voters = group.voters();
+    group
+        .match_indexes()
+        .into_iter()
         .filter(|(node, at)| voters.contains(*node) && fit(node) && at + MAX_LAG >= end)
         .max_by_key(|(node, at)| (group.replicas().contains(node), *at))
         .map(|(node, _)| node)

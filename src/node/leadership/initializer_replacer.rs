@@ -22,7 +22,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 const TIME_PER_PARTITION: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
-pub struct InitializerReplacer {
+pub(crate) struct InitializerReplacer {
     /// For each partition that has never had a leader: when another node replaces its initializer,
     /// and the timeout that ends then. The next timeout is twice as long.
     leaderless: HashMap<GroupId, (Instant, Duration)>,
@@ -36,7 +36,7 @@ impl InitializerReplacer {
     ///
     /// A partition's timeout starts at 500 ms and doubles each time it expires, up to `MAX_TIMEOUT`. A live
     /// initializer also gets [`TIME_PER_PARTITION`].
-    pub fn replacement_commands(
+    pub(crate) fn replacement_commands(
         &mut self,
         image: &MetadataImage,
         leaders: &LeaderTable,

@@ -14,7 +14,7 @@ use crate::link::PeerTable;
 
 /// A leader's announcement for one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaderInfo {
+pub(crate) struct LeaderInfo {
     pub group: GroupId,
     /// `None` after the leader has stepped down.
     pub leader: Option<NodeId>,
@@ -30,7 +30,7 @@ pub struct LeaderInfo {
 
 impl LeaderInfo {
     /// Whether the leader is up and has not restarted since its election.
-    pub fn is_valid(&self, this_node: (NodeId, BootId), peers: &PeerTable) -> bool {
+    pub(crate) fn is_valid(&self, this_node: (NodeId, BootId), peers: &PeerTable) -> bool {
         let is_up = |leader| peers.peers.get(&leader).is_none_or(|peer| peer.alive);
         self.is_same_process(this_node, peers) && self.leader.is_some_and(is_up)
     }
@@ -38,7 +38,7 @@ impl LeaderInfo {
     /// Whether the leader has run without a restart since its election, judging by its boot id, which changes with each
     /// process start. The current boot ids come from `this_node` for this node, and from `peers` for the others. False
     /// if there is no leader or its current boot id is unknown.
-    pub fn is_same_process(&self, this_node: (NodeId, BootId), peers: &PeerTable) -> bool {
+    pub(crate) fn is_same_process(&self, this_node: (NodeId, BootId), peers: &PeerTable) -> bool {
         let Some(leader) = self.leader else {
             return false;
         };
@@ -57,16 +57,16 @@ impl LeaderInfo {
     }
 }
 
-pub type Leaders = HashMap<GroupId, LeaderInfo>;
+pub(crate) type Leaders = HashMap<GroupId, LeaderInfo>;
 
 /// The latest announcement for each group; clones share the table.
 #[derive(Clone, Default)]
-pub struct LeaderTable(watch::Sender<Leaders>);
+pub(crate) struct LeaderTable(watch::Sender<Leaders>);
 
 impl LeaderTable {
     /// Stores `leader_info` for its Raft group, unless newer information is known. Notifies the table's watchers if the
     /// leader, the term or the ISR changed, or the leader's process restarted.
-    pub fn record(&self, leader_info: LeaderInfo) {
+    pub(crate) fn record(&self, leader_info: LeaderInfo) {
         self.0.send_if_modified(|leaders| {
             let old = leaders.get(&leader_info.group);
             if old.is_some_and(|old| !leader_info.supersedes(old)) {
@@ -87,12 +87,12 @@ impl LeaderTable {
     }
 
     /// The latest leader announcement for a Raft group; `None` before the first.
-    pub fn get(&self, group: GroupId) -> Option<LeaderInfo> {
+    pub(crate) fn get(&self, group: GroupId) -> Option<LeaderInfo> {
         self.0.borrow().get(&group).cloned()
     }
 
     /// The latest term in which a leader has announced itself; 0 before the first.
-    pub fn term(&self, group: GroupId) -> u64 {
+    pub(crate) fn term(&self, group: GroupId) -> u64 {
         self.0.borrow().get(&group).map_or(0, |info| info.term)
     }
 
@@ -101,15 +101,18 @@ impl LeaderTable {
     ///
     /// Step-down announcements are included, because a peer that missed one would keep treating this node as the
     /// leader.
-    pub fn own_announcements(&self, boot_id: BootId) -> Vec<LeaderInfo> {
+    pub(crate) fn own_announcements(&self, boot_id: BootId) -> Vec<LeaderInfo> {
         let leaders = self.0.borrow();
-        let own = leaders.values().filter(|info| info.boot == boot_id);
-        own.cloned().collect()
+        leaders
+            .values()
+            .filter(|info| info.boot == boot_id)
+            .cloned()
+            .collect()
     }
 
     /// Forgets the leaders of the Raft groups for which `exists` returns false. This is needed because a late
     /// announcement can add a deleted group again.
-    pub fn retain(&self, exists: impl Fn(GroupId) -> bool) {
+    pub(crate) fn retain(&self, exists: impl Fn(GroupId) -> bool) {
         self.0.send_if_modified(|leaders| {
             leaders.retain(|group, _| exists(*group));
             false
@@ -117,7 +120,7 @@ impl LeaderTable {
     }
 
     /// Returns a receiver that is notified when a leader, a term or an ISR changes.
-    pub fn watch(&self) -> watch::Receiver<Leaders> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Leaders> {
         self.0.subscribe()
     }
 }

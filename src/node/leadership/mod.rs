@@ -21,9 +21,11 @@ mod handover;
 mod initializer_replacer;
 mod leader_table;
 
-pub use announcer::Announcer;
-pub use elections::{ElectionTriggers, run_elections};
-pub use gossip::{GossipReceiver, GossipSender, LogEnds};
-pub use handover::{hand_over, move_partitions, next_candidate, transfer_partition_leadership};
-pub use initializer_replacer::InitializerReplacer;
-pub use leader_table::{LeaderInfo, LeaderTable, Leaders};
+pub(crate) use announcer::Announcer;
+pub(crate) use elections::{ElectionTriggers, run_elections};
+pub(crate) use gossip::{GossipReceiver, GossipSender, LogEnds};
+pub(crate) use handover::{
+    hand_over, move_partitions, next_candidate, transfer_partition_leadership,
+};
+pub(crate) use initializer_replacer::InitializerReplacer;
+pub(crate) use leader_table::{LeaderInfo, LeaderTable, Leaders};

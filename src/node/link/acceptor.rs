@@ -32,7 +32,11 @@ use super::{Channel, PeerHandler, frame, pings, tuning};
 
 /// Accepts and serves connections from other nodes until the task is canceled. `handler` executes their requests. A
 /// failed accept is logged and retried. A new connection is closed if too many others have yet to authenticate.
-pub async fn accept(state: Arc<SharedLinks>, handler: Arc<dyn PeerHandler>, listener: TcpListener) {
+pub(super) async fn accept(
+    state: Arc<SharedLinks>,
+    handler: Arc<dyn PeerHandler>,
+    listener: TcpListener,
+) {
     let unauthenticated = Arc::new(Semaphore::new(tuning::MAX_UNAUTHENTICATED));
     loop {
         let (stream, _) = chronik_ports::accept(std::slice::from_ref(&listener)).await;
@@ -124,11 +128,14 @@ impl IncomingConnection {
         }
         let hello = hello::from_metadata(metadata)?;
         let hello = self.state.identity.check_request(&hello)?;
-        let peer = self.state.links.get(&hello.node);
-        let peer = peer.ok_or(HelloError::Unknown {
-            here: self.state.identity.node,
-            there: hello.node,
-        })?;
+        let peer = self
+            .state
+            .links
+            .get(&hello.node)
+            .ok_or(HelloError::Unknown {
+                here: self.state.identity.node,
+                there: hello.node,
+            })?;
         peer.replace_incoming_stream(hello, self.tasks.cancel.clone())?;
         if hello.channel == Channel::Control {
             let boot = hello.boot;

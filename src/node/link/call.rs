@@ -12,14 +12,14 @@ use super::{Channel, LinkError, Links, PeerMethod};
 
 /// A request to a node. Raft messages and Kafka frames use [`Links::call`] instead: they are large, so
 /// their callers decide what is copied and on which thread.
-pub trait PeerCall: Serialize + DeserializeOwned {
+pub(crate) trait PeerCall: Serialize + DeserializeOwned {
     const METHOD: PeerMethod;
     type Response: Serialize + DeserializeOwned;
 }
 
 /// Why a node did not serve the request of a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum PeerError {
+pub(crate) enum PeerError {
     #[error("this node is still starting")]
     Starting,
     #[error("too many requests in flight")]
@@ -47,12 +47,12 @@ pub enum PeerError {
 
 impl PeerError {
     /// The error for a message that cannot be decoded.
-    pub fn malformed(cause: impl Display) -> Self {
+    pub(crate) fn malformed(cause: impl Display) -> Self {
         Self::Malformed(cause.to_string())
     }
 
     /// The error for a request that its handler could not carry out.
-    pub fn failed(cause: impl Display) -> Self {
+    pub(crate) fn failed(cause: impl Display) -> Self {
         Self::Failed(cause.to_string())
     }
 }
@@ -66,26 +66,32 @@ impl From<std::io::Error> for PeerError {
 impl Links {
     /// Sends the request `call` to the node `to`, and returns the decoded response. Fails if the connection is down or
     /// breaks, the peer returns an error or a malformed response, or `timeout` passes.
-    pub async fn ask<C: PeerCall>(
+    pub(crate) async fn ask<C: PeerCall>(
         &self,
         to: NodeId,
         call: &C,
         timeout: Duration,
     ) -> Result<C::Response, LinkError> {
-        let (channel, group) = (Channel::Control, GroupId::METADATA);
-        let response = self.call(to, channel, C::METHOD, group, encode(call), timeout);
+        let response = self.call(
+            to,
+            Channel::Control,
+            C::METHOD,
+            GroupId::METADATA,
+            encode(call),
+            timeout,
+        );
         decode(&response.await?).map_err(|error| LinkError::Refused(to, error))
     }
 }
 
 /// Serializes to `MessagePack`.
-pub fn encode(message: &impl Serialize) -> Bytes {
+pub(crate) fn encode(message: &impl Serialize) -> Bytes {
     rmp_serde::to_vec(message)
         .expect("a message is plain data")
         .into()
 }
 
 /// Deserializes from `MessagePack`. Fails with [`PeerError::Malformed`] if the payload is not a `T`.
-pub fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, PeerError> {
+pub(crate) fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, PeerError> {
     rmp_serde::from_slice(payload).map_err(PeerError::malformed)
 }

@@ -53,7 +53,7 @@ struct EstablishedStream {
 
 /// Keeps the main connection to `peer` open; large transfers use a separate one. Reconnects with backoff if the
 /// connection breaks or cannot be opened. Never returns.
-pub async fn maintain_control_stream(state: Arc<SharedLinks>, peer: NodeId) {
+pub(super) async fn maintain_control_stream(state: Arc<SharedLinks>, peer: NodeId) {
     let link = &state.links[&peer];
     let mut backoff = Backoff::default();
     loop {
@@ -92,7 +92,8 @@ fn report(state: &SharedLinks, peer: NodeId, began: Instant, error: &DialError) 
 }
 
 async fn use_control(state: &Arc<SharedLinks>, link: &PeerLink, stream: EstablishedStream) {
-    let (peer, boot) = (link.peer.id, stream.hello.boot);
+    let peer = link.peer.id;
+    let boot = stream.hello.boot;
     let registered = StreamGuard::new(link, Channel::Control, &stream);
     state.apply(peer, PeerEvent::Dialed { boot });
     let pings = state.ping_tasks.child();
@@ -107,7 +108,7 @@ async fn use_control(state: &Arc<SharedLinks>, link: &PeerLink, stream: Establis
 /// Manages the separate connection to `peer` for large transfers, and never returns. Connects when a request needs it,
 /// and disconnects after [`tuning::BULK_IDLE`] without requests. If connecting fails, the waiting requests are
 /// notified, and the next request causes a new attempt.
-pub async fn maintain_bulk_stream(state: Arc<SharedLinks>, peer: NodeId) {
+pub(super) async fn maintain_bulk_stream(state: Arc<SharedLinks>, peer: NodeId) {
     let link = &state.links[&peer];
     loop {
         link.bulk_wanted.notified().await;
@@ -255,7 +256,7 @@ fn is_rejection(code: Code) -> bool {
 }
 
 /// The message of the innermost source of `error`; for an I/O error, only its kind.
-pub fn root_cause(error: &(dyn Error + 'static)) -> String {
+pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut cause = error;
     while let Some(deeper) = cause.source() {
         cause = deeper;
@@ -266,7 +267,7 @@ pub fn root_cause(error: &(dyn Error + 'static)) -> String {
     }
 }
 
-pub struct Backoff(Duration);
+pub(super) struct Backoff(Duration);
 
 impl Default for Backoff {
     fn default() -> Self {
@@ -286,7 +287,7 @@ impl Backoff {
     /// Returns how long to wait before reconnecting. `last_duration` is the duration of the last connection or failed
     /// attempt. If that was at least 100 ms ([`tuning::NO_PAUSE_AFTER`]), resets the backoff and returns zero, because
     /// only rapid retries need to be slowed down.
-    pub fn reconnect_delay(&mut self, last_duration: Duration) -> Duration {
+    pub(super) fn reconnect_delay(&mut self, last_duration: Duration) -> Duration {
         if last_duration < tuning::NO_PAUSE_AFTER {
             return self.next();
         }

@@ -10,18 +10,18 @@ use super::generated::{Frame, Kind};
 use super::{PeerError, PeerMethod};
 
 /// The largest message that a node decodes.
-pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
+pub(super) const MAX_MESSAGE_BYTES: usize = 64 << 20;
 /// The largest payload of one frame. The rest of the message is for the frame's other fields.
-pub const MAX_PAYLOAD_BYTES: usize = MAX_MESSAGE_BYTES - (64 << 10);
+pub(super) const MAX_PAYLOAD_BYTES: usize = MAX_MESSAGE_BYTES - (64 << 10);
 /// Size limit for a batch of frames, because tonic copies the earlier frames whenever its buffer grows. A larger frame
 /// is sent in its own batch.
-pub const BATCH_BYTES: usize = 64 << 10;
+pub(super) const BATCH_BYTES: usize = 64 << 10;
 /// The approximate size of a frame without its payload: tags, ids and its entry in a queue.
 const FRAME_OVERHEAD: usize = 64;
 
 /// Returns the RPC method that `frame` calls and the Raft group that it is addressed to. The frame must be a request or
 /// a one-way message. Fails if the method is unknown.
-pub fn target(frame: &Frame) -> Result<(PeerMethod, GroupId), &'static str> {
+pub(super) fn target(frame: &Frame) -> Result<(PeerMethod, GroupId), &'static str> {
     let method = PeerMethod::try_from(frame.method).map_err(|_| "unknown method")?;
     let group = GroupId {
         topic: TopicId(Uuid::from_u64_pair(frame.topic_high, frame.topic_low)),
@@ -32,7 +32,7 @@ pub fn target(frame: &Frame) -> Result<(PeerMethod, GroupId), &'static str> {
 
 /// Builds the frame of a request or a one-way message to a peer. `call_id` numbers the request, so that its response
 /// can be matched to it. `group` is the Raft group that the message concerns.
-pub fn message(
+pub(super) fn message(
     kind: Kind,
     call_id: u64,
     method: PeerMethod,
@@ -53,12 +53,12 @@ pub fn message(
 }
 
 /// Builds the successful response to the request `call_id`.
-pub fn reply(call_id: u64, payload: Bytes) -> Frame {
+pub(super) fn reply(call_id: u64, payload: Bytes) -> Frame {
     bare(Kind::Reply, call_id, payload)
 }
 
 /// Builds the frame that responds to the peer's request `call_id` with `error`.
-pub fn error_frame(call_id: u64, error: &PeerError) -> Frame {
+pub(super) fn error_frame(call_id: u64, error: &PeerError) -> Frame {
     bare(Kind::Failure, call_id, super::encode(error))
 }
 
@@ -72,12 +72,12 @@ fn bare(kind: Kind, call: u64, payload: Bytes) -> Frame {
 }
 
 /// The bytes of a frame's payload and attachments.
-pub fn content_size(frame: &Frame) -> usize {
+pub(super) fn content_size(frame: &Frame) -> usize {
     frame.payload.len() + frame.attachments.iter().map(Bytes::len).sum::<usize>()
 }
 
 /// The size of a frame in bytes, with overhead, as counted for the limits of queues, batches and concurrent requests.
-pub fn size_with_overhead(frame: &Frame) -> usize {
+pub(super) fn size_with_overhead(frame: &Frame) -> usize {
     content_size(frame) + size_of_val(&frame.attachments[..]) + FRAME_OVERHEAD
 }
 

@@ -17,7 +17,7 @@ use super::generated::Hello;
 
 const METADATA_KEY: &str = "chronik-hello-bin";
 
-pub struct LocalIdentity {
+pub(super) struct LocalIdentity {
     pub node: NodeId,
     pub boot: BootId,
     cluster: ClusterId,
@@ -26,7 +26,7 @@ pub struct LocalIdentity {
 
 /// A HELLO that has passed all checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PeerHello {
+pub(super) struct PeerHello {
     pub node: NodeId,
     pub boot: BootId,
     pub channel: Channel,
@@ -84,7 +84,7 @@ impl From<HelloError> for Status {
 impl LocalIdentity {
     /// Creates the identity that this node presents in handshakes with its peers. `boot` identifies the current
     /// process, and changes with each restart.
-    pub fn new(spec: &NodeSpec, boot: BootId) -> Self {
+    pub(super) fn new(spec: &NodeSpec, boot: BootId) -> Self {
         Self {
             node: spec.node,
             boot,
@@ -95,7 +95,7 @@ impl LocalIdentity {
 
     /// Encodes this node's handshake message (HELLO) for the peer `to`. `channel` says what the connection is used for.
     /// `attempt` counts the connection attempts, so that the peer can tell which of two connections is newer.
-    pub fn encode_hello(&self, to: NodeId, channel: Channel, attempt: u64) -> Vec<u8> {
+    pub(super) fn encode_hello(&self, to: NodeId, channel: Channel, attempt: u64) -> Vec<u8> {
         let hello = Hello {
             node: self.node.0,
             to: to.0,
@@ -111,7 +111,7 @@ impl LocalIdentity {
     /// Adds a handshake message, which identifies this node, to the gRPC `metadata` of a request or response. `to` is
     /// the receiving node, and `channel` says whether the connection carries control or bulk messages. `attempt`
     /// numbers the connection attempts, to show which of two connections is newer.
-    pub fn add_hello(
+    pub(super) fn add_hello(
         &self,
         to: NodeId,
         channel: Channel,
@@ -127,7 +127,7 @@ impl LocalIdentity {
     /// Validates the handshake message `hello` of a peer that has connected to this node, and returns the peer's
     /// identity. Fails if the message is malformed, has the wrong cluster id or secret, or is addressed to another
     /// node.
-    pub fn check_request(&self, hello: &[u8]) -> Result<PeerHello, HelloError> {
+    pub(super) fn check_request(&self, hello: &[u8]) -> Result<PeerHello, HelloError> {
         let (hello, wanted) = self.check(hello)?;
         if wanted != self.node {
             return Err(HelloError::Address {
@@ -141,7 +141,7 @@ impl LocalIdentity {
 
     /// Validates the handshake response in `metadata`, and returns the peer's identity. Fails if the response is
     /// missing or malformed, has the wrong cluster id or secret, or does not come from `expected_peer`.
-    pub fn check_response(
+    pub(super) fn check_response(
         &self,
         expected_peer: NodeId,
         metadata: &MetadataMap,
@@ -161,7 +161,8 @@ impl LocalIdentity {
     fn check(&self, hello: &[u8]) -> Result<(PeerHello, NodeId), HelloError> {
         let hello = Hello::decode(hello);
         let hello = hello.map_err(|_| HelloError::Malformed("it is not a Hello message"))?;
-        let (here, there) = (self.node, NodeId(hello.node));
+        let here = self.node;
+        let there = NodeId(hello.node);
         let theirs = Uuid::from_slice(&hello.cluster)
             .map(ClusterId)
             .map_err(|_| HelloError::Malformed("a cluster id has 16 bytes"))?;
@@ -190,9 +191,10 @@ impl LocalIdentity {
 
 /// Extracts the peer's encoded handshake message from the gRPC metadata of a request or response. Fails if the message
 /// is missing or not base64.
-pub fn from_metadata(metadata: &MetadataMap) -> Result<Bytes, HelloError> {
-    let hello = metadata.get_bin(METADATA_KEY);
-    let hello = hello.ok_or(HelloError::Malformed("it is missing"))?;
+pub(super) fn from_metadata(metadata: &MetadataMap) -> Result<Bytes, HelloError> {
+    let hello = metadata
+        .get_bin(METADATA_KEY)
+        .ok_or(HelloError::Malformed("it is missing"))?;
     let hello = hello.to_bytes();
     hello.map_err(|_| HelloError::Malformed("it is not base64"))
 }
@@ -224,7 +226,8 @@ mod tests {
 
     #[test]
     fn a_handshake_succeeds_if_the_cluster_id_secret_and_target_node_match() {
-        let (one, two) = (identity(1, 5, "s"), identity(2, 5, "s"));
+        let one = identity(1, 5, "s");
+        let two = identity(2, 5, "s");
         let expected = PeerHello {
             node: NodeId(1),
             boot: BootId(10),
@@ -240,7 +243,8 @@ mod tests {
 
     #[test]
     fn a_handshake_reports_a_wrong_cluster_id_secret_or_target_node_in_that_order() {
-        let (here, there) = (NodeId(2), NodeId(1));
+        let here = NodeId(2);
+        let there = NodeId(1);
         let two = identity(2, 5, "s");
         let checked = two.check_request(&hello(&identity(1, 6, "t"), 3));
         assert!(matches!(checked, Err(HelloError::Cluster { .. })));

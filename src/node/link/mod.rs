@@ -24,15 +24,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use call::{PeerCall, PeerError, decode, encode};
+pub(crate) use call::{PeerCall, PeerError, decode, encode};
 use chronik_model::{BootId, GroupId, NodeId, NodeSpec};
 use chronik_ports::Family;
-pub use detector::{PeerState, PeerTable};
+pub(crate) use detector::{PeerState, PeerTable};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
-pub use self::generated::{Channel, PeerMethod};
+pub(crate) use self::generated::{Channel, PeerMethod};
 use self::peer_link::PeerLink;
 use self::state::SharedLinks;
 
@@ -51,7 +51,7 @@ mod generated {
 const CLOSE_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LinkError {
+pub(crate) enum LinkError {
     /// The request was not sent: no connection is open, or its send queue is full.
     #[error("no connection to {0}")]
     Down(NodeId),
@@ -68,7 +68,7 @@ pub enum LinkError {
 
 /// The content of a request.
 #[derive(Debug, Clone)]
-pub struct RequestBody {
+pub(crate) struct RequestBody {
     pub payload: Bytes,
     /// Buffers that are sent without first being copied into `payload`.
     pub attachments: Vec<Bytes>,
@@ -87,7 +87,7 @@ impl From<Bytes> for RequestBody {
 ///
 /// A payload is a slice of the batch in which it arrived, and keeps the whole batch in memory (up
 /// to 64 KiB, or one larger payload). Copy a payload that is kept for long.
-pub trait PeerHandler: Send + Sync + 'static {
+pub(crate) trait PeerHandler: Send + Sync + 'static {
     /// Handles a request. Called in arrival order per connection; must not block. The returned
     /// future runs concurrently with later requests. If it fails, the peer's call returns
     /// [`LinkError::Refused`].
@@ -105,7 +105,7 @@ pub trait PeerHandler: Send + Sync + 'static {
 
 /// The peer connections of one node. They close when the last clone of this handle is dropped.
 #[derive(Clone)]
-pub struct Links {
+pub(crate) struct Links {
     state: Arc<SharedLinks>,
     _close_on_drop: Arc<DropGuard>,
 }
@@ -120,7 +120,7 @@ impl Links {
     /// identifies this run of the node process, so that peers can detect a restart.
     ///
     /// Fails if the port cannot be bound or the ping thread cannot start.
-    pub async fn start(
+    pub(crate) async fn start(
         spec: &NodeSpec,
         boot: BootId,
         handler: Arc<dyn PeerHandler>,
@@ -139,7 +139,8 @@ impl Links {
             tasks.spawn(dialer::maintain_control_stream(Arc::clone(&state), id));
             tasks.spawn(dialer::maintain_bulk_stream(Arc::clone(&state), id));
         }
-        let (timer, watched) = (Arc::clone(&state), Arc::clone(&state));
+        let timer = Arc::clone(&state);
+        let watched = Arc::clone(&state);
         state
             .ping_tasks
             .spawn(async move { timer.run_timer().await });
@@ -153,7 +154,7 @@ impl Links {
     /// Sends a request for the Raft group `group` to the peer `peer_id`, and returns the payload of the response.
     /// `channel` selects which connection to use. Fails if that connection is down or breaks, the peer returns an
     /// error, or `timeout` passes.
-    pub async fn call(
+    pub(crate) async fn call(
         &self,
         peer_id: NodeId,
         channel: Channel,
@@ -166,8 +167,11 @@ impl Links {
         if method != PeerMethod::Probe {
             self.record_use();
         }
-        let link = self.state.links.get(&peer_id);
-        let link = link.ok_or(LinkError::Down(peer_id))?;
+        let link = self
+            .state
+            .links
+            .get(&peer_id)
+            .ok_or(LinkError::Down(peer_id))?;
         let response = async {
             let stream = link.stream(channel).await?;
             stream.call(method, group, body.into()).await
@@ -179,7 +183,13 @@ impl Links {
 
     /// Sends a peer a message about a Raft group, and expects no response. `method` selects the handler that receives
     /// `payload` on the peer. The message is dropped if the peer is not connected.
-    pub fn send_one_way(&self, to: NodeId, method: PeerMethod, group: GroupId, payload: Bytes) {
+    pub(crate) fn send_one_way(
+        &self,
+        to: NodeId,
+        method: PeerMethod,
+        group: GroupId,
+        payload: Bytes,
+    ) {
         let link = self.state.links.get(&to);
         if let Some(stream) = link.and_then(PeerLink::control_stream) {
             stream.send_one_way(method, group, payload);
@@ -187,13 +197,13 @@ impl Links {
     }
 
     /// Keeps the cluster from becoming idle, or ends that state. Each request to a peer does so too.
-    pub fn record_use(&self) {
+    pub(crate) fn record_use(&self) {
         self.state.record_use();
     }
 
     /// Returns when this node has the normal ping timeout for each peer that is up. A peer that does not follow is down
     /// after the longer timeout, which bounds the wait.
-    pub async fn end_idle_state(&self) {
+    pub(crate) async fn end_idle_state(&self) {
         let mut pings = self.state.ping.subscribe();
         self.record_use();
         while self.state.detector().has_idle_timeout() {
@@ -204,12 +214,12 @@ impl Links {
     }
 
     /// Whether no node was used and no peer has changed its state for `defaults::IDLE_AFTER`.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.state.detector().is_idle()
     }
 
     /// Watches the failure detector's view of the peers, such as which are up.
-    pub fn peers(&self) -> watch::Receiver<PeerTable> {
+    pub(crate) fn peers(&self) -> watch::Receiver<PeerTable> {
         self.state.peers.subscribe()
     }
 
@@ -217,29 +227,32 @@ impl Links {
     /// if none has).
     ///
     /// To avoid a deadlock, the implementation must release the peer table's lock before it locks the failure detector.
-    pub fn peers_and_silence(&self) -> Vec<(NodeId, PeerState, Option<u64>)> {
+    pub(crate) fn peers_and_silence(&self) -> Vec<(NodeId, PeerState, Option<u64>)> {
         let table = self.state.peers.borrow().clone();
         let detector = self.state.detector();
         let silence = |peer: NodeId| {
             let last_ping_at = detector.last_ping_at(peer)?;
             Some(last_ping_at.elapsed().as_millis() as u64)
         };
-        let peers = table.peers.into_iter();
-        peers.map(|(id, peer)| (id, peer, silence(id))).collect()
+        table
+            .peers
+            .into_iter()
+            .map(|(id, peer)| (id, peer, silence(id)))
+            .collect()
     }
 
     /// Announces in every ping from now on that this node is shutting down.
-    pub fn announce_shutdown(&self) {
+    pub(crate) fn announce_shutdown(&self) {
         self.state.announce_shutdown();
     }
 
     /// Records that the current process of `peer` is shutting down, so that its exit is no failure.
-    pub fn mark_leaving(&self, peer: NodeId) {
+    pub(crate) fn mark_leaving(&self, peer: NodeId) {
         self.state.apply(peer, detector::PeerEvent::Leaving);
     }
 
     /// Closes every connection and waits for the tasks to end, for at most [`CLOSE_DEADLINE`].
-    pub async fn close(&self) {
+    pub(crate) async fn close(&self) {
         let tasks = &self.state.tasks;
         tasks.cancel.cancel();
         tasks.tracker.close();

@@ -11,7 +11,7 @@ use super::hello::{HelloError, PeerHello};
 use super::rpc::RpcStream;
 use super::{Channel, LinkError};
 
-pub struct PeerLink {
+pub(super) struct PeerLink {
     pub peer: Peer,
     /// Ends the pause before the next attempt to open the control stream.
     pub redial: Notify,
@@ -38,7 +38,7 @@ struct AcceptedStream {
 }
 
 impl PeerLink {
-    pub fn new(peer: Peer) -> Self {
+    pub(super) fn new(peer: Peer) -> Self {
         Self {
             peer,
             redial: Notify::new(),
@@ -51,18 +51,18 @@ impl PeerLink {
     }
 
     /// Allocates the number of the next connection attempt, starting at 1.
-    pub fn next_attempt(&self) -> u64 {
+    pub(super) fn next_attempt(&self) -> u64 {
         self.attempts.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// The stream for ordinary requests to this peer, such as Raft votes. `None` while it is not connected.
-    pub fn control_stream(&self) -> Option<Arc<RpcStream>> {
+    pub(super) fn control_stream(&self) -> Option<Arc<RpcStream>> {
         lock(&self.control).clone()
     }
 
     /// Returns the RPC stream to the peer. `channel` selects the stream for control messages or the one for bulk data,
     /// which is opened on first use. Fails if the peer is not connected, or the bulk stream cannot be opened.
-    pub async fn stream(&self, channel: Channel) -> Result<Arc<RpcStream>, LinkError> {
+    pub(super) async fn stream(&self, channel: Channel) -> Result<Arc<RpcStream>, LinkError> {
         let down = LinkError::Down(self.peer.id);
         let control = self.control_stream().ok_or(down.clone())?;
         match channel {
@@ -86,7 +86,7 @@ impl PeerLink {
 
     /// Sets the stream that carries requests to this peer on `channel`: `Control` for small, urgent messages, or `Bulk`
     /// for large ones. `None` marks the channel as disconnected.
-    pub fn set_stream(&self, channel: Channel, stream: Option<Arc<RpcStream>>) {
+    pub(super) fn set_stream(&self, channel: Channel, stream: Option<Arc<RpcStream>>) {
         match channel {
             Channel::Control => *lock(&self.control) = stream,
             Channel::Bulk => self.bulk.send_modify(|bulk| bulk.stream = stream),
@@ -95,7 +95,7 @@ impl PeerLink {
 
     /// Records a failed attempt to open the stream for bulk data to this peer. Wakes the RPCs that are waiting for that
     /// stream.
-    pub fn record_bulk_failure(&self) {
+    pub(super) fn record_bulk_failure(&self) {
         self.bulk.send_modify(|bulk| bulk.failures += 1);
     }
 
@@ -103,7 +103,7 @@ impl PeerLink {
     /// stream's handshake, and `close_token` is the token that closes it.
     ///
     /// Fails if the same peer process has already opened a newer stream.
-    pub fn replace_incoming_stream(
+    pub(super) fn replace_incoming_stream(
         &self,
         hello: PeerHello,
         close_token: CancellationToken,
@@ -127,7 +127,7 @@ impl PeerLink {
 
     /// Forgets the incoming stream that the peer opened with the handshake `hello`. Does nothing if a newer stream has
     /// replaced it.
-    pub fn remove_incoming_stream(&self, hello: PeerHello) {
+    pub(super) fn remove_incoming_stream(&self, hello: PeerHello) {
         self.accepted(hello.channel)
             .take_if(|accepted| accepted.hello == hello);
     }

@@ -35,7 +35,7 @@ use super::{Channel, tuning};
 
 /// Starts a dedicated thread for pings between nodes, and returns the handle of its tokio runtime. The thread ends when
 /// `cancel` is canceled. Fails if the thread or its runtime cannot be created.
-pub fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
+pub(super) fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     std::thread::Builder::new()
@@ -46,7 +46,7 @@ pub fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
 
 /// Whether a peer opened the new connection `stream` to exchange pings. Decides by peeking at the first byte, without
 /// consuming it. Fails if the connection ends or times out before that byte arrives.
-pub async fn is_ping_connection(stream: &TcpStream) -> io::Result<bool> {
+pub(super) async fn is_ping_connection(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     match timeout(tuning::HELLO_DEADLINE, stream.peek(&mut first)).await?? {
         0 => Err(ErrorKind::UnexpectedEof.into()),
@@ -56,7 +56,7 @@ pub async fn is_ping_connection(stream: &TcpStream) -> io::Result<bool> {
 
 /// Sends this node's failure detector pings to `peer` in an endless loop. Reconnects with a backoff when the connection
 /// ends.
-pub async fn send(state: Arc<SharedLinks>, peer: NodeId) {
+pub(super) async fn send(state: Arc<SharedLinks>, peer: NodeId) {
     let mut backoff = Backoff::default();
     loop {
         let since = Instant::now();
@@ -93,7 +93,11 @@ async fn send_until_closed(
 /// handshake fails, or a ping is malformed.
 ///
 /// `permit` limits the number of unauthenticated connections. It is released after the handshake.
-pub async fn receive(state: Arc<SharedLinks>, stream: TcpStream, permit: OwnedSemaphorePermit) {
+pub(super) async fn receive(
+    state: Arc<SharedLinks>,
+    stream: TcpStream,
+    permit: OwnedSemaphorePermit,
+) {
     let codec = LengthDelimitedCodec::builder()
         .max_frame_length(tuning::MAX_PING_BYTES)
         .new_codec();

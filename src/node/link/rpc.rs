@@ -14,7 +14,7 @@ use super::{LinkError, PeerError, PeerMethod, RequestBody, frame};
 
 type Response = Result<Bytes, LinkError>;
 
-pub struct RpcStream {
+pub(super) struct RpcStream {
     to: NodeId,
     queue: SendQueue,
     calls: Mutex<PendingCalls>,
@@ -42,7 +42,7 @@ impl Drop for CallGuard<'_> {
 
 impl RpcStream {
     /// Creates a stream for requests to `peer`. Its outgoing frames are pushed onto `queue`.
-    pub fn new(peer: NodeId, queue: SendQueue) -> Self {
+    pub(super) fn new(peer: NodeId, queue: SendQueue) -> Self {
         Self {
             to: peer,
             queue,
@@ -57,7 +57,12 @@ impl RpcStream {
 
     /// Sends a request and waits for its response, or for the end of the stream. Fails if the request
     /// cannot be queued, the stream closes, or the peer returns an error.
-    pub async fn call(&self, method: PeerMethod, group: GroupId, body: RequestBody) -> Response {
+    pub(super) async fn call(
+        &self,
+        method: PeerMethod,
+        group: GroupId,
+        body: RequestBody,
+    ) -> Response {
         let (sender, response) = oneshot::channel();
         let call = self.begin(sender)?;
         self.push(Frame {
@@ -68,7 +73,7 @@ impl RpcStream {
     }
 
     /// Sends a one-way message. If the message does not fit into the send queue, it is dropped.
-    pub fn send_one_way(&self, method: PeerMethod, group: GroupId, payload: Bytes) {
+    pub(super) fn send_one_way(&self, method: PeerMethod, group: GroupId, payload: Bytes) {
         let message = frame::message(Kind::OneWay, 0, method, group, payload);
         if self.push(message).is_err() {
             tracing::debug!(to = %self.to, ?method, "dropped a one-way message");
@@ -77,7 +82,7 @@ impl RpcStream {
 
     /// Delivers responses to the calls that wait for them. Fails if a frame is not a response. That is a protocol
     /// violation, after which the stream must be closed.
-    pub fn deliver(&self, batch: Batch) -> Result<(), &'static str> {
+    pub(super) fn deliver(&self, batch: Batch) -> Result<(), &'static str> {
         let mut calls = self.calls();
         for frame in batch.frames {
             let response = match frame.kind() {
@@ -97,7 +102,7 @@ impl RpcStream {
     }
 
     /// Closes the stream. Waiting calls fail with [`LinkError::Broken`].
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         self.queue.close();
         let mut calls = self.calls();
         calls.closed = true;
@@ -106,7 +111,7 @@ impl RpcStream {
     }
 
     /// Whether no call is waiting for a response and the last call began at least `min_idle_time` ago.
-    pub fn is_idle(&self, min_idle_time: Duration) -> bool {
+    pub(super) fn is_idle(&self, min_idle_time: Duration) -> bool {
         let calls = self.calls();
         calls.waiting.is_empty() && calls.last_use.elapsed() >= min_idle_time
     }

@@ -18,7 +18,7 @@ use super::generated::{Batch, Frame};
 const QUEUE_BYTES: usize = 32 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SendError {
+pub(super) enum SendError {
     Closed,
     /// The peer reads more slowly than this node writes.
     Full,
@@ -26,12 +26,12 @@ pub enum SendError {
 
 /// The writing end; clones share the queue.
 #[derive(Clone, Default)]
-pub struct SendQueue {
+pub(super) struct SendQueue {
     queue: Arc<Mutex<Queue>>,
 }
 
 /// The reading end, used as the body of an HTTP/2 stream.
-pub struct FrameBatchStream {
+pub(super) struct FrameBatchStream {
     queue: Arc<Mutex<Queue>>,
 }
 
@@ -45,14 +45,14 @@ struct Queue {
 
 impl SendQueue {
     /// Returns an empty queue, and the stream that yields its frames in batches.
-    pub fn new() -> (Self, FrameBatchStream) {
+    pub(super) fn new() -> (Self, FrameBatchStream) {
         let sender = Self::default();
         let queue = Arc::clone(&sender.queue);
         (sender, FrameBatchStream { queue })
     }
 
     /// Queues a frame for sending. Fails if the queue is closed or full. An empty queue accepts a frame of any size.
-    pub fn push(&self, frame: Frame) -> Result<(), SendError> {
+    pub(super) fn push(&self, frame: Frame) -> Result<(), SendError> {
         let weight = frame::size_with_overhead(&frame);
         let mut queue = lock(&self.queue);
         if queue.closed {
@@ -68,7 +68,7 @@ impl SendQueue {
     }
 
     /// Ends the stream and discards the frames that were not sent.
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         let mut queue = lock(&self.queue);
         queue.closed = true;
         queue.frames = VecDeque::new();

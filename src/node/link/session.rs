@@ -19,7 +19,7 @@ use super::hello::PeerHello;
 use super::send_queue::SendQueue;
 use super::{PeerError, PeerHandler, RequestBody, dialer, frame, tuning};
 
-pub struct Session {
+pub(super) struct Session {
     handler: Arc<dyn PeerHandler>,
     peer: PeerHello,
     queue: SendQueue,
@@ -37,7 +37,7 @@ struct FinishedRequest {
 impl Session {
     /// Creates a session that serves the requests of `peer` with `handler`, and sends the responses through `queue`.
     /// When the session ends, it cancels the `close` token to close the connection.
-    pub fn new(
+    pub(super) fn new(
         handler: Arc<dyn PeerHandler>,
         peer: PeerHello,
         queue: SendQueue,
@@ -55,7 +55,7 @@ impl Session {
 
     /// Passes each of the peer's requests to its handler and sends back the response. Runs until the stream ends or the
     /// peer violates the protocol.
-    pub async fn run(mut self, mut requests: Streaming<Batch>) {
+    pub(super) async fn run(mut self, mut requests: Streaming<Batch>) {
         let reason = loop {
             let served = tokio::select! {
                 batch = requests.message() => match batch {
@@ -90,7 +90,8 @@ impl Session {
 
     fn request(&mut self, frame: Frame) -> Result<(), &'static str> {
         let (method, group) = frame::target(&frame)?;
-        let (call, bytes) = (frame.call, frame::size_with_overhead(&frame));
+        let call = frame.call;
+        let bytes = frame::size_with_overhead(&frame);
         if self.running.len() >= tuning::MAX_IN_FLIGHT
             || self.running_bytes + bytes > tuning::MAX_IN_FLIGHT_BYTES
         {

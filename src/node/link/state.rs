@@ -23,7 +23,7 @@ use super::hello::{HelloError, LocalIdentity};
 use super::peer_link::PeerLink;
 use super::{pings, tuning};
 
-pub struct SharedLinks {
+pub(super) struct SharedLinks {
     pub identity: LocalIdentity,
     /// One entry for every other node of the cluster.
     pub links: BTreeMap<NodeId, PeerLink>,
@@ -46,7 +46,7 @@ pub struct SharedLinks {
 /// Spawns tasks that end when `cancel` is cancelled. `Links::close` waits until all of them have
 /// ended.
 #[derive(Clone)]
-pub struct TaskSpawner {
+pub(super) struct TaskSpawner {
     pub cancel: CancellationToken,
     pub tracker: TaskTracker,
     runtime: Handle,
@@ -54,7 +54,7 @@ pub struct TaskSpawner {
 
 impl TaskSpawner {
     /// A spawner for tasks of the current runtime.
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             cancel: CancellationToken::new(),
             tracker: TaskTracker::new(),
@@ -71,7 +71,7 @@ impl TaskSpawner {
     }
 
     /// Returns a child spawner for the tasks of one connection. Canceling the child does not cancel the parent's tasks.
-    pub fn child(&self) -> Self {
+    pub(super) fn child(&self) -> Self {
         Self {
             cancel: self.cancel.child_token(),
             ..self.clone()
@@ -79,13 +79,13 @@ impl TaskSpawner {
     }
 
     /// The runtime on which the tasks run.
-    pub fn runtime(&self) -> &Handle {
+    pub(super) fn runtime(&self) -> &Handle {
         &self.runtime
     }
 
     /// Spawns `task` on the tokio runtime that serves the connections between nodes. It runs until it finishes or is
     /// canceled.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let cancel = self.cancel.clone();
         let task = cancel.run_until_cancelled_owned(task);
         self.tracker.spawn_on(task, &self.runtime);
@@ -106,7 +106,7 @@ impl SharedLinks {
     /// the node process, so that peers can detect a restart.
     ///
     /// Must be called within a tokio runtime. Fails if the ping thread cannot be started.
-    pub fn start(spec: &NodeSpec, boot_id: BootId) -> io::Result<Self> {
+    pub(super) fn start(spec: &NodeSpec, boot_id: BootId) -> io::Result<Self> {
         let tasks = TaskSpawner::new();
         let ping_tasks = tasks.on(pings::start_thread(tasks.cancel.clone())?);
         let peers = spec.peers.iter().cloned();
@@ -130,14 +130,14 @@ impl SharedLinks {
     }
 
     /// Announces in every ping from now on that this node is shutting down.
-    pub fn announce_shutdown(&self) {
+    pub(super) fn announce_shutdown(&self) {
         self.leaving.store(true, Ordering::Relaxed);
         self.ping_all(&self.detector());
     }
 
     /// Reports an event about `peer` to the failure detector, then pings or reconnects as the detector requests.
     /// Returns whether the event caused an update of this node's table of peer states.
-    pub fn apply(&self, peer: NodeId, event: PeerEvent) -> bool {
+    pub(super) fn apply(&self, peer: NodeId, event: PeerEvent) -> bool {
         let mut detector = self.detector();
         let effects = detector.handle_event(peer, Instant::now(), event);
         if effects.publish {
@@ -157,7 +157,7 @@ impl SharedLinks {
 
     /// Logs why a peer's handshake (HELLO) was rejected. Consecutive identical errors are logged only once, because the
     /// peer keeps retrying.
-    pub fn log_rejection(&self, error: &HelloError) {
+    pub(super) fn log_rejection(&self, error: &HelloError) {
         let error = error.to_string();
         let mut last = self.last_rejection.lock().expect("no holder panics");
         if *last != error {
@@ -168,7 +168,7 @@ impl SharedLinks {
 
     /// Runs forever and records a timestamp once per ping interval, to show that the main tokio runtime is not stalled.
     /// Logs a warning if the timer fires late by [`tuning::NOTED_LATENESS`] or more.
-    pub async fn watch_main_threads(&self) {
+    pub(super) async fn watch_main_threads(&self) {
         loop {
             let due = Instant::now() + self.detector().ping_interval();
             tokio::time::sleep_until(due.into()).await;
@@ -187,7 +187,7 @@ impl SharedLinks {
 
     /// Drives the failure detector: sends pings to the peers, and checks whether their pings are overdue. Runs forever,
     /// on the thread that serves the ping connections.
-    pub async fn run_timer(&self) {
+    pub(super) async fn run_timer(&self) {
         loop {
             let next = self.wake().next;
             let _due_or_active =
@@ -208,18 +208,18 @@ impl SharedLinks {
     }
 
     /// Locks the failure detector.
-    pub fn detector(&self) -> MutexGuard<'_, Detector> {
+    pub(super) fn detector(&self) -> MutexGuard<'_, Detector> {
         self.detector.lock().expect("the detector does not panic")
     }
 
     /// Keeps this node from becoming idle, and through its pings all others.
-    pub fn record_use(&self) {
+    pub(super) fn record_use(&self) {
         *self.used_at.lock().expect("no holder panics") = Instant::now();
         self.stay_active(&mut self.detector());
     }
 
     /// Keeps only this node from becoming idle.
-    pub fn stay_active(&self, detector: &mut Detector) {
+    pub(super) fn stay_active(&self, detector: &mut Detector) {
         if detector.stay_active(Instant::now()) {
             self.became_active.notify_one();
         }

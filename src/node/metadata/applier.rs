@@ -16,7 +16,7 @@ use crate::storage::LogPosition;
 
 /// The state machine of the metadata group. It publishes a new image after every entry.
 #[derive(Default)]
-pub struct MetadataApplier {
+pub(crate) struct MetadataApplier {
     pub image: watch::Sender<Arc<MetadataImage>>,
     /// The last term whose first entry is committed. The leader of a term is announced only after
     /// this commit.

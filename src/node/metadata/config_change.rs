@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// and values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ConfigChange {
+pub(crate) enum ConfigChange {
     /// These configs replace all others.
     Replace(BTreeMap<String, String>),
     /// Changes single configs, by their names.
@@ -21,7 +21,7 @@ pub enum ConfigChange {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ConfigOperation {
+pub(crate) enum ConfigOperation {
     Set(String),
     /// The default value applies again.
     Delete,
@@ -31,7 +31,7 @@ pub enum ConfigOperation {
 
 /// Words that are added to a config, or removed from it, whose value is a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListChange {
+pub(crate) struct ListChange {
     /// Separated by commas.
     pub words: String,
     /// The list to change if the config is not set.
@@ -40,7 +40,7 @@ pub struct ListChange {
 
 impl ConfigChange {
     /// Changes `configs`: replaces all of them, or applies each incremental operation.
-    pub fn apply(self, configs: &mut BTreeMap<String, String>) {
+    pub(crate) fn apply(self, configs: &mut BTreeMap<String, String>) {
         match self {
             Self::Replace(all) => *configs = all,
             Self::Incremental(operations) => {
@@ -71,7 +71,8 @@ impl ConfigOperation {
                 Some(list.join(","))
             }
             Self::Subtract(change) => {
-                let (current, removed) = (current.unwrap_or(change.default), words(&change.words));
+                let current = current.unwrap_or(change.default);
+                let removed = words(&change.words);
                 let mut list = words(&current);
                 list.retain(|word| !removed.contains(word));
                 Some(list.join(","))
@@ -81,8 +82,10 @@ impl ConfigOperation {
 }
 
 fn words(list: &str) -> Vec<&str> {
-    let words = list.split(',').map(str::trim);
-    words.filter(|word| !word.is_empty()).collect()
+    list.split(',')
+        .map(str::trim)
+        .filter(|word| !word.is_empty())
+        .collect()
 }
 
 #[cfg(test)]

@@ -12,10 +12,10 @@ use super::Reassignment;
 use super::scram::ScramChanges;
 
 /// Stands for all brokers in [`MetadataImage::broker_configs`]. No node has this id.
-pub const ALL_BROKERS: NodeId = NodeId(0);
+pub(crate) const ALL_BROKERS: NodeId = NodeId(0);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct PartitionImage {
+pub(crate) struct PartitionImage {
     /// The preferred leader comes first. While replicas move to other nodes, the replicas that will
     /// be removed come last.
     pub replicas: Vec<NodeId>,
@@ -37,7 +37,7 @@ pub struct PartitionImage {
 
 /// The last time that a partition went on without records that may have been committed. All zero if it never has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct RecordLoss {
+pub(crate) struct RecordLoss {
     /// The log end after the loss.
     pub offset: i64,
     /// [`MetadataImage::next_producer_id`] at that time. Producers with lower ids may have lost batches.
@@ -50,13 +50,13 @@ pub struct RecordLoss {
 
 impl RecordLoss {
     /// Whether the partition has never lost records.
-    pub fn is_none(&self) -> bool {
+    pub(crate) fn is_none(&self) -> bool {
         self.count == 0
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopicImage {
+pub(crate) struct TopicImage {
     pub name: String,
     /// Logs are stored under this id, not under the name.
     pub id: TopicId,
@@ -73,7 +73,7 @@ pub struct TopicImage {
 
 impl TopicImage {
     /// The metadata log index at which a partition was created.
-    pub fn partition_created_at(&self, partition: u32) -> u64 {
+    pub(crate) fn partition_created_at(&self, partition: u32) -> u64 {
         let added = self.partitions.get(partition as usize);
         self.created_at
             .max(added.map_or(0, |partition| partition.added_at))
@@ -82,21 +82,20 @@ impl TopicImage {
     /// Returns the first producer id that was allocated after this topic was created, or after its last data loss if it
     /// had one. The topic's producer state is complete only from this id on. Batches of older producers may have been
     /// lost, or written to a deleted topic of the same name.
-    pub fn first_remembered_producer(&self) -> i64 {
-        let losses = self
-            .partitions
+    pub(crate) fn first_remembered_producer(&self) -> i64 {
+        self.partitions
             .iter()
-            .map(|partition| partition.loss.next_producer_id);
-        losses.fold(self.next_producer_id, i64::max)
+            .map(|partition| partition.loss.next_producer_id)
+            .fold(self.next_producer_id, i64::max)
     }
 
     /// The id of a partition's Raft group.
-    pub fn group(&self, partition: u32) -> GroupId {
+    pub(crate) fn group(&self, partition: u32) -> GroupId {
         GroupId::partition(self.id, partition)
     }
 
     /// Whether Kafka creates this topic itself and hides it from wildcard subscriptions.
-    pub fn is_internal(&self) -> bool {
+    pub(crate) fn is_internal(&self) -> bool {
         matches!(
             self.name.as_str(),
             "__consumer_offsets" | "__transaction_state"
@@ -105,7 +104,7 @@ impl TopicImage {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MetadataImage {
+pub(crate) struct MetadataImage {
     /// The last log index of the metadata group that this image includes.
     pub applied: u64,
     pub topics: BTreeMap<String, Arc<TopicImage>>,
@@ -129,7 +128,7 @@ pub struct MetadataImage {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeletedTopic {
+pub(crate) struct DeletedTopic {
     pub topic: Arc<TopicImage>,
     /// A metadata log index that includes the deletion.
     pub index: u64,
@@ -139,7 +138,11 @@ pub struct DeletedTopic {
 
 impl MetadataImage {
     /// The configs that apply to a consumer group: its own, or else the cluster's settings.
-    pub fn configs_of_group<'a>(&'a self, group: &str, settings: &'a Settings) -> GroupConfigs<'a> {
+    pub(crate) fn configs_of_group<'a>(
+        &'a self,
+        group: &str,
+        settings: &'a Settings,
+    ) -> GroupConfigs<'a> {
         GroupConfigs {
             own: self.group_configs.get(group),
             settings,
@@ -148,7 +151,7 @@ impl MetadataImage {
 
     /// Adds the topics that were deleted since `previous_image` to [`Self::recently_deleted`]. They stay listed until
     /// `now + FENCING_TIMEOUT`, because a node that missed the deletion may commit records to them until then.
-    pub fn record_deletions(&mut self, previous_image: &Self, now: Instant) {
+    pub(crate) fn record_deletions(&mut self, previous_image: &Self, now: Instant) {
         let is_gone =
             |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);
         let new = previous_image
@@ -168,7 +171,7 @@ impl MetadataImage {
     }
 
     /// Returns the configs that were set at runtime for `broker`, together with those set for all brokers.
-    pub fn dynamic_configs(&self, broker: NodeId) -> DynamicConfigs<'_> {
+    pub(crate) fn dynamic_configs(&self, broker: NodeId) -> DynamicConfigs<'_> {
         DynamicConfigs {
             broker: (self.broker_configs.get(&broker)).filter(|_| broker != ALL_BROKERS),
             all: self.broker_configs.get(&ALL_BROKERS),
@@ -177,7 +180,7 @@ impl MetadataImage {
 
     /// Returns the configs that apply to `topic` on `broker`. The topic's own configs take precedence, then the
     /// broker's dynamic configs, then the static `settings`.
-    pub fn topic_configs<'a>(
+    pub(crate) fn topic_configs<'a>(
         &'a self,
         topic: &'a TopicImage,
         (broker, settings): (NodeId, &'a Settings),
@@ -186,17 +189,17 @@ impl MetadataImage {
     }
 
     /// The topic with this name; `None` if it does not exist.
-    pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
+    pub(crate) fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(name)
     }
 
     /// The topic with this id, found by a linear search; `None` if it does not exist.
-    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
+    pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.values().find(|topic| topic.id == id)
     }
 
     /// The name of a Raft group for users, such as `orders/0`. Falls back to the group's id if its topic is unknown.
-    pub fn name_of(&self, group: GroupId) -> String {
+    pub(crate) fn name_of(&self, group: GroupId) -> String {
         match self.topic_by_id(group.topic) {
             Some(topic) => format!("{}/{}", topic.name, group.partition),
             None => group.to_string(),
@@ -205,30 +208,31 @@ impl MetadataImage {
 
     /// Returns how often the partition may have lost committed records, and the details of the latest loss. The count
     /// is 0 if there was no loss.
-    pub fn loss(&self, id: GroupId) -> RecordLoss {
+    pub(crate) fn loss(&self, id: GroupId) -> RecordLoss {
         self.partition(id)
             .map(|partition| partition.loss)
             .unwrap_or_default()
     }
 
     /// The partitions that have lost records, each with its last loss.
-    pub fn losses(&self) -> impl Iterator<Item = (GroupId, RecordLoss)> {
+    pub(crate) fn losses(&self) -> impl Iterator<Item = (GroupId, RecordLoss)> {
         let partitions = self.topics.values().flat_map(|topic| {
-            let partitions = (0..).zip(&topic.partitions);
-            partitions.map(|(index, partition)| (topic.group(index), partition.loss))
+            (0..)
+                .zip(&topic.partitions)
+                .map(|(index, partition)| (topic.group(index), partition.loss))
         });
         partitions.filter(|(_, loss)| !loss.is_none())
     }
 
     /// The partition of a Raft group; `None` if the topic or the partition does not exist.
-    pub fn partition(&self, id: GroupId) -> Option<&PartitionImage> {
+    pub(crate) fn partition(&self, id: GroupId) -> Option<&PartitionImage> {
         self.topic_by_id(id.topic)?
             .partitions
             .get(id.partition as usize)
     }
 
     /// Number of partitions of all topics.
-    pub fn partition_count(&self) -> usize {
+    pub(crate) fn partition_count(&self) -> usize {
         self.topics
             .values()
             .map(|topic| topic.partitions.len())

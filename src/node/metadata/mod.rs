@@ -8,10 +8,12 @@ mod command;
 mod config_change;
 mod image;
 mod reassignment;
-pub mod scram;
+pub(crate) mod scram;
 
-pub use applier::MetadataApplier;
-pub use command::{Command, PRODUCER_ID_BLOCK};
-pub use config_change::{ConfigChange, ConfigOperation, ListChange};
-pub use image::{ALL_BROKERS, DeletedTopic, MetadataImage, PartitionImage, RecordLoss, TopicImage};
-pub use reassignment::{Assignment, Reassignment};
+pub(crate) use applier::MetadataApplier;
+pub(crate) use command::{Command, PRODUCER_ID_BLOCK};
+pub(crate) use config_change::{ConfigChange, ConfigOperation, ListChange};
+pub(crate) use image::{
+    ALL_BROKERS, DeletedTopic, MetadataImage, PartitionImage, RecordLoss, TopicImage,
+};
+pub(crate) use reassignment::{Assignment, Reassignment};

@@ -14,7 +14,7 @@ use crate::raft::ReplicaNodes;
 
 /// The nodes that store a partition while no replica moves.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Assignment {
+pub(crate) struct Assignment {
     /// The preferred leader comes first.
     pub replicas: Vec<NodeId>,
     /// See [`PartitionImage::extra_voter`].
@@ -24,14 +24,14 @@ pub struct Assignment {
 impl Assignment {
     /// The nodes that store the partition's log: its Kafka replicas, followed by the extra Raft voter, if any. An extra
     /// voter lets a partition with only two replicas keep a majority when one node fails.
-    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.replicas.iter().copied().chain(self.extra_voter)
     }
 }
 
 /// How the replicas of a partition have moved, and how they are moving now.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Reassignment {
+pub(crate) struct Reassignment {
     /// The replicas of the target that the partition did not have before the move.
     pub adding: Vec<NodeId>,
     /// The replicas that will be removed.
@@ -52,7 +52,7 @@ pub struct Reassignment {
 
 impl Reassignment {
     /// Whether a move of the partition's replicas is in progress.
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.original.is_some()
     }
 
@@ -66,21 +66,27 @@ impl PartitionImage {
     /// Returns the nodes that store the partition's log, without duplicates: first the replicas that Kafka clients see,
     /// then any extra Raft voters. For example, a partition with two replicas has a third voter, so that it keeps a
     /// majority when one node fails.
-    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        let extra = self.reassignment.former_extra_voters.iter();
-        let extra = extra.chain(&self.extra_voter);
-        let hidden = extra.filter(|node| !self.replicas.contains(node));
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        let hidden = self
+            .reassignment
+            .former_extra_voters
+            .iter()
+            .chain(&self.extra_voter)
+            .filter(|node| !self.replicas.contains(node));
         self.replicas.iter().chain(hidden).copied()
     }
 
     /// The Raft member id of the replica on `node`, which must be one of [`Self::nodes`].
-    pub fn member(&self, node: NodeId) -> MemberId {
-        let added = self.reassignment.members.get(&node).copied();
-        added.unwrap_or(MemberId::new(node, 0))
+    pub(crate) fn member(&self, node: NodeId) -> MemberId {
+        self.reassignment
+            .members
+            .get(&node)
+            .copied()
+            .unwrap_or(MemberId::new(node, 0))
     }
 
     /// Returns the replicas that the partition will have once its ongoing reassignment completes.
-    pub fn target_assignment(&self) -> Assignment {
+    pub(crate) fn target_assignment(&self) -> Assignment {
         Assignment {
             replicas: without(&self.replicas, &self.reassignment.removing),
             extra_voter: self.extra_voter,
@@ -88,20 +94,20 @@ impl PartitionImage {
     }
 
     /// Returns the replica assignment that the partition had before its ongoing reassignment.
-    pub fn original_assignment(&self) -> Assignment {
+    pub(crate) fn original_assignment(&self) -> Assignment {
         let original = self.reassignment.original.clone();
         original.unwrap_or_else(|| self.target_assignment())
     }
 
     /// Returns whether the ongoing reassignment was canceled, which means that its target is the original replica list
     /// again.
-    pub fn is_move_cancelled(&self) -> bool {
+    pub(crate) fn is_move_cancelled(&self) -> bool {
         self.reassignment.original == Some(self.target_assignment())
     }
 
     /// Starts reassigning the partition to the replicas in `target`, or replaces the target of an ongoing reassignment.
     /// `log_index` is the index of the metadata log entry that requests this.
-    pub fn start_reassignment(&mut self, target: &Assignment, log_index: u64) {
+    pub(crate) fn start_reassignment(&mut self, target: &Assignment, log_index: u64) {
         let original = self.original_assignment();
         let before: Vec<_> = self.nodes().collect();
         let moves = &mut self.reassignment;
@@ -129,7 +135,7 @@ impl PartitionImage {
 
     /// Completes the partition's reassignment: the target replicas become its replicas. Called once the Raft group's
     /// membership matches the target.
-    pub fn complete_reassignment(&mut self) {
+    pub(crate) fn complete_reassignment(&mut self) {
         let target = self.target_assignment();
         let stays = |node: &NodeId| target.nodes().any(|other| other == *node);
         let ended = std::mem::take(&mut self.reassignment);
@@ -144,8 +150,11 @@ impl PartitionImage {
 }
 
 fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
-    let left = nodes.iter().filter(|node| !others.contains(node));
-    left.copied().collect()
+    nodes
+        .iter()
+        .filter(|node| !others.contains(node))
+        .copied()
+        .collect()
 }
 
 impl From<&PartitionImage> for ReplicaNodes {

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 /// By mechanism, the credentials that AlterUserScramCredentials has set for a user. `None` is a deletion, which also
 /// hides the password of the project file.
-pub type ScramChanges = BTreeMap<Mechanism, Option<ScramCredential>>;
+pub(crate) type ScramChanges = BTreeMap<Mechanism, Option<ScramCredential>>;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScramCredential {
+pub(crate) struct ScramCredential {
     pub iterations: u32,
     pub salt: Vec<u8>,
     pub stored_key: Vec<u8>,
@@ -34,10 +34,10 @@ fn algorithms(mechanism: Mechanism) -> (hmac::Algorithm, pbkdf2::Algorithm) {
 
 impl ScramCredential {
     /// The fewest iterations that Kafka allows, and its default.
-    pub const MIN_ITERATIONS: u32 = 4096;
+    pub(crate) const MIN_ITERATIONS: u32 = 4096;
 
     /// Derives the keys from a password that an admin client has salted already (KIP-554).
-    pub fn of_salted(
+    pub(crate) fn of_salted(
         mechanism: Mechanism,
         iterations: u32,
         salt: &[u8],
@@ -58,8 +58,9 @@ impl ScramCredential {
     }
 
     /// Salts a password, which takes some milliseconds.
-    pub fn of_password(mechanism: Mechanism, password: &Secret) -> Self {
-        let ((algorithm, derivation), salt) = (algorithms(mechanism), rand::random::<[u8; 16]>());
+    pub(crate) fn of_password(mechanism: Mechanism, password: &Secret) -> Self {
+        let (algorithm, derivation) = algorithms(mechanism);
+        let salt = rand::random::<[u8; 16]>();
         let mut salted = vec![0; algorithm.digest_algorithm().output_len()];
         let iterations = NonZeroU32::new(Self::MIN_ITERATIONS).expect("the constant is positive");
         pbkdf2::derive(

@@ -16,10 +16,10 @@ use crate::raft::{Applier, ApplyResult};
 use crate::storage::{CompactionPlan, GroupLog, LogPosition, decode_clock, decode_log_start};
 
 /// The producer table as of the last applied entry. The proposer detects duplicate batches with it.
-pub type SharedProducers = Arc<RwLock<ProducerTable>>;
+pub(super) type SharedProducers = Arc<RwLock<ProducerTable>>;
 
 /// The state machine of one partition replica.
-pub struct PartitionApplier {
+pub(crate) struct PartitionApplier {
     log: GroupLog,
     producers: SharedProducers,
     offsets: watch::Sender<Offsets>,
@@ -27,7 +27,7 @@ pub struct PartitionApplier {
 }
 
 /// The values of a [`PartitionApplier`] that the replica's other components read.
-pub struct AppliedState {
+pub(crate) struct AppliedState {
     pub producers: SharedProducers,
     pub offsets: watch::Receiver<Offsets>,
     pub noop_term: watch::Receiver<u64>,
@@ -36,7 +36,7 @@ pub struct AppliedState {
 impl PartitionApplier {
     /// Creates the state machine that applies a partition's committed Raft entries. Also returns the handles through
     /// which other tasks read its offsets and producer state.
-    pub fn new(log: GroupLog) -> (Self, AppliedState) {
+    pub(crate) fn new(log: GroupLog) -> (Self, AppliedState) {
         let machine = Self {
             producers: SharedProducers::default(),
             offsets: watch::Sender::default(),

@@ -27,7 +27,7 @@ impl Partition {
     ///
     /// Fails with `NotLeaderOrFollower` if this node is not the leader, and with `OffsetOutOfRange` if `offset` is
     /// above the high watermark.
-    pub async fn delete_records(
+    pub(crate) async fn delete_records(
         &self,
         offset: i64,
         peers: watch::Receiver<PeerTable>,
@@ -67,12 +67,15 @@ impl Partition {
     }
 
     async fn stored_by_live_replicas(&self, index: u64, mut peers: watch::Receiver<PeerTable>) {
-        let (me, replicas) = (self.group.node_id(), self.group.replicas());
+        let me = self.group.node_id();
+        let replicas = self.group.replicas();
         loop {
             let live = {
                 let peers = peers.borrow_and_update();
-                let live = replicas.iter().filter(|node| peers.reaches(me, **node));
-                live.count()
+                replicas
+                    .iter()
+                    .filter(|node| peers.reaches(me, **node))
+                    .count()
             };
             tokio::select! {
                 _ = self.group.wait_replicated(index, live) => return,

@@ -16,7 +16,7 @@ const RESEND_WINDOW: Duration = Duration::from_secs(10);
 
 /// The lowest sequence number that was rejected for each producer id and epoch, and when.
 #[derive(Debug, Default)]
-pub struct FirstBatches(HashMap<(i64, i16), (i32, Instant)>);
+pub(super) struct FirstBatches(HashMap<(i64, i16), (i32, Instant)>);
 
 impl FirstBatches {
     /// Whether a producer that is unknown to this partition may start at a sequence number other than 0. `key`
@@ -25,7 +25,7 @@ impl FirstBatches {
     /// The first attempt returns `false`, because an earlier batch may be missing, and a rejection makes the producer
     /// resend its batches in order. A retry within [`RESEND_WINDOW`] returns `true` if its sequence number is at most
     /// the rejected one.
-    pub fn may_begin(&mut self, key: &BatchKey, now: Instant) -> bool {
+    pub(super) fn may_begin(&mut self, key: &BatchKey, now: Instant) -> bool {
         self.0
             .retain(|_, (_, at)| now.saturating_duration_since(*at) < RESEND_WINDOW);
         let producer = (key.producer, key.epoch);
@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_partition_accepts_an_unknown_producers_nonzero_start_sequence_on_retry() {
-        let (mut batches, now) = (FirstBatches::default(), Instant::now());
+        let mut batches = FirstBatches::default();
+        let now = Instant::now();
         assert!(!batches.may_begin(&key(50), now));
         assert!(!batches.may_begin(&key(51), now), "50 was rejected");
         assert!(!batches.may_begin(&key(52), now));
@@ -61,14 +62,16 @@ mod tests {
 
     #[test]
     fn an_unknown_producer_can_start_at_a_sequence_earlier_than_that_of_its_rejected_batch() {
-        let (mut batches, now) = (FirstBatches::default(), Instant::now());
+        let mut batches = FirstBatches::default();
+        let now = Instant::now();
         assert!(!batches.may_begin(&key(1), now));
         assert!(batches.may_begin(&key(i32::MAX), now), "1 comes after it");
     }
 
     #[test]
     fn a_partition_waits_only_ten_seconds_for_a_new_producer_to_resend_a_rejected_batch() {
-        let (mut batches, now) = (FirstBatches::default(), Instant::now());
+        let mut batches = FirstBatches::default();
+        let now = Instant::now();
         assert!(!batches.may_begin(&key(50), now));
         let later = now + RESEND_WINDOW;
         assert!(!batches.may_begin(&key(51), later));
@@ -77,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_batch_with_a_nonzero_sequence_from_a_new_producer_is_rejected_on_the_first_attempt() {
-        let (mut batches, now) = (FirstBatches::default(), Instant::now());
+        let mut batches = FirstBatches::default();
+        let now = Instant::now();
         assert!(!batches.may_begin(&key(50), now));
         let other = BatchKey {
             producer: 8,

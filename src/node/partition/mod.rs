@@ -19,21 +19,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::{GroupId, NodeId};
-pub use chronik_protocol::records::Marker;
+pub(crate) use chronik_protocol::records::Marker;
 use chronik_protocol::records::{self, BatchHeader};
 use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-pub use self::applier::PartitionApplier;
+pub(crate) use self::applier::PartitionApplier;
 use self::applier::{AppliedState, SharedProducers};
-pub use self::compaction::CompactionThread;
+pub(crate) use self::compaction::CompactionThread;
 use self::last_rejection::LastRejection;
-pub use self::producers::{AbortedTransaction, ProducerState, TransactionGuard};
+pub(crate) use self::producers::{AbortedTransaction, ProducerState, TransactionGuard};
 #[cfg(test)]
-pub use self::producers::{BatchKey, ProducerTable};
+pub(crate) use self::producers::{BatchKey, ProducerTable};
 use self::proposer::{AppendRequest, Proposer};
-pub use self::replica::NodeContext;
+pub(crate) use self::replica::NodeContext;
 use self::replica::Replica;
 use self::transactions::BatchSource;
 use crate::leadership::LeaderTable;
@@ -46,7 +46,7 @@ const QUEUE: usize = 1024;
 
 /// When a producer gets the response to an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Acks {
+pub(crate) enum Acks {
     /// For `acks=0` and `acks=1`: the append succeeds once the batch is committed, because Raft has
     /// no weaker guarantee.
     Leader,
@@ -55,7 +55,7 @@ pub enum Acks {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Appended {
+pub(crate) struct Appended {
     /// Offset of the batch's first record. For a duplicate batch, the offset of the original batch.
     pub base_offset: i64,
     /// The broker's time in ms since the Unix epoch for topics with LogAppendTime; -1 otherwise.
@@ -65,7 +65,7 @@ pub struct Appended {
 
 /// The role of this replica, which determines the requests that it can serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ServingRole {
+pub(crate) enum ServingRole {
     /// This replica leads and has committed an entry of its own term. It serves reads, and it
     /// accepts appends while it reaches a majority.
     Leader { epoch: i32 },
@@ -79,7 +79,7 @@ pub enum ServingRole {
 
 /// The offsets of a replica at one moment: `last_stable <= high_watermark <= log_end`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Offsets {
+pub(crate) struct Offsets {
     pub log_start: i64,
     /// Records below this offset belong to no open transaction. Consumers with `read_committed`
     /// read up to here.
@@ -94,7 +94,7 @@ pub struct Offsets {
 
 /// Which records a consumer wants (KIP-98).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Isolation {
+pub(crate) enum Isolation {
     /// All records below the high watermark.
     ReadUncommitted,
     /// Records below the last stable offset. The consumer skips those of aborted transactions.
@@ -103,7 +103,7 @@ pub enum Isolation {
 
 impl Isolation {
     /// Reads the `isolation_level` of a request.
-    pub fn from_level(level: i8) -> Self {
+    pub(crate) fn from_level(level: i8) -> Self {
         match level {
             1 => Self::ReadCommitted,
             _ => Self::ReadUncommitted,
@@ -114,7 +114,7 @@ impl Isolation {
 impl Offsets {
     /// The offset after the last record that a consumer may read: the last stable offset for `ReadCommitted`, and the
     /// high watermark otherwise.
-    pub fn readable_end(&self, isolation: Isolation) -> i64 {
+    pub(crate) fn readable_end(&self, isolation: Isolation) -> i64 {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,
             Isolation::ReadCommitted => self.last_stable,
@@ -123,14 +123,14 @@ impl Offsets {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TimestampHit {
+pub(crate) struct TimestampHit {
     pub offset: i64,
     /// In ms since the Unix epoch.
     pub timestamp: i64,
     pub epoch: i32,
 }
 
-pub struct Partition {
+pub(crate) struct Partition {
     topic: Arc<TopicImage>,
     index: i32,
     group: Arc<RaftGroup>,
@@ -150,7 +150,7 @@ impl Partition {
     /// Starts the background task of this node's replica of a partition, and returns the handle for appends and reads.
     /// `group` is the partition's Raft group, which must already be running. `applied_state` has the offsets and
     /// producer state that the group's state machine maintains.
-    pub fn start(
+    pub(crate) fn start(
         topic: Arc<TopicImage>,
         group: Arc<RaftGroup>,
         applied_state: AppliedState,
@@ -159,24 +159,24 @@ impl Partition {
         let (queue, appends) = mpsc::channel(QUEUE);
         let last_rejection = LastRejection::default();
         let intake = (appends, last_rejection.clone());
-        let (producers, offsets) = (
-            Arc::clone(&applied_state.producers),
-            applied_state.offsets.clone(),
-        );
+        let producers = Arc::clone(&applied_state.producers);
+        let offsets = applied_state.offsets.clone();
         let proposer = Proposer::new(
             Arc::clone(&topic),
             Arc::clone(&group),
             Arc::clone(&producers),
             intake,
         );
-        let (leaders, images) = (context.leaders.clone(), context.images.clone());
+        let leaders = context.leaders.clone();
+        let images = context.images.clone();
         let replica = Replica::new(
             Arc::clone(&group),
             Arc::clone(&topic),
             applied_state,
             context,
         );
-        let (leading, appending) = (replica.watch_leader_epoch(), replica.watch_appending());
+        let leading = replica.watch_leader_epoch();
+        let appending = replica.watch_appending();
         group.spawn(replica.run(proposer));
         let index = group.id().partition as i32;
         Arc::new(Self {
@@ -194,31 +194,31 @@ impl Partition {
         })
     }
 
-    pub fn group(&self) -> GroupId {
+    pub(crate) fn group(&self) -> GroupId {
         self.group.id()
     }
 
-    pub fn raft(&self) -> &Arc<RaftGroup> {
+    pub(crate) fn raft(&self) -> &Arc<RaftGroup> {
         &self.group
     }
 
-    pub fn topic(&self) -> &str {
+    pub(crate) fn topic(&self) -> &str {
         &self.topic.name
     }
 
     /// The partition's number within its topic.
-    pub fn index(&self) -> i32 {
+    pub(crate) fn index(&self) -> i32 {
         self.index
     }
 
     /// Returns this partition's most recent data loss, as recorded in the cluster metadata. A data loss means that
     /// committed records may be gone. All fields are zero if there was none.
-    pub fn last_data_loss(&self) -> RecordLoss {
+    pub(crate) fn last_data_loss(&self) -> RecordLoss {
         self.images.borrow().loss(self.group())
     }
 
     /// Whether this replica serves clients as leader or as follower, and in which leader epoch.
-    pub fn serving_role(&self) -> ServingRole {
+    pub(crate) fn serving_role(&self) -> ServingRole {
         if let Some(epoch) = *self.leading.borrow() {
             return ServingRole::Leader { epoch };
         }
@@ -230,14 +230,14 @@ impl Partition {
     }
 
     /// Whether this replica can accept new records: it is the leader and can reach a majority of its Raft group.
-    pub fn accepts_appends(&self) -> bool {
+    pub(crate) fn accepts_appends(&self) -> bool {
         self.appending.borrow().is_some()
     }
 
     /// Asks a majority to confirm that this replica still leads (Raft's ReadIndex), because an isolated or paused
     /// leader may have been replaced without noticing. Fails with `NotLeaderOrFollower` if the replica does not lead or
     /// gets no confirmation.
-    pub async fn confirm_leader(&self) -> Result<(), ResponseError> {
+    pub(crate) async fn confirm_leader(&self) -> Result<(), ResponseError> {
         if planted_bugs::trusts_own_leadership() && self.leading.borrow().is_some() {
             return Ok(());
         }
@@ -256,12 +256,12 @@ impl Partition {
 
     /// Watches the leader epoch in which this replica accepts appends. It is `None` while the
     /// replica does not lead or does not reach a majority.
-    pub fn watch_appending(&self) -> watch::Receiver<Option<i32>> {
+    pub(crate) fn watch_appending(&self) -> watch::Receiver<Option<i32>> {
         self.appending.clone()
     }
 
     /// This replica's current offsets, such as log start, last stable offset, high watermark and log end.
-    pub fn offsets(&self) -> Offsets {
+    pub(crate) fn offsets(&self) -> Offsets {
         let applied = *self.offsets.borrow();
         let log = self.group.log();
         let log_start = log.log_start();
@@ -278,7 +278,7 @@ impl Partition {
 
     /// Returns a receiver that is notified when the high watermark or the last stable offset
     /// moves. Waiting fetches use it.
-    pub fn watch_offsets(&self) -> watch::Receiver<Offsets> {
+    pub(crate) fn watch_offsets(&self) -> watch::Receiver<Offsets> {
         self.offsets.clone()
     }
 
@@ -289,7 +289,7 @@ impl Partition {
     /// Fails with `NotLeaderOrFollower`, `NotEnoughReplicas`, `OutOfOrderSequenceNumber`, `InvalidProducerEpoch`,
     /// `RequestTimedOut` or `KafkaStorageError`. Never returns `UnknownServerError`, because that code makes Java
     /// clients duplicate records.
-    pub async fn append(
+    pub(crate) async fn append(
         &self,
         batch: Bytes,
         acks: Acks,
@@ -321,8 +321,9 @@ impl Partition {
         };
         let deadline = Instant::now() + timeout;
         enqueue(&self.queue, &self.last_rejection, append, deadline).await?;
-        let answer = tokio::time::timeout_at(deadline, answer).await;
-        let answer = answer.map_err(|_elapsed| ResponseError::RequestTimedOut)?;
+        let answer = tokio::time::timeout_at(deadline, answer)
+            .await
+            .map_err(|_elapsed| ResponseError::RequestTimedOut)?;
         let appended = answer.map_err(|_gone| ResponseError::NotLeaderOrFollower)??;
         Ok(Appended {
             log_append_time: append_time,
@@ -337,7 +338,11 @@ impl Partition {
     /// Fails with `OffsetOutOfRange` if `start_offset` is outside the leader's log, and otherwise with
     /// `OffsetNotAvailable` if it is above the high watermark. A leader that may have been replaced answers an offset
     /// past its log end with `NotLeaderOrFollower`, because the new leader may have it.
-    pub async fn read(&self, start_offset: i64, max_bytes: usize) -> Result<Bytes, ResponseError> {
+    pub(crate) async fn read(
+        &self,
+        start_offset: i64,
+        max_bytes: usize,
+    ) -> Result<Bytes, ResponseError> {
         self.read_isolated(start_offset, max_bytes, Isolation::ReadUncommitted)
             .await
     }
@@ -347,7 +352,7 @@ impl Partition {
     ///
     /// Fails if `from` is below the log start or above the high watermark, or if the log cannot be read. [`Self::read`]
     /// lists the error codes.
-    pub async fn read_isolated(
+    pub(crate) async fn read_isolated(
         &self,
         from: i64,
         max_bytes: usize,
@@ -394,12 +399,12 @@ impl Partition {
     /// Finds the latest leader epoch at or below `epoch`, and returns that epoch and its end offset (KIP-101, KIP-279).
     /// The current epoch ends at the log end. Returns (-1, -1) if `epoch` is negative or in the future, or if the log
     /// has no epochs.
-    pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
+    pub(crate) fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         self.group.log().epoch_end(epoch)
     }
 
     /// The leader epoch of the record at `offset`; -1 if there is no such record.
-    pub fn epoch_at(&self, offset: i64) -> i32 {
+    pub(crate) fn epoch_at(&self, offset: i64) -> i32 {
         self.group.log().epoch_at(offset)
     }
 }
@@ -429,4 +434,4 @@ async fn enqueue(
 }
 
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;

@@ -25,7 +25,7 @@ const PURGE_TICKS: u64 = defaults::IDLE_PARTITION_TICKS;
 
 /// The parts of a node that its replicas use.
 #[derive(Clone)]
-pub struct NodeContext {
+pub(crate) struct NodeContext {
     /// The known leaders of all Raft groups.
     pub leaders: LeaderTable,
     /// Announces to the other nodes which groups this node leads.
@@ -44,7 +44,7 @@ pub struct NodeContext {
     pub compaction: CompactionThread,
 }
 
-pub struct Replica {
+pub(super) struct Replica {
     group: Arc<RaftGroup>,
     /// The topic when the replica was started. [`Replica::current`] returns its current configs.
     topic: Arc<TopicImage>,
@@ -70,7 +70,7 @@ pub struct Replica {
 impl Replica {
     /// Creates this node's replica of one partition of `topic`. `group` is the partition's Raft group. `applied_state`
     /// gives access to the offsets and producer state that result from its applied Raft entries.
-    pub fn new(
+    pub(super) fn new(
         group: Arc<RaftGroup>,
         topic: Arc<TopicImage>,
         applied_state: AppliedState,
@@ -100,18 +100,18 @@ impl Replica {
     }
 
     /// Watches the leader epoch; `None` while this replica does not lead.
-    pub fn watch_leader_epoch(&self) -> watch::Receiver<Option<i32>> {
+    pub(super) fn watch_leader_epoch(&self) -> watch::Receiver<Option<i32>> {
         self.leading.subscribe()
     }
 
     /// Watches the leader epoch in which this replica accepts appends; `None` while it accepts none.
-    pub fn watch_appending(&self) -> watch::Receiver<Option<i32>> {
+    pub(super) fn watch_appending(&self) -> watch::Receiver<Option<i32>> {
         self.appending.subscribe()
     }
 
     /// Runs this partition replica until its Raft group shuts down. While the replica leads, `proposer` appends the
     /// producers' batches to the Raft log. Also tracks leader changes and runs periodic work.
-    pub async fn run(mut self, mut proposer: Proposer) {
+    pub(super) async fn run(mut self, mut proposer: Proposer) {
         let mut status = self.group.watch_status();
         let mut peers = self.context.peers.clone();
         let mut ticks = self.context.partition_ticks.subscribe();
@@ -259,8 +259,7 @@ impl Replica {
             };
             peers.reaches(self.group.node_id(), *voter) && at >= enough
         };
-        let replicas = self.group.replicas().into_iter();
-        replicas.filter(in_sync).collect()
+        self.group.replicas().into_iter().filter(in_sync).collect()
     }
 
     /// Runs at each partition tick. If this replica leads, updates the log end that it announces to the other
@@ -293,7 +292,8 @@ impl Replica {
         // A pass still needs the segments that it has not replaced yet.
         if self.is_purge_due && !self.compaction.is_running() {
             let limits = self.retention_limits(&configs);
-            (self.is_purge_due, self.is_retention_due) = (false, false);
+            self.is_purge_due = false;
+            self.is_retention_due = false;
             if let Err(error) = self.purge(limits, term) {
                 tracing::warn!(group = %self.group.id(), %error, "cannot apply retention");
             }
@@ -320,7 +320,8 @@ impl Replica {
 
     /// `term` is set while this replica accepts appends.
     fn purge(&self, limits: RetentionLimits, term: Option<u64>) -> io::Result<()> {
-        let (log, high_watermark) = (self.group.log(), self.offsets.borrow().high_watermark);
+        let log = self.group.log();
+        let high_watermark = self.offsets.borrow().high_watermark;
         log.assign_missing_timestamps(limits.now_ms);
         let expired = log.expired_end(limits).filter(|end| *end <= high_watermark);
         if let (Some(end), Some(term)) = (expired, term) {

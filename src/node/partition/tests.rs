@@ -71,7 +71,7 @@ fn spec(directory: &Path) -> NodeSpec {
 }
 
 /// A node that hosts one partition, and leads it.
-pub struct SingleReplica {
+pub(crate) struct SingleReplica {
     pub partition: Arc<Partition>,
     storage: Storage,
     links: Links,
@@ -79,7 +79,7 @@ pub struct SingleReplica {
 }
 
 impl SingleReplica {
-    pub async fn start(directory: &Path) -> Self {
+    pub(crate) async fn start(directory: &Path) -> Self {
         let spec = spec(directory);
         let (storage, _) = Storage::open(directory, OPTIONS).unwrap();
         let links = Links::start(&spec, BootId(1), Arc::new(NoPeers))
@@ -222,7 +222,7 @@ async fn start_partition(storage: &Storage, context: NodeContext) -> Arc<Partiti
     partition
 }
 
-pub fn directory() -> tempfile::TempDir {
+pub(crate) fn directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 
@@ -389,7 +389,8 @@ async fn an_append_times_out_and_is_tracked_as_rejected_if_the_append_queue_stay
 async fn an_in_flight_append_still_commits_after_its_producer_got_a_not_leader_error() {
     let directory = directory();
     let node = SingleReplica::start(directory.path()).await;
-    let (partition, group) = (&node.partition, node.partition.raft());
+    let partition = &node.partition;
+    let group = node.partition.raft();
     let (_queue, appends) = mpsc::channel(1);
     let mut proposer = Proposer::new(
         Arc::clone(&partition.topic),
@@ -423,8 +424,10 @@ async fn the_max_timestamp_lookup_ignores_deleted_records() {
     let dir = tempfile::tempdir().unwrap();
     let node = SingleReplica::start(dir.path()).await;
     let newest = |below| {
-        let found = node.partition.max_timestamp(below).unwrap();
-        found.map(|hit| (hit.offset, hit.timestamp))
+        node.partition
+            .max_timestamp(below)
+            .unwrap()
+            .map(|hit| (hit.offset, hit.timestamp))
     };
     assert_eq!(newest(0), None, "an empty partition");
     for timestamps in [&[100, 10][..], &[50]] {

@@ -19,7 +19,7 @@ struct SearchedBatch {
 impl Partition {
     /// Finds the first record whose timestamp is at least `timestamp`, among the offsets less than `end_offset`. Blocks
     /// while it reads files. `None` if there is no such record. Fails if the log cannot be read.
-    pub fn find_timestamp(
+    pub(crate) fn find_timestamp(
         &self,
         timestamp: i64,
         end_offset: i64,
@@ -43,7 +43,10 @@ impl Partition {
 
     /// Finds the record with the largest timestamp (KIP-734), among those whose offset is less than `end_offset`.
     /// Returns `None` if there are no such records. Blocks while it reads files, and fails if the log cannot be read.
-    pub fn max_timestamp(&self, end_offset: i64) -> Result<Option<TimestampHit>, ResponseError> {
+    pub(crate) fn max_timestamp(
+        &self,
+        end_offset: i64,
+    ) -> Result<Option<TimestampHit>, ResponseError> {
         let log_start = self.offsets().log_start;
         if log_start >= end_offset {
             return Ok(None);
@@ -55,8 +58,12 @@ impl Partition {
         let later = self.batch_at(base, &rest)?;
         // If several records have the largest timestamp, the first one counts. `max_by_key` returns
         // the last one, so the order is reversed.
-        let kept = first.records.iter().chain(&later.records).rev();
-        let newest = kept.max_by_key(|record| record.timestamp);
+        let newest = first
+            .records
+            .iter()
+            .chain(&later.records)
+            .rev()
+            .max_by_key(|record| record.timestamp);
         Ok(newest.map(|record| self.hit(record)))
     }
 
@@ -66,11 +73,12 @@ impl Partition {
         base: io::Result<Option<i64>>,
         range: &Range<i64>,
     ) -> Result<SearchedBatch, ResponseError> {
-        let batch = base.and_then(|base| match base {
-            Some(base) => self.read_batch(base.max(range.start)),
-            None => Ok(Bytes::new()),
-        });
-        let batch = batch.map_err(|error| self.unreadable(&error))?;
+        let batch = base
+            .and_then(|base| match base {
+                Some(base) => self.read_batch(base.max(range.start)),
+                None => Ok(Bytes::new()),
+            })
+            .map_err(|error| self.unreadable(&error))?;
         if batch.is_empty() {
             return Ok(SearchedBatch {
                 records: Vec::new(),
@@ -99,7 +107,8 @@ impl Partition {
     }
 
     fn hit(&self, record: &records::Record) -> TimestampHit {
-        let (offset, timestamp) = (record.offset, record.timestamp);
+        let offset = record.offset;
+        let timestamp = record.timestamp;
         TimestampHit {
             offset,
             timestamp,

@@ -13,7 +13,7 @@ use crate::now_ms;
 
 /// Who writes a batch, with the data that its checks need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BatchSource {
+pub(super) enum BatchSource {
     /// A client, outside of a transaction.
     Producer,
     /// A client, within a transaction.
@@ -24,7 +24,7 @@ pub enum BatchSource {
 
 impl BatchSource {
     /// The transaction marker; `None` for a producer's batch.
-    pub fn marker(self) -> Option<Marker> {
+    pub(super) fn marker(self) -> Option<Marker> {
         match self {
             Self::Coordinator(marker) => Some(marker),
             Self::Producer | Self::Transaction(_) => None,
@@ -34,11 +34,11 @@ impl BatchSource {
 
 /// The aborted transactions of a replica.
 #[derive(Debug, Clone, Default)]
-pub struct AbortedTransactions(SharedProducers);
+pub(crate) struct AbortedTransactions(SharedProducers);
 
 impl AbortedTransactions {
     /// The aborted transactions with records or a marker in `from..end`, sorted by first offset.
-    pub fn between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
+    pub(crate) fn between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
         let producers = self.0.read().expect("no holder panics");
         producers.aborted_between(from, end)
     }
@@ -56,7 +56,7 @@ impl Partition {
     ///
     /// Fails with `TransactionCoordinatorFenced` if a newer coordinator has written a marker, or with
     /// `InvalidProducerEpoch` if the producer has a newer epoch. All other errors are retriable; see [`Self::append`].
-    pub async fn write_marker(
+    pub(crate) async fn write_marker(
         &self,
         marker: Marker,
         timeout: Duration,
@@ -72,7 +72,7 @@ impl Partition {
     ///
     /// If the transaction is not open on this partition yet, first take the snapshot, then verify the transaction with
     /// its coordinator, and then append.
-    pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
+    pub(crate) fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.producers().transaction_guard(producer_id)
     }
 
@@ -81,7 +81,7 @@ impl Partition {
     ///
     /// Fails with `NotEnoughReplicas` if the transaction was committed or aborted since then, because a late batch must
     /// not reopen it (KIP-890). Other errors are as for [`Self::append`].
-    pub async fn append_in_transaction(
+    pub(crate) async fn append_in_transaction(
         &self,
         batch: Bytes,
         guard: TransactionGuard,
@@ -92,13 +92,13 @@ impl Partition {
     }
 
     /// Returns the state of this partition's active producers, for a DescribeProducers response (KIP-664).
-    pub fn producers_state(&self) -> Vec<ProducerState> {
+    pub(crate) fn producers_state(&self) -> Vec<ProducerState> {
         self.producers().states().collect()
     }
 
     /// Returns a handle for looking up this partition's aborted transactions by offset range. The handle also sees
     /// transactions that abort after this call.
-    pub fn aborted_transactions(&self) -> AbortedTransactions {
+    pub(crate) fn aborted_transactions(&self) -> AbortedTransactions {
         AbortedTransactions(Arc::clone(&self.producers))
     }
 

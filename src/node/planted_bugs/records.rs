@@ -17,7 +17,7 @@ const COUNT: std::ops::Range<usize> = 57..61;
 
 /// Time since the newest record of a batch was created; `None` if `batch` is not a batch or its
 /// timestamp is in the future.
-pub fn age(batch: &[u8]) -> Option<Duration> {
+pub(crate) fn age(batch: &[u8]) -> Option<Duration> {
     let header = BatchHeader::parse(batch).ok()?;
     let made = Duration::from_millis(u64::try_from(header.max_timestamp).ok()?);
     SystemTime::now().duration_since(UNIX_EPOCH + made).ok()
@@ -25,7 +25,7 @@ pub fn age(batch: &[u8]) -> Option<Duration> {
 
 /// Whether a deliberately planted bug should corrupt `batch`. Returns true about once per [`EACH`] records, counted
 /// across all calls.
-pub fn should_corrupt(batch: &[u8]) -> bool {
+pub(crate) fn should_corrupt(batch: &[u8]) -> bool {
     static RECORDS: TriggerCounter = TriggerCounter::new();
     let count = BatchHeader::parse(batch).map_or(0, |header| header.count);
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
@@ -33,24 +33,24 @@ pub fn should_corrupt(batch: &[u8]) -> bool {
 
 /// Implements the planted bug `replica-diverges`. On a follower, returns `batches` with about one in 100 record values
 /// corrupted. On the leader, returns them unchanged.
-pub fn corrupt_on_follower(batches: Bytes) -> Bytes {
+pub(crate) fn corrupt_on_follower(batches: Bytes) -> Bytes {
     let split = records::split(batches.clone()).unwrap_or_default();
     let is_stamped = |batch: &Bytes| batch.get(EPOCH).is_some_and(|epoch| epoch != [0xff; 4]);
     if !split.first().is_some_and(is_stamped) {
         return batches;
     }
     let stored = split.into_iter().map(|batch| {
-        let wrong = should_corrupt(&batch)
+        should_corrupt(&batch)
             .then(|| with_wrong_value(&batch))
-            .flatten();
-        wrong.unwrap_or(batch)
+            .flatten()
+            .unwrap_or(batch)
     });
     stored.collect::<Vec<_>>().concat().into()
 }
 
 /// Returns a copy of the batch with a bit flipped in its last value. `None` if that value is null or empty, or the
 /// batch is compressed or malformed.
-pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
+pub(crate) fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
     let all = records::records(batch).ok()?;
     let value = all
         .last()?
@@ -68,7 +68,7 @@ pub fn with_wrong_value(batch: &Bytes) -> Option<Bytes> {
 
 /// Returns a copy of `batch` without its last record, so that a planted bug can lose that record. The header keeps its
 /// original range of offsets and sequence numbers. Returns `None` if the batch is compressed, empty or malformed.
-pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
+pub(crate) fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     let header = BatchHeader::parse(batch).ok()?;
     if header.compression().ok()? != Compression::None {
         return None;
@@ -77,7 +77,8 @@ pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
     let (_, kept) = all.split_last()?;
     let mut builder = BatchBuilder::new();
     for record in kept {
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         builder.push(record.timestamp, key, value, &record.headers);
     }
     // The last record is at the end of the batch. `builder` has the same records without it, so its
@@ -93,7 +94,7 @@ pub fn without_last_record(batch: &Bytes) -> Option<Bytes> {
 
 /// Returns a copy of the batch with its producer id, epoch and sequence number cleared. The planted bug
 /// `wrong-partition` uses this so that another partition accepts the batch.
-pub fn without_producer(batch: &Bytes) -> Bytes {
+pub(crate) fn without_producer(batch: &Bytes) -> Bytes {
     let mut free = BytesMut::from(&batch[..]);
     free[PRODUCER].fill(0xff);
     records::write_checksum(&mut free);
@@ -114,9 +115,10 @@ mod tests {
 
     fn values(batch: &Bytes) -> Vec<String> {
         records::verify(batch).unwrap();
-        let records = records::records(batch).unwrap().into_iter();
-        let values = records.map(|record| record.value.unwrap_or_default());
-        values
+        records::records(batch)
+            .unwrap()
+            .into_iter()
+            .map(|record| record.value.unwrap_or_default())
             .map(|value| String::from_utf8_lossy(&value).into_owned())
             .collect()
     }

@@ -8,7 +8,7 @@ use super::group::RaftStatus;
 
 /// Counters for all groups of the node, including the metadata group, since the node started.
 #[derive(Debug, Default)]
-pub struct ElectionStats {
+pub(crate) struct ElectionStats {
     leaders: AtomicU64,
     candidacies: AtomicU64,
     won: AtomicU64,
@@ -17,23 +17,23 @@ pub struct ElectionStats {
 impl ElectionStats {
     /// Number of leaders that this node has learned of, counted once per group and term. The first
     /// leader of a group counts too.
-    pub fn leader_count(&self) -> u64 {
+    pub(crate) fn leader_count(&self) -> u64 {
         self.leaders.load(Ordering::Relaxed)
     }
 
     /// Number of elections that this node started. Elections that a leader requested by a
     /// leadership transfer do not count.
-    pub fn elections_started(&self) -> u64 {
+    pub(crate) fn elections_started(&self) -> u64 {
         self.candidacies.load(Ordering::Relaxed)
     }
 
     /// Number of times that this node became the leader of a Raft group.
-    pub fn elections_won(&self) -> u64 {
+    pub(crate) fn elections_won(&self) -> u64 {
         self.won.load(Ordering::Relaxed)
     }
 
     /// Counts one Raft election campaign of this node in [`Self::elections_started`].
-    pub fn count_campaign(&self) {
+    pub(crate) fn count_campaign(&self) {
         self.candidacies.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -48,12 +48,12 @@ impl ElectionStats {
 /// The last leader of one group that [`ElectionStats`] has counted, and its term. It is kept so
 /// that no leader is counted twice in a term.
 #[derive(Debug, Default)]
-pub struct LastCountedLeader(Option<(u64, NodeId)>);
+pub(super) struct LastCountedLeader(Option<(u64, NodeId)>);
 
 impl LastCountedLeader {
     /// Counts a leader change in `elections` if `status` names a leader, and that leader or its term differs from the last
     /// one counted.
-    pub fn count_change(
+    pub(super) fn count_change(
         &mut self,
         status: RaftStatus,
         this_node: NodeId,
@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn election_stats_count_each_leader_once_per_term() {
-        let (stats, mut last) = (ElectionStats::default(), LastCountedLeader::default());
+        let stats = ElectionStats::default();
+        let mut last = LastCountedLeader::default();
         for now in [
             status(0, None),
             status(1, Some(1)),

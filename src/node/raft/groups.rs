@@ -14,7 +14,7 @@ type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 
 /// Clones share the groups.
 #[derive(Clone, Default)]
-pub struct RaftGroups {
+pub(crate) struct RaftGroups {
     groups: watch::Sender<Groups>,
     /// Set while this node's disk is full and no peer can lead, as when all nodes share a full file system.
     pub no_peer_can_lead: Arc<AtomicBool>,
@@ -22,7 +22,7 @@ pub struct RaftGroups {
 
 impl RaftGroups {
     /// Registers a started group. Panics if its id is already registered.
-    pub fn insert(&self, group: Arc<RaftGroup>) {
+    pub(crate) fn insert(&self, group: Arc<RaftGroup>) {
         self.groups.send_modify(|groups| {
             let old = groups.insert(group.id(), group);
             assert!(old.is_none(), "a group is started once");
@@ -30,14 +30,14 @@ impl RaftGroups {
     }
 
     /// Removes and returns a Raft group, which the caller then shuts down. `None` if it does not run on this node.
-    pub fn remove(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
+    pub(crate) fn remove(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
         let mut group = None;
         self.groups.send_modify(|groups| group = groups.remove(&id));
         group
     }
 
     /// The group with this id; `None` if it does not run on this node.
-    pub fn get(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
+    pub(crate) fn get(&self, id: GroupId) -> Option<Arc<RaftGroup>> {
         self.groups.borrow().get(&id).cloned()
     }
 
@@ -46,7 +46,7 @@ impl RaftGroups {
     ///
     /// Nodes start a new partition a few milliseconds apart, so the first vote request may arrive before the group
     /// exists.
-    pub async fn wait_for_group(
+    pub(crate) async fn wait_for_group(
         &self,
         id: GroupId,
         member: Option<MemberId>,
@@ -63,12 +63,12 @@ impl RaftGroups {
         groups.get(&id).cloned()
     }
 
-    pub fn all(&self) -> Vec<Arc<RaftGroup>> {
+    pub(crate) fn all(&self) -> Vec<Arc<RaftGroup>> {
         self.groups.borrow().values().cloned().collect()
     }
 
     /// Returns a receiver that is notified when a Raft group is added to or removed from this node.
-    pub fn watch(&self) -> watch::Receiver<Groups> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Groups> {
         self.groups.subscribe()
     }
 }

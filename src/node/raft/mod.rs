@@ -15,10 +15,10 @@ mod state_machine;
 mod store;
 mod types;
 
-pub use group::{
+pub(crate) use group::{
     AppliedEntry, FIRST_COMMIT_TIMEOUT, GroupDeps, GroupEvents, GroupMembership, LogLoss, Members,
     MembershipChange, RaftGroup, RecoveryState, ReplicaNodes, WriteError,
 };
-pub use groups::RaftGroups;
-pub use requests::handle_request;
-pub use state_machine::{Applier, ApplyResult, is_only_voter};
+pub(crate) use groups::RaftGroups;
+pub(crate) use requests::handle_request;
+pub(crate) use state_machine::{Applier, ApplyResult, is_only_voter};

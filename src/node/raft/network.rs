@@ -35,10 +35,10 @@ const COMMIT_LINGER: Duration = Duration::from_millis(10);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The followers to which an append request has failed. They may lack the commit index.
-pub type FailedAppends = Arc<Mutex<BTreeSet<NodeId>>>;
+pub(super) type FailedAppends = Arc<Mutex<BTreeSet<NodeId>>>;
 
 #[derive(Clone)]
-pub struct PeerNetworkFactory {
+pub(super) struct PeerNetworkFactory {
     pub links: Links,
     pub group: GroupId,
     /// The last index of the group's log on this node.
@@ -63,7 +63,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 }
 
 #[derive(Clone)]
-pub struct PeerNetwork {
+pub(super) struct PeerNetwork {
     links: Links,
     group: GroupId,
     target: MemberId,
@@ -208,7 +208,6 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let payload =
             codec::encode_snapshot(self.target, &vote, &snapshot.meta, &snapshot.snapshot);
-        let (channel, method) = (Channel::Bulk, PeerMethod::Snapshot);
         let stalled = async {
             tokio::time::sleep(SNAPSHOT_TIMEOUT).await;
             while self.log.is_being_copied() {
@@ -217,7 +216,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            response = self.call_on(channel, method, payload.into(), Duration::MAX) => Ok(response?),
+            response = self.call_on(Channel::Bulk, PeerMethod::Snapshot, payload.into(), Duration::MAX) => Ok(response?),
             () = stalled => Err(rpc_error(&LinkError::Timeout(self.target.node())).into()),
         }
     }

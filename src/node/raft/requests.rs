@@ -21,7 +21,7 @@ const GROUP_WAIT: Duration = Duration::from_millis(500);
 
 /// Passes a peer's Raft request to its group and returns the encoded response. Fails if the payload is malformed, the
 /// addressed replica does not run on this node, or the replica returns an error.
-pub async fn handle_request(
+pub(crate) async fn handle_request(
     groups: RaftGroups,
     method: PeerMethod,
     id: GroupId,
@@ -31,8 +31,10 @@ pub async fn handle_request(
         PeerMethod::Compacted | PeerMethod::ReadIndex => None,
         _ => Some(codec::take_member(&mut body.payload)?),
     };
-    let group = groups.wait_for_group(id, to, GROUP_WAIT).await;
-    let group = group.ok_or(PeerError::NoReplica(id))?;
+    let group = groups
+        .wait_for_group(id, to, GROUP_WAIT)
+        .await
+        .ok_or(PeerError::NoReplica(id))?;
     if method == PeerMethod::Snapshot {
         return install_snapshot(&group, body.payload).await;
     }

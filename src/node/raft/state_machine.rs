@@ -30,7 +30,7 @@ pub enum ApplyResult {
 }
 
 /// Applies committed entries to a group's state. Calls come in log order.
-pub trait Applier: Send + Sync + 'static {
+pub(crate) trait Applier: Send + Sync + 'static {
     /// Applies the first entry of a leader's term. From now on that leader may serve clients.
     fn on_leader_noop(&mut self, at: LogPosition);
     fn data(&mut self, at: LogPosition, data: &Bytes) -> ApplyResult;
@@ -43,9 +43,9 @@ pub trait Applier: Send + Sync + 'static {
 }
 
 /// The position up to which retention will purge the log. The next snapshot is taken there.
-pub type NextSnapshotPosition = Arc<Mutex<Option<LogPosition>>>;
+pub(super) type NextSnapshotPosition = Arc<Mutex<Option<LogPosition>>>;
 
-pub struct GroupStateMachine {
+pub(crate) struct GroupStateMachine {
     log: GroupLog,
     applier: Box<dyn Applier>,
     applied: Option<LogId>,
@@ -59,7 +59,7 @@ impl GroupStateMachine {
     ///
     /// `applier` executes the committed entries. Log retention uses `next_snapshot` to request a snapshot before it
     /// deletes entries.
-    pub fn open(
+    pub(crate) fn open(
         log: GroupLog,
         applier: Box<dyn Applier>,
         next_snapshot: NextSnapshotPosition,
@@ -168,8 +168,11 @@ impl RaftStateMachine<TypeConfig> for GroupStateMachine {
     /// Stores the received state before it empties the log. If the process is killed in between,
     /// the next start continues with the old log.
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Bytes) -> io::Result<()> {
-        let at = meta.last_log_id.as_ref().map(types::position);
-        let at = at.ok_or_else(|| malformed("a snapshot without a log position"))?;
+        let at = meta
+            .last_log_id
+            .as_ref()
+            .map(types::position)
+            .ok_or_else(|| malformed("a snapshot without a log position"))?;
         self.save(at, pack(meta, &data)).await?;
         let next_offset = self.applier.next_offset(&data)?;
         write_and_sync(|done| self.log.reset(at, next_offset, done)).await?;
@@ -188,7 +191,7 @@ impl RaftStateMachine<TypeConfig> for GroupStateMachine {
 
 /// Returns the snapshot that openraft needs before a purge. It is the state that was stored at the
 /// end of the last segment to purge.
-pub struct GroupSnapshotBuilder {
+pub(crate) struct GroupSnapshotBuilder {
     log: GroupLog,
     at: Option<LogPosition>,
 }
@@ -222,7 +225,7 @@ async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Sna
 ///
 /// A sole voter votes for itself, so the replica's saved `vote` must name that voter too. Comparing node ids is not
 /// enough: after a partition has moved away and back, `membership` may still list the node's former replica.
-pub fn is_only_voter(node: NodeId, vote: SavedVote, membership: StoredMembers) -> bool {
+pub(crate) fn is_only_voter(node: NodeId, vote: SavedVote, membership: StoredMembers) -> bool {
     let voters = match membership {
         StoredMembers::Entry(entry) => types::decode_voters(&entry),
         StoredMembers::Snapshot(bytes) => unpack(bytes)
@@ -269,7 +272,8 @@ fn take_log_id(from: &mut Bytes) -> io::Result<Option<LogId>> {
     match from.try_get_u8()? {
         0 => Ok(None),
         1 => {
-            let (term, index) = (from.try_get_u64()?, from.try_get_u64()?);
+            let term = from.try_get_u64()?;
+            let index = from.try_get_u64()?;
             Ok(Some(types::log_id(LogPosition { term, index })))
         }
         _ => Err(malformed("a flag that is neither 0 nor 1")),

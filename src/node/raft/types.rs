@@ -40,14 +40,14 @@ openraft::declare_raft_types!(
         AsyncRuntime = RaftRuntime,
 );
 
-pub type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
-pub type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
-pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
-pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
-pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
-pub type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Bytes>;
-pub type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
-pub type Voters = Membership<u64, EmptyNode>;
+pub(super) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
+pub(super) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
+pub(super) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
+pub(super) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
+pub(super) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
+pub(super) type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, Bytes>;
+pub(super) type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
+pub(super) type Voters = Membership<u64, EmptyNode>;
 
 /// openraft's leader lease in milliseconds: ten years, so that it never expires. An expired lease
 /// would make a leader reject writes, and only heartbeats could renew it. The lease is not needed
@@ -56,11 +56,11 @@ pub type Voters = Membership<u64, EmptyNode>;
 const NO_LEASE: u64 = 10 * 365 * 24 * 3_600_000;
 /// Timeout of a vote or append request. A request on a lost connection fails at once, so the
 /// timeout is only for peers that hang.
-pub const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The openraft settings that all Raft groups use. Automatic elections, heartbeats and snapshots are off, because the
 /// node itself decides when they are needed.
-pub fn raft_config() -> Arc<Config> {
+pub(super) fn raft_config() -> Arc<Config> {
     let config = Config {
         // openraft's timers are off. `election_timeout_min` limits how long a leadership transfer
         // waits until the target's log is flushed. `election_timeout_max` is the leader lease.
@@ -94,12 +94,12 @@ pub fn raft_config() -> Arc<Config> {
 }
 
 /// Converts a term and index to openraft's log id.
-pub fn log_id(position: LogPosition) -> LogId {
+pub(super) fn log_id(position: LogPosition) -> LogId {
     LogId::new(CommittedLeaderId::new(position.term), position.index)
 }
 
 /// The term and index of openraft's log id.
-pub fn position(id: &LogId) -> LogPosition {
+pub(super) fn position(id: &LogId) -> LogPosition {
     LogPosition {
         term: **id.committed_leader_id(),
         index: id.index(),
@@ -107,14 +107,14 @@ pub fn position(id: &LogId) -> LogPosition {
 }
 
 /// Converts a stored vote to openraft's form.
-pub fn to_raft_vote(stored_vote: SavedVote) -> Vote {
+pub(super) fn to_raft_vote(stored_vote: SavedVote) -> Vote {
     let mut vote = Vote::new(stored_vote.term, stored_vote.voted_for);
     vote.committed = stored_vote.committed;
     vote
 }
 
 /// Converts openraft's vote to the form that storage keeps.
-pub fn saved_vote(vote: &Vote) -> SavedVote {
+pub(super) fn saved_vote(vote: &Vote) -> SavedVote {
     SavedVote {
         term: vote.leader_id.term,
         voted_for: vote.leader_id.voted_for,
@@ -123,7 +123,7 @@ pub fn saved_vote(vote: &Vote) -> SavedVote {
 }
 
 /// Converts openraft's entry to the form that storage keeps.
-pub fn log_entry(entry: Entry) -> LogEntry {
+pub(super) fn log_entry(entry: Entry) -> LogEntry {
     let at = position(&entry.log_id);
     let payload = match entry.payload {
         EntryPayload::Blank => Payload::Blank,
@@ -134,7 +134,7 @@ pub fn log_entry(entry: Entry) -> LogEntry {
 }
 
 /// Converts a stored entry to openraft's form. `None` if it has a membership that cannot be decoded.
-pub fn raft_entry(entry: LogEntry) -> Option<Entry> {
+pub(super) fn raft_entry(entry: LogEntry) -> Option<Entry> {
     let payload = match entry.payload {
         Payload::Blank => EntryPayload::Blank,
         Payload::Data(bytes) => EntryPayload::Normal(EntryData { bytes }),
@@ -148,7 +148,7 @@ pub fn raft_entry(entry: LogEntry) -> Option<Entry> {
 
 /// Encodes a Raft membership as big-endian `u64` values. The first is the number of voter sets, which can exceed one during a
 /// membership change. Each set follows as its size and its ids. The learner ids come last.
-pub fn encode_voters(voters: &Voters) -> Bytes {
+pub(super) fn encode_voters(voters: &Voters) -> Bytes {
     let mut words = vec![voters.get_joint_config().len() as u64];
     for config in voters.get_joint_config() {
         words.push(config.len() as u64);
@@ -160,7 +160,7 @@ pub fn encode_voters(voters: &Voters) -> Bytes {
 
 /// Decodes the voters and learners of a Raft group. Returns `None` if `bytes` is not in the exact format that
 /// [`encode_voters`] writes.
-pub fn decode_voters(bytes: &[u8]) -> Option<Voters> {
+pub(super) fn decode_voters(bytes: &[u8]) -> Option<Voters> {
     let mut words = bytes
         .chunks(8)
         .map(|chunk| chunk.try_into().map(u64::from_be_bytes));

@@ -18,7 +18,7 @@ const UNPATCHED: i32 = -1;
 
 /// A patched payload, with values from its batch headers.
 #[derive(Debug, Clone)]
-pub struct PatchedPayload {
+pub(super) struct PatchedPayload {
     pub payload: Bytes,
     /// Number of offsets that the batches use.
     pub records: u32,
@@ -28,7 +28,7 @@ pub struct PatchedPayload {
 
 /// The header of a batch, and the batch's position in its payload.
 #[derive(Debug, Clone, Copy)]
-pub struct BatchSpan {
+pub(super) struct BatchSpan {
     pub start: usize,
     pub end: usize,
     pub header: BatchHeader,
@@ -40,7 +40,7 @@ pub struct BatchSpan {
 ///
 /// Fails if a batch is malformed, or if the term or the record count overflows its 32-bit field. On a follower, also
 /// fails if the leader assigned a different offset or epoch, which means that their logs have diverged.
-pub fn patch_entry(
+pub(super) fn patch_entry(
     payload: Bytes,
     group: GroupId,
     log_position: LogPosition,
@@ -56,7 +56,8 @@ pub fn patch_entry(
         .map_err(|_| bad("the term is too large for a leader epoch".into()))?;
     let epoch = planted_bugs::stamped_epoch(epoch);
     let mut unpatched = Vec::new();
-    let (mut offset, mut max_timestamp) = (next_offset, -1);
+    let mut offset = next_offset;
+    let mut max_timestamp = -1;
     for batch in iter_batches(&payload) {
         let batch = batch.map_err(|error| bad(error.to_string()))?;
         let header = batch.header;
@@ -95,7 +96,7 @@ fn patched(payload: Bytes, batches: &[(BatchSpan, i64)], epoch: i32) -> Bytes {
 
 /// Iterates over the Kafka record batches in a Raft entry's payload. At a malformed or truncated batch, yields an error
 /// and stops.
-pub fn iter_batches(payload: &[u8]) -> impl Iterator<Item = io::Result<BatchSpan>> {
+pub(super) fn iter_batches(payload: &[u8]) -> impl Iterator<Item = io::Result<BatchSpan>> {
     let mut start = 0;
     std::iter::from_fn(move || {
         if start >= payload.len() {
@@ -131,11 +132,11 @@ fn batch_at(payload: &[u8], start: usize) -> io::Result<BatchSpan> {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// A batch of `records` records that no leader has patched.
-    pub fn batch(records: i32, timestamp: i64, body: usize) -> Bytes {
+    pub(crate) fn batch(records: i32, timestamp: i64, body: usize) -> Bytes {
         let mut bytes = vec![0; records::HEADER_LEN + body];
         let length = (bytes.len() - 12) as i32;
         bytes[8..12].copy_from_slice(&length.to_be_bytes());

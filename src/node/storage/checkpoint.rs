@@ -17,11 +17,11 @@ use super::view::{LogView, Segment};
 use super::wal::WalPosition;
 use super::{GroupId, LogKind, LogPosition, Lost, SavedVote};
 
-pub const PATH: &str = "checkpoint";
+pub(super) const PATH: &str = "checkpoint";
 const MAGIC: [u8; 8] = *b"chrcheck";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Checkpoint {
+pub(super) struct Checkpoint {
     /// Replay of the write-ahead log starts here.
     pub wal_position: WalPosition,
     /// For each group, its log's state and the number of its last write-ahead log record.
@@ -85,7 +85,7 @@ struct StoredLog {
 impl Checkpoint {
     /// Serializes the state of all Raft logs as a checkpoint file. Recovery replays the WAL from `wal_position`. Each
     /// item of `groups` holds a Raft group's id, its log state, and the sequence number of its last applied WAL record.
-    pub fn encode<'a>(
+    pub(super) fn encode<'a>(
         wal_position: WalPosition,
         groups: impl Iterator<Item = (GroupId, &'a LogView, u64)>,
     ) -> Vec<u8> {
@@ -101,7 +101,7 @@ impl Checkpoint {
     }
 
     /// Decodes a checkpoint file. Fails if its header, checksum or content is invalid.
-    pub fn decode(bytes: &[u8]) -> Result<Self, FileDamage> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, FileDamage> {
         let body = sealed::unseal(MAGIC, bytes)?;
         let stored = StoredCheckpoint::decode(body)?;
         let mut groups = BTreeMap::new();
@@ -231,8 +231,9 @@ mod tests {
             WalPosition::ORIGIN,
             [(GroupId::METADATA, &view, 5)].into_iter(),
         );
-        let body = bytes[24..].iter();
-        let hex = body.fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"));
+        let hex = bytes[24..]
+            .iter()
+            .fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"));
         assert_eq!(hex, BODY, "other bytes need a new format version");
         let read = Checkpoint::decode(&bytes).unwrap();
         assert_eq!(read.wal_position, WalPosition::ORIGIN);

@@ -7,13 +7,13 @@ const TAG: [u8; 4] = *b"time";
 
 /// Encodes the payload of a log entry that carries the leader's time, which replicas use to expire producer state.
 /// `now_ms` is in ms since the Unix epoch.
-pub fn encode_clock(now_ms: i64) -> Bytes {
+pub(crate) fn encode_clock(now_ms: i64) -> Bytes {
     Bytes::from([&TAG[..], &now_ms.to_be_bytes()].concat())
 }
 
 /// Decodes a log entry payload written by [`encode_clock`], and returns its time in ms since the Unix epoch. Returns
 /// `None` for any other payload.
-pub fn decode_clock(data: &[u8]) -> Option<i64> {
+pub(crate) fn decode_clock(data: &[u8]) -> Option<i64> {
     let time = data.strip_prefix(&TAG)?;
     time.try_into().ok().map(i64::from_be_bytes)
 }

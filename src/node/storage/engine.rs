@@ -21,7 +21,7 @@ use super::wal::{self, Wal, WalFileAllocator};
 use super::{DamagedLog, GroupId, StorageOptions};
 
 /// The components that the threads of a storage share with the code that calls the storage.
-pub struct StorageContext {
+pub(crate) struct StorageContext {
     pub disk: Arc<Disk>,
     pub file_cache: Arc<SegmentFileCache>,
     pub queue: WriteQueue,
@@ -32,14 +32,14 @@ pub struct StorageContext {
 }
 
 /// The threads of a storage. Dropping this value stops them.
-pub struct StorageThreads {
+pub(super) struct StorageThreads {
     pub shared: Arc<StorageContext>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 /// Opens the storage in `dir` and starts its threads. Also returns the logs that recovery found damaged. `faults` holds
 /// the disk faults that a test injects. Fails on an I/O error during recovery, or if a thread cannot be started.
-pub fn start(
+pub(super) fn start(
     dir: &Path,
     options: StorageOptions,
     faults: Faults,
@@ -90,8 +90,10 @@ fn prepare(dir: &Path, options: StorageOptions, faults: Faults) -> io::Result<Ar
 fn restored(disk: &Arc<Disk>, recovered: &mut Recovered) -> BTreeMap<GroupId, Arc<LogInner>> {
     let mut groups = BTreeMap::new();
     for (id, written) in &mut recovered.segment_writer.groups {
-        let snapshots = recovered.snapshots.remove(id);
-        let snapshots = snapshots.unwrap_or_else(|| SnapshotFiles::new(disk, *id));
+        let snapshots = recovered
+            .snapshots
+            .remove(id)
+            .unwrap_or_else(|| SnapshotFiles::new(disk, *id));
         let group = LogInner::new(*id, written.view.clone(), written.group_seq, snapshots);
         let group = Arc::new(group);
         written.log = Some(group.clone());
@@ -107,7 +109,8 @@ fn start_threads(
     checkpoint_bytes: u64,
 ) -> io::Result<Vec<JoinHandle<()>>> {
     let (to_flusher, stored) = mpsc::channel();
-    let (segment_writer, wal_position) = (recovered.segment_writer, recovered.wal_position);
+    let segment_writer = recovered.segment_writer;
+    let wal_position = recovered.wal_position;
     let mut flusher = Flusher::new(
         shared.clone(),
         segment_writer,
@@ -126,26 +129,26 @@ fn start_threads(
 
 impl StorageContext {
     /// Locks and returns the logs of all Raft groups in this storage.
-    pub fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<LogInner>>> {
+    pub(crate) fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<LogInner>>> {
         self.groups
             .lock()
             .expect("no thread panics while it holds the groups")
     }
 
     /// Locks the statistics that the storage's threads share, so that the caller can read or update them.
-    pub fn stats(&self) -> MutexGuard<'_, StorageStats> {
+    pub(crate) fn stats(&self) -> MutexGuard<'_, StorageStats> {
         self.stats.lock().expect("no thread panics while it counts")
     }
 
     /// Returns an unused number for the file names of a segment.
-    pub fn next_segment_number(&self) -> u64 {
+    pub(crate) fn next_segment_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
 }
 
 impl StorageThreads {
     /// Waits for the threads to end. Skips the current thread, which may be one of them.
-    pub fn join(&self) {
+    pub(super) fn join(&self) {
         // The write-ahead log has all acknowledged changes, so no write needs to wait for space.
         self.shared.disk.capacity.set_when_full(WhenFull::Fail);
         let threads = self

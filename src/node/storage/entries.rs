@@ -13,12 +13,12 @@ use super::view::Segment;
 use super::{GroupId, LogEntry, Payload, batches, damaged};
 
 /// Consecutive entries, either all from memory or all from one segment.
-pub struct ConsecutiveEntries {
+pub(crate) struct ConsecutiveEntries {
     pub rows: Vec<IndexRow>,
     pub bytes: EntryBytes,
 }
 
-pub enum EntryBytes {
+pub(crate) enum EntryBytes {
     /// One payload per entry, from memory.
     Each(Vec<Bytes>),
     /// The data of all entries in one piece, from a segment. Segments do not contain memberships,
@@ -27,7 +27,7 @@ pub enum EntryBytes {
 }
 
 /// The segment from which to read entries.
-pub struct SegmentRange {
+pub(super) struct SegmentRange {
     pub segment: Segment,
     /// The index after the last entry to read.
     pub end: u64,
@@ -36,7 +36,11 @@ pub struct SegmentRange {
 
 /// Reads the entries of `log` in the index `range` from memory, and stops at the first one that is not cached. Returns
 /// at most `max_bytes` of payload, unless the first entry alone is larger.
-pub fn read_cached(log: &VisibleLog, range: Range<u64>, max_bytes: usize) -> ConsecutiveEntries {
+pub(super) fn read_cached(
+    log: &VisibleLog,
+    range: Range<u64>,
+    max_bytes: usize,
+) -> ConsecutiveEntries {
     let mut chunk = (Vec::new(), Vec::new());
     let mut bytes = 0;
     for index in range {
@@ -58,7 +62,10 @@ pub fn read_cached(log: &VisibleLog, range: Range<u64>, max_bytes: usize) -> Con
 
 /// Finds the segment file that holds the Raft entry at index `range.start`, and how much of `range` to read from it.
 /// Returns `None` if that entry is still in memory or does not exist, or if the range is empty.
-pub fn find_segment_range(log_state: &VisibleLog, range: &Range<u64>) -> Option<SegmentRange> {
+pub(super) fn find_segment_range(
+    log_state: &VisibleLog,
+    range: &Range<u64>,
+) -> Option<SegmentRange> {
     let segment = *log_state.view.segment_of(range.start)?;
     let in_memory = log_state.tail.first_index().unwrap_or(u64::MAX);
     let end = range.end.min(segment.last.index + 1).min(in_memory);
@@ -78,7 +85,7 @@ pub fn find_segment_range(log_state: &VisibleLog, range: &Range<u64>) -> Option<
 impl ConsecutiveEntries {
     /// Converts the stored bytes to individual Raft log entries. Fails if the payload of a membership entry is missing
     /// or has a wrong checksum.
-    pub fn entries(self) -> io::Result<Vec<LogEntry>> {
+    pub(crate) fn entries(self) -> io::Result<Vec<LogEntry>> {
         let payloads = match self.bytes {
             EntryBytes::Each(payloads) => payloads,
             EntryBytes::Together(data, members) => split(&self.rows, &data, &members)?,
@@ -96,7 +103,7 @@ impl ConsecutiveEntries {
 
     /// Returns the Kafka record batches of these log entries as a list of buffers. No entry is split across buffers.
     /// Entries without record batches are skipped.
-    pub fn into_batch_buffers(self) -> Vec<Bytes> {
+    pub(crate) fn into_batch_buffers(self) -> Vec<Bytes> {
         match self.bytes {
             EntryBytes::Together(data, _) => {
                 let start = self.rows.first().map_or(0, |row| row.position);
@@ -104,7 +111,8 @@ impl ConsecutiveEntries {
                     |row: &IndexRow| matches!(row.kind, EntryKind::Control | EntryKind::Seal);
                 let runs = self.rows.split(has_no_batches);
                 let piece = |run: &[IndexRow]| {
-                    let (from, to) = (run.first()?.position, run.last()?.end_position());
+                    let from = run.first()?.position;
+                    let to = run.last()?.end_position();
                     Some(data.slice((from - start) as usize..(to - start) as usize))
                 };
                 runs.filter_map(piece).collect()
@@ -136,18 +144,20 @@ fn split(
 }
 
 fn member(row: &IndexRow, members: &BTreeMap<u64, Bytes>) -> io::Result<Bytes> {
-    let known = members.get(&row.at.index);
-    let known = known.filter(|bytes| crc32c::crc32c(bytes) == row.crc);
-    known.cloned().ok_or_else(|| {
-        let index = row.at.index;
-        damaged(format!(
-            "the membership of entry {index} is missing or damaged"
-        ))
-    })
+    members
+        .get(&row.at.index)
+        .filter(|bytes| crc32c::crc32c(bytes) == row.crc)
+        .cloned()
+        .ok_or_else(|| {
+            let index = row.at.index;
+            damaged(format!(
+                "the membership of entry {index} is missing or damaged"
+            ))
+        })
 }
 
 /// The size of a Raft entry's payload in bytes; 0 for a blank entry.
-pub fn payload_len(payload: &Payload) -> usize {
+pub(super) fn payload_len(payload: &Payload) -> usize {
     match payload {
         Payload::Blank => 0,
         Payload::Data(bytes) | Payload::Membership(bytes) => bytes.len(),
@@ -155,7 +165,7 @@ pub fn payload_len(payload: &Payload) -> usize {
 }
 
 /// Selects the batches of one read, by offset and size.
-pub struct BatchCollector {
+pub(crate) struct BatchCollector {
     offsets: Range<i64>,
     max_bytes: usize,
     taken: usize,
@@ -168,7 +178,7 @@ pub struct BatchCollector {
 
 impl BatchCollector {
     /// Creates a collector for the record batches in `offsets`: at most `max_bytes`, but at least one batch.
-    pub fn new(offsets: Range<i64>, max_bytes: usize) -> Self {
+    pub(crate) fn new(offsets: Range<i64>, max_bytes: usize) -> Self {
         Self {
             offsets,
             max_bytes,
@@ -180,18 +190,22 @@ impl BatchCollector {
     }
 
     /// Moves the start of the requested range to `offset`. From now on, batches that end before it are not collected.
-    pub fn skip_to(&mut self, offset: i64) {
+    pub(crate) fn skip_to(&mut self, offset: i64) {
         self.offsets.start = offset;
     }
 
     /// How many more bytes can be collected before the size limit of this read is reached.
-    pub fn remaining_bytes(&self) -> usize {
+    pub(crate) fn remaining_bytes(&self) -> usize {
         self.max_bytes.saturating_sub(self.taken)
     }
 
     /// Collects the record batches of `chunk` that lie in the requested offset range, up to the read's byte limit.
     /// Fails on a malformed batch; `group` names the log in that error.
-    pub fn add_batches(&mut self, group: GroupId, chunk: ConsecutiveEntries) -> io::Result<()> {
+    pub(crate) fn add_batches(
+        &mut self,
+        group: GroupId,
+        chunk: ConsecutiveEntries,
+    ) -> io::Result<()> {
         for piece in chunk.into_batch_buffers() {
             let mut part: Option<Range<usize>> = None;
             for batch in batches::iter_batches(&piece) {
@@ -222,7 +236,7 @@ impl BatchCollector {
 
     /// Returns the collected record batches as one buffer. Copies them only if they are spread over several buffers, or
     /// fill less than half of one: a response that its client does not read would keep all of it.
-    pub fn into_bytes(mut self) -> Bytes {
+    pub(crate) fn into_bytes(mut self) -> Bytes {
         if self.pieces.len() <= 1 && self.held_bytes <= 2 * self.taken {
             return self.pieces.pop().unwrap_or_default();
         }

@@ -8,7 +8,7 @@ use prost::Message;
 use super::LogPosition;
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct EpochStart {
+pub(crate) struct EpochStart {
     #[prost(uint64, tag = "1")]
     pub term: u64,
     /// Index of the term's first entry.
@@ -21,12 +21,12 @@ pub struct EpochStart {
 
 /// The starts of the terms in a log, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct EpochTable(pub Vec<EpochStart>);
+pub(crate) struct EpochTable(pub Vec<EpochStart>);
 
 impl EpochTable {
     /// Updates the table for the Raft entry that was appended at `position`. If the entry is the first of its term,
     /// records that the term starts at the Kafka offset `offset`.
-    pub fn append(&mut self, position: LogPosition, offset: i64) {
+    pub(crate) fn append(&mut self, position: LogPosition, offset: i64) {
         if self.0.last().is_none_or(|last| last.term != position.term) {
             self.0.push(EpochStart {
                 term: position.term,
@@ -38,21 +38,21 @@ impl EpochTable {
 
     /// Updates this table after a log truncation: removes the leader epochs that start after `last_index`, the index of
     /// the last remaining Raft entry. With `None`, removes all epochs.
-    pub fn truncate(&mut self, last_index: Option<u64>) {
+    pub(crate) fn truncate(&mut self, last_index: Option<u64>) {
         self.0
             .retain(|start| last_index.is_some_and(|last_index| start.index <= last_index));
     }
 
     /// Removes old Raft terms from the table after the log was purged up to `purged_index`. Keeps the term of that
     /// entry and all later terms.
-    pub fn purge(&mut self, purged_index: u64) {
+    pub(crate) fn purge(&mut self, purged_index: u64) {
         let covering = self.0.partition_point(|start| start.index <= purged_index);
         self.0.drain(..covering.saturating_sub(1));
     }
 
     /// Replaces the leader epoch history after the log was reset to `position`. The new history has a single epoch, the
     /// Raft term of `position`, which starts at `next_offset`.
-    pub fn reset(&mut self, position: LogPosition, next_offset: i64) {
+    pub(crate) fn reset(&mut self, position: LogPosition, next_offset: i64) {
         self.0.clear();
         self.append(position, next_offset);
     }
@@ -62,7 +62,7 @@ impl EpochTable {
     /// `log_start`.
     ///
     /// Returns (-1, -1) if `epoch` is negative or newer than the current one, or if the table is empty.
-    pub fn end_of(&self, epoch: i32, log_start: i64, log_end: i64) -> (i32, i64) {
+    pub(crate) fn end_of(&self, epoch: i32, log_start: i64, log_end: i64) -> (i32, i64) {
         const UNKNOWN: (i32, i64) = (-1, -1);
         let (Some(latest), Ok(wanted)) = (self.0.last(), u64::try_from(epoch)) else {
             return UNKNOWN;
@@ -73,17 +73,17 @@ impl EpochTable {
         let Some(higher) = self.visible().find(|start| start.term > wanted) else {
             return UNKNOWN;
         };
-        let floor = self
+        let found = self
             .visible()
             .take_while(|start| start.term <= wanted)
-            .last();
-        let found = floor.map_or(epoch, |start| start.term as i32);
+            .last()
+            .map_or(epoch, |start| start.term as i32);
         (found, higher.offset.max(log_start))
     }
 
     /// Returns the leader epoch of the record at `offset`, or `None` if the offset precedes every epoch in this table.
     /// Does not check that the log has such a record.
-    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
+    pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.visible()
             .take_while(|start| start.offset <= offset)
             .last()
@@ -91,8 +91,12 @@ impl EpochTable {
     }
 
     fn visible(&self) -> impl Iterator<Item = &EpochStart> {
-        let later = self.0.iter().skip(1).map(|start| start.offset);
-        let later = later.chain([i64::MAX]);
+        let later = self
+            .0
+            .iter()
+            .skip(1)
+            .map(|start| start.offset)
+            .chain([i64::MAX]);
         (self.0.iter().zip(later))
             .filter(|(start, next)| start.offset < *next)
             .map(|(start, _)| start)

@@ -27,7 +27,7 @@ type Files = BTreeMap<PathBuf, Vec<u8>>;
 /// describe one change: the file, the kind of damage, the position (two bytes) and a value.
 ///
 /// Panics if a recovered log is wrong. A log may lose entries only at its end, and must then be marked as damaged.
-pub fn damage_and_recover(changes: &[u8]) {
+pub(crate) fn damage_and_recover(changes: &[u8]) {
     static FILES: LazyLock<Files> = LazyLock::new(|| in_new_directory(killed_storage));
     let mut files: Vec<_> = FILES.clone().into_iter().collect();
     for &[file, kind, high, low, value] in changes.as_chunks().0.iter().take(MAX_CHANGES) {
@@ -92,7 +92,8 @@ fn killed_storage(dir: &Path) -> io::Result<Files> {
             storage.close().map_err(io::Error::other)?;
         }
     }
-    let (mut files, mut paths) = (Files::new(), vec![PathBuf::new()]);
+    let mut files = Files::new();
+    let mut paths = vec![PathBuf::new()];
     while let Some(path) = paths.pop() {
         match fs::read_dir(dir.join(&path)) {
             Ok(names) => paths.extend(names.flatten().map(|name| path.join(name.file_name()))),
@@ -125,8 +126,9 @@ fn entries(indexes: std::ops::Range<u64>) -> Vec<LogEntry> {
 
 fn in_new_directory<T>(work: impl FnOnce(&Path) -> io::Result<T>) -> T {
     let dir = std::env::temp_dir().join(format!("chronik-fuzz-{}", uuid::Uuid::new_v4()));
-    let result = fs::create_dir(&dir).and_then(|()| work(&dir));
-    let result = result.expect("damage is not an error");
+    let result = fs::create_dir(&dir)
+        .and_then(|()| work(&dir))
+        .expect("damage is not an error");
     fs::remove_dir_all(dir).expect("the directory can be removed");
     result
 }

@@ -25,7 +25,7 @@ use super::{
 use crate::planted_bugs;
 
 /// The part of a log that all its [`GroupLog`] handles share with the storage's threads.
-pub struct LogInner {
+pub(crate) struct LogInner {
     pub id: GroupId,
     /// Path relative to the storage directory.
     pub directory: String,
@@ -33,7 +33,7 @@ pub struct LogInner {
     visible: Mutex<VisibleLog>,
 }
 
-pub struct VisibleLog {
+pub(crate) struct VisibleLog {
     pub id: GroupId,
     pub view: LogView,
     pub tail: Tail,
@@ -59,13 +59,13 @@ pub struct VisibleLog {
 }
 
 /// The directory of a Raft group's log, relative to the storage directory.
-pub fn directory(id: GroupId) -> String {
+pub(super) fn directory(id: GroupId) -> String {
     format!("groups/{id}")
 }
 
 impl GroupLog {
     /// Opens or creates a group's log. Fails if it has entries of another kind, or if it cannot be created.
-    pub fn open(storage: &Storage, id: GroupId, kind: LogKind) -> io::Result<Self> {
+    pub(crate) fn open(storage: &Storage, id: GroupId, kind: LogKind) -> io::Result<Self> {
         // Locked until the first record is queued, so that the log cannot be removed before that.
         let mut groups = storage.shared().groups();
         let snapshots = || SnapshotFiles::new(&storage.shared().disk, id);
@@ -92,7 +92,7 @@ impl GroupLog {
     }
 
     /// Removes a group's log, which then rejects changes. Fails if the storage has stopped.
-    pub fn remove(storage: &Storage, id: GroupId) -> io::Result<()> {
+    pub(crate) fn remove(storage: &Storage, id: GroupId) -> io::Result<()> {
         let mut groups = storage.shared().groups();
         let Some(inner) = groups.remove(&id) else {
             return Ok(());
@@ -108,12 +108,12 @@ impl GroupLog {
     }
 
     /// The state that all logs of the storage share, such as the disk and the write queue.
-    pub fn shared(&self) -> &StorageContext {
+    pub(crate) fn shared(&self) -> &StorageContext {
         self.storage.shared()
     }
 
     /// Locks the log for a change. Fails if it was removed.
-    pub fn lock(&self) -> io::Result<MutexGuard<'_, VisibleLog>> {
+    pub(crate) fn lock(&self) -> io::Result<MutexGuard<'_, VisibleLog>> {
         let visible = self.inner.lock();
         if visible.removed {
             let what = format!("{} was removed", self.inner.id);
@@ -122,12 +122,12 @@ impl GroupLog {
         Ok(visible)
     }
 
-    pub fn id(&self) -> GroupId {
+    pub(crate) fn id(&self) -> GroupId {
         self.inner.id
     }
 
     /// The log's Raft state: its vote, its last, purged and committed positions, and whether it may lack entries.
-    pub fn state(&self) -> GroupState {
+    pub(crate) fn state(&self) -> GroupState {
         let view = &self.inner.lock().view;
         GroupState {
             vote: view.vote,
@@ -139,17 +139,17 @@ impl GroupLog {
     }
 
     /// Which writes the remaining disk space still allows.
-    pub fn space(&self) -> SpaceLevel {
+    pub(crate) fn space(&self) -> SpaceLevel {
         self.storage.space_level()
     }
 
     /// Whether a full disk has taken half of the reserve file. The other half is kept for deletions.
-    pub fn is_reserve_half_used(&self) -> bool {
+    pub(crate) fn is_reserve_half_used(&self) -> bool {
         self.shared().disk.capacity.reserve.is_half_used()
     }
 
     /// Waits until the storage's write queue has room for an append. Also returns if the storage has stopped.
-    pub async fn wait_for_capacity(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         self.shared().queue.wait_for_capacity().await;
     }
 
@@ -160,7 +160,7 @@ impl GroupLog {
     /// `InvalidData` if the leader has already set different values, because the two logs have then diverged.
     ///
     /// Fails with `StorageFull` if the write queue is full, so await [`GroupLog::wait_for_capacity`] first.
-    pub fn append(&self, entries: Vec<LogEntry>, on_synced: OnSynced) -> io::Result<()> {
+    pub(crate) fn append(&self, entries: Vec<LogEntry>, on_synced: OnSynced) -> io::Result<()> {
         let shared = self.shared();
         shared.queue.check_capacity()?;
         let mut visible = self.lock()?;
@@ -182,7 +182,7 @@ impl GroupLog {
     }
 
     /// Saves a vote. It is durable when `on_synced` is called. Fails if the log was removed or the storage has stopped.
-    pub fn save_vote(&self, vote: SavedVote, on_synced: OnSynced) -> io::Result<()> {
+    pub(crate) fn save_vote(&self, vote: SavedVote, on_synced: OnSynced) -> io::Result<()> {
         let mut visible = self.lock()?;
         visible.view.vote = Some(vote);
         let op = self.build_write_op(&mut visible, vec![LogChange::Vote(vote)], Some(on_synced));
@@ -193,7 +193,7 @@ impl GroupLog {
     /// incomplete until it reaches `end` again. If `end` is `None` or already reached, marks the log as complete.
     ///
     /// Calls `on_synced` once the change is durable. Fails if the log was removed or the storage has stopped.
-    pub fn record_possible_loss(
+    pub(crate) fn record_possible_loss(
         &self,
         end: Option<LogPosition>,
         on_synced: OnSynced,
@@ -214,7 +214,7 @@ impl GroupLog {
 
     /// Stores the position of the last committed Raft entry. It reaches the disk with the log's next change or the next
     /// checkpoint. Fails if the storage has stopped.
-    pub fn save_committed(&self, committed: Option<LogPosition>) -> io::Result<()> {
+    pub(crate) fn save_committed(&self, committed: Option<LogPosition>) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.commit_unrecorded |= visible.view.committed != committed;
         visible.view.committed = committed;
@@ -224,7 +224,7 @@ impl GroupLog {
 
     /// Removes all entries after `last`, or all entries if it is `None`. Adjusts the next offset and the
     /// leader epochs. Fails if that would remove a committed entry.
-    pub fn truncate_after(&self, last: Option<LogPosition>) -> io::Result<()> {
+    pub(crate) fn truncate_after(&self, last: Option<LogPosition>) -> io::Result<()> {
         let mut visible = self.lock()?;
         let last = last.max(visible.view.purged);
         let index = |at: Option<LogPosition>| at.map(|at| at.index);
@@ -278,7 +278,7 @@ impl GroupLog {
     /// Removes the entries up to and including `position`, and moves the log start to the first remaining offset.
     /// Readers stop seeing the entries at once, but their disk space is freed later. Fails if `position` is past the
     /// end of the log.
-    pub fn purge(&self, position: LogPosition) -> io::Result<()> {
+    pub(crate) fn purge(&self, position: LogPosition) -> io::Result<()> {
         let mut visible = self.lock()?;
         if visible.view.purged >= Some(position) {
             return Ok(());
@@ -301,7 +301,7 @@ impl GroupLog {
     /// Removes all entries, because the leader's snapshot at `snapshot_position` replaces them. The next entry starts
     /// at the Kafka offset `next_offset`. Also installs any compacted segments that were copied from the leader
     /// ([`GroupLog::stage_copy`]). Fails if the log was removed or the storage has stopped.
-    pub fn reset(
+    pub(crate) fn reset(
         &self,
         snapshot_position: LogPosition,
         next_offset: i64,
@@ -335,7 +335,7 @@ impl GroupLog {
 
     /// Whether the log entry at `index` is the last one of a segment that takes no more appends. If so, the caller
     /// should store a Raft snapshot, because retention can only delete a segment that a snapshot covers.
-    pub fn ends_sealed_segment(&self, index: u64) -> bool {
+    pub(crate) fn ends_sealed_segment(&self, index: u64) -> bool {
         let segment_bytes = self.shared().segment_bytes;
         self.inner
             .lock()
@@ -345,19 +345,19 @@ impl GroupLog {
 
     /// Durably stores `state` as the snapshot of the log up to and including `last_entry`. Fails if a file cannot be
     /// written or synced.
-    pub fn save_snapshot(&self, last_entry: LogPosition, state: &[u8]) -> io::Result<()> {
+    pub(crate) fn save_snapshot(&self, last_entry: LogPosition, state: &[u8]) -> io::Result<()> {
         self.inner.snapshots.save(last_entry, state)
     }
 
     /// The newest snapshot's position and state. After a restart, the entries after it are applied again. `None` if
     /// there is no snapshot. Fails if it is damaged or cannot be read.
-    pub fn newest_snapshot(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
+    pub(crate) fn newest_snapshot(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
         self.inner.snapshots.newest()
     }
 
     /// Position and state of the first snapshot at or after `min_position`, if any. Fails if it is damaged or
     /// unreadable.
-    pub fn snapshot_from(
+    pub(crate) fn snapshot_from(
         &self,
         min_position: LogPosition,
     ) -> io::Result<Option<(LogPosition, Bytes)>> {
@@ -366,7 +366,7 @@ impl GroupLog {
 
     /// Builds the operation that writes `changes` to the write-ahead log. It also writes the Raft commit position in
     /// `log_state`, if that is not saved yet. `on_synced` is called once the write is durable.
-    pub fn build_write_op(
+    pub(crate) fn build_write_op(
         &self,
         log_state: &mut VisibleLog,
         changes: Vec<LogChange>,
@@ -387,7 +387,12 @@ impl GroupLog {
 }
 
 impl LogInner {
-    pub fn new(id: GroupId, view: LogView, group_seq: u64, snapshots: SnapshotFiles) -> Self {
+    pub(crate) fn new(
+        id: GroupId,
+        view: LogView,
+        group_seq: u64,
+        snapshots: SnapshotFiles,
+    ) -> Self {
         Self {
             id,
             directory: directory(id),
@@ -412,7 +417,7 @@ impl LogInner {
         }
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, VisibleLog> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, VisibleLog> {
         self.visible
             .lock()
             .expect("no thread panics while it holds a log")
@@ -422,7 +427,7 @@ impl LogInner {
     /// segment files lag behind the WAL. Lagging files may hold an outdated entry at that position.
     ///
     /// `flushed_seq` is the sequence number of this log's last WAL record that reached the segment files.
-    pub fn commit_for_checkpoint(&self, flushed_seq: u64) -> Option<LogPosition> {
+    pub(crate) fn commit_for_checkpoint(&self, flushed_seq: u64) -> Option<LogPosition> {
         let visible = self.lock();
         (visible.view.committed).filter(|_| visible.group_seq == flushed_seq)
     }
@@ -439,7 +444,7 @@ impl VisibleLog {
     }
 
     /// Applies a change that may remove entries, and restarts running reads. Fails if the change is invalid.
-    pub fn apply_change(&mut self, change: &LogChange) -> io::Result<()> {
+    pub(crate) fn apply_change(&mut self, change: &LogChange) -> io::Result<()> {
         self.generation += 1;
         self.view.apply(change).map(drop).map_err(rejected)
     }

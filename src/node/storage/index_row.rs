@@ -16,12 +16,12 @@ use super::record::{EntryKind, StoredEntry};
 use super::{GroupId, LogPosition};
 
 /// Size of a row in bytes.
-pub const ROW: usize = 72;
+pub(super) const ROW: usize = 72;
 const CRC_AT: usize = 68;
 const UNSYNCED: u8 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct IndexRow {
+pub(crate) struct IndexRow {
     pub at: LogPosition,
     pub kind: EntryKind,
     pub base_offset: i64,
@@ -42,7 +42,7 @@ impl IndexRow {
     /// Builds the segment index row for a log entry that starts at byte `position` of its segment. `batch_seq` is the
     /// sequence number of the WAL batch that holds the entry. `unsynced` is true if that batch was written without a
     /// sync.
-    pub fn new(entry: &StoredEntry, position: u64, batch_seq: u64, unsynced: bool) -> Self {
+    pub(crate) fn new(entry: &StoredEntry, position: u64, batch_seq: u64, unsynced: bool) -> Self {
         Self {
             at: entry.at,
             kind: entry.kind,
@@ -58,19 +58,19 @@ impl IndexRow {
     }
 
     /// The offset after the entry's last record.
-    pub fn end_offset(&self) -> i64 {
+    pub(crate) fn end_offset(&self) -> i64 {
         self.base_offset.saturating_add(i64::from(self.records))
     }
 
     /// The position after the entry's bytes in the segment.
-    pub fn end_position(&self) -> u64 {
+    pub(crate) fn end_position(&self) -> u64 {
         self.position
             .saturating_add(self.kind.data_len(u64::from(self.length)))
     }
 
     /// Appends the encoded row to `buffer`. The checksum also covers `group`, so the row is valid only in that Raft
     /// group's log.
-    pub fn encode(&self, group: GroupId, buffer: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, group: GroupId, buffer: &mut Vec<u8>) {
         let start = buffer.len();
         buffer.extend(self.at.index.to_le_bytes());
         buffer.extend(self.at.term.to_le_bytes());
@@ -89,7 +89,7 @@ impl IndexRow {
 
     /// Decodes a row of a segment's index file. `None` if the row is truncated, has an unknown entry kind, or fails its
     /// checksum. The checksum covers `group`, so a row of another Raft group is rejected too.
-    pub fn decode(group: GroupId, bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(group: GroupId, bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..ROW)?;
         let stored = u32::from_le_bytes(bytes[CRC_AT..].try_into().ok()?);
         if stored != row_crc(group, &bytes[..CRC_AT]) {

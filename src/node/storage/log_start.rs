@@ -18,24 +18,24 @@ const TAG: [u8; 4] = *b"from";
 const SMALL_SEGMENT_DIVISOR: u64 = 1024;
 
 /// Encodes the data of a Raft entry that moves the log start offset to `offset`.
-pub fn encode_log_start(offset: i64) -> Bytes {
+pub(crate) fn encode_log_start(offset: i64) -> Bytes {
     Bytes::from([&TAG[..], &offset.to_be_bytes()].concat())
 }
 
 /// Decodes the new log start offset from the data of a Raft entry that moves it. Returns `None` for any other data.
-pub fn decode_log_start(data: &[u8]) -> Option<i64> {
+pub(crate) fn decode_log_start(data: &[u8]) -> Option<i64> {
     let offset = data.strip_prefix(&TAG)?;
     offset.try_into().ok().map(i64::from_be_bytes)
 }
 
 impl GroupLog {
-    pub fn log_start(&self) -> i64 {
+    pub(crate) fn log_start(&self) -> i64 {
         self.inner.lock().log_start()
     }
 
     /// Raises the log start offset to `offset`. Does nothing if it is already that high. The new value is not written
     /// to disk, so the caller must set it again after a restart.
-    pub fn raise_log_start(&self, offset: i64) {
+    pub(crate) fn raise_log_start(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.deleted_before = visible.deleted_before.max(offset);
     }
@@ -43,14 +43,14 @@ impl GroupLog {
 
 impl VisibleLog {
     /// Whether `entry` moves the log start to the end of the log, and the open segment is worth removing.
-    pub fn empties_open_segment(&self, entry: &StoredEntry, segment_bytes: u64) -> bool {
+    pub(crate) fn empties_open_segment(&self, entry: &StoredEntry, segment_bytes: u64) -> bool {
         let open_bytes = self.view.segments.last().map_or(0, |open| open.bytes);
         entry.kind == EntryKind::Control
             && decode_log_start(&entry.payload) == Some(entry.base_offset)
             && open_bytes >= segment_bytes / SMALL_SEGMENT_DIVISOR
     }
 
-    pub fn log_start(&self) -> i64 {
+    pub(crate) fn log_start(&self) -> i64 {
         self.view.first_offset().max(self.deleted_before)
     }
 }

@@ -24,7 +24,7 @@ mod engine;
 mod entries;
 mod epochs;
 #[cfg(any(test, fuzzing))]
-pub mod fuzz;
+pub(crate) mod fuzz;
 mod group;
 mod index_row;
 mod log_start;
@@ -56,21 +56,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::{GroupId, NodeId, SyncMode};
-pub use clock::{decode_clock, encode_clock};
-pub use compacted::{CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog};
+pub(crate) use clock::{decode_clock, encode_clock};
+pub(crate) use compacted::{
+    CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog,
+};
 use disk::Faults;
-pub use disk::{SpaceLevel, is_out_of_space};
+pub(crate) use disk::{SpaceLevel, is_out_of_space};
 use engine::{StorageContext, StorageThreads};
 use group::LogInner;
-pub use log_start::{decode_log_start, encode_log_start};
+pub(crate) use log_start::{decode_log_start, encode_log_start};
 use prost::Message;
-pub use retention::RetentionLimits;
+pub(crate) use retention::RetentionLimits;
 use serde::{Deserialize, Serialize};
-pub use stats::{SYNC_BOUNDS_US, StorageStats};
+pub(crate) use stats::{SYNC_BOUNDS_US, StorageStats};
 
 /// A position in a group's log. A term has only one leader, so the position identifies an entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Message)]
-pub struct LogPosition {
+pub(crate) struct LogPosition {
     /// Raft term, which is also Kafka's leader epoch.
     #[prost(uint64, tag = "1")]
     pub term: u64,
@@ -80,7 +82,7 @@ pub struct LogPosition {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct SavedVote {
+pub(crate) struct SavedVote {
     #[prost(uint64, tag = "1")]
     pub term: u64,
     #[prost(uint64, tag = "2")]
@@ -91,7 +93,7 @@ pub struct SavedVote {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Payload {
+pub(crate) enum Payload {
     /// The first entry of a term, without content.
     Blank,
     /// Record batches, one after the other, a new log start ([`encode_log_start`]), a
@@ -102,14 +104,14 @@ pub enum Payload {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogEntry {
+pub(crate) struct LogEntry {
     pub at: LogPosition,
     pub payload: Payload,
 }
 
 /// What the [`Payload::Data`] entries of a group contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogKind {
+pub(crate) enum LogKind {
     /// Kafka record batches, or a new log start. The base offsets and leader epochs of batches are
     /// set on append.
     Records,
@@ -118,7 +120,7 @@ pub enum LogKind {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct StorageOptions {
+pub(crate) struct StorageOptions {
     /// Whether an append is acknowledged after its sync, or before it.
     pub sync: SyncMode,
     /// Size of one write-ahead log file in bytes.
@@ -131,25 +133,25 @@ pub struct StorageOptions {
 
 /// Finds out whether a log belongs to the only voter of its group. Only Raft can read a membership.
 #[derive(Debug, Clone, Copy)]
-pub struct VoterCheck {
+pub(crate) struct VoterCheck {
     pub node: NodeId,
     pub is_only_voter: fn(NodeId, SavedVote, StoredMembers) -> bool,
 }
 
 /// The bytes with the newest membership of a log.
 #[derive(Debug)]
-pub enum StoredMembers {
+pub(crate) enum StoredMembers {
     Entry(Bytes),
     Snapshot(Bytes),
 }
 
 /// Called once: after the sync, or with the error that prevented it. With `storage.sync=os`, called
 /// after the write, without a sync.
-pub type OnSynced = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub(crate) type OnSynced = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// A damaged log that was found when the storage was opened.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DamagedLog {
+pub(crate) struct DamagedLog {
     pub group: GroupId,
     /// The file and what is wrong with it.
     pub what: String,
@@ -158,7 +160,7 @@ pub struct DamagedLog {
 
 /// What is left of a damaged log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KeptRecords {
+pub(crate) enum KeptRecords {
     /// The damaged part had no records, or the log had them twice.
     All,
     /// The records before this offset.
@@ -168,7 +170,7 @@ pub enum KeptRecords {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct GroupState {
+pub(crate) struct GroupState {
     pub vote: Option<SavedVote>,
     /// The last entry. If the log is empty, the last purged one.
     pub last: Option<LogPosition>,
@@ -182,7 +184,7 @@ pub struct GroupState {
 
 /// Which entries a log may have lost from its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lost {
+pub(crate) enum Lost {
     /// The previous end of the log is unknown.
     Unknown,
     /// Before the loss, the log ended at this position or before it.
@@ -190,7 +192,7 @@ pub enum Lost {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum StorageError {
+pub(crate) enum StorageError {
     /// The call does not fit the stored data, for example because the log has another kind.
     #[error("{0}")]
     Refused(String),
@@ -209,7 +211,7 @@ pub enum StorageError {
 ///
 /// Changes fail once the log was removed or the storage has stopped.
 #[derive(Clone)]
-pub struct GroupLog {
+pub(crate) struct GroupLog {
     storage: Storage,
     inner: Arc<LogInner>,
 }
@@ -219,7 +221,7 @@ impl GroupLog {}
 /// The storage of one node. Clones share it. If the last clone and the last [`GroupLog`] are
 /// dropped without [`Storage::close`], the storage stops as if the process had been killed.
 #[derive(Clone)]
-pub struct Storage {
+pub(crate) struct Storage {
     threads: Arc<StorageThreads>,
 }
 
@@ -228,7 +230,7 @@ impl Storage {
     /// and the logs that were found damaged. Fails on an I/O error.
     ///
     /// If fault injection has left a file named `power-cut` in `dir`, a power loss is simulated first.
-    pub fn open(
+    pub(crate) fn open(
         dir: &Path,
         options: StorageOptions,
     ) -> Result<(Self, Vec<DamagedLog>), StorageError> {
@@ -257,23 +259,23 @@ impl Storage {
     /// Returns the log of a Raft group, and creates it if needed. `kind` says whether the log holds Kafka records or
     /// opaque bytes. Fails if an existing log holds the other kind, or if the log must be created but the storage has
     /// stopped.
-    pub fn open_log(&self, id: GroupId, kind: LogKind) -> Result<GroupLog, StorageError> {
+    pub(crate) fn open_log(&self, id: GroupId, kind: LogKind) -> Result<GroupLog, StorageError> {
         GroupLog::open(self, id, kind)
             .map_err(|source| storage_error(format!("cannot open the log of {id}"), source))
     }
 
-    pub fn group_ids(&self) -> Vec<GroupId> {
+    pub(crate) fn group_ids(&self) -> Vec<GroupId> {
         self.shared().groups().keys().copied().collect()
     }
 
     /// Removes the log of the Raft group `id`, including its files. Fails if the storage has stopped.
-    pub fn remove_group(&self, id: GroupId) -> Result<(), StorageError> {
+    pub(crate) fn remove_group(&self, id: GroupId) -> Result<(), StorageError> {
         GroupLog::remove(self, id)
             .map_err(|source| storage_error(format!("cannot remove the log of {id}"), source))
     }
 
     /// Waits for a disk failure and returns its error. The node must then stop.
-    pub async fn wait_for_failure(&self) -> String {
+    pub(crate) async fn wait_for_failure(&self) -> String {
         let mut failed = self.shared().queue.failed.subscribe();
         match failed.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
@@ -284,7 +286,7 @@ impl Storage {
 
     /// Syncs everything, so that the write-ahead log is no longer needed, and stops the threads. Fails if a
     /// disk error occurred, now or earlier.
-    pub fn close(&self) -> Result<(), StorageError> {
+    pub(crate) fn close(&self) -> Result<(), StorageError> {
         self.shared().queue.close();
         self.threads.join();
         match &*self.shared().queue.failed.borrow() {
@@ -297,31 +299,31 @@ impl Storage {
     }
 
     /// Returns how full the disk is, as a level that determines whether the node still accepts records.
-    pub fn space_level(&self) -> SpaceLevel {
+    pub(crate) fn space_level(&self) -> SpaceLevel {
         self.shared().disk.capacity.space()
     }
 
     /// Updates how much space is left, and refills the reserve file. Rereads the quota file and, if a
     /// quota is set, measures the stored files. Does blocking I/O. Fails if the quota file is unreadable or invalid.
-    pub fn measure_space(&self) -> io::Result<()> {
+    pub(crate) fn measure_space(&self) -> io::Result<()> {
         // An idle node has no sync that would notice a slow disk.
         self.shared().disk.sync_delay.refresh();
         self.shared().disk.capacity.measure()
     }
 
     /// What the fault of a slow disk adds to each sync; `None` without one.
-    pub fn sync_delay_us(&self) -> Option<u64> {
+    pub(crate) fn sync_delay_us(&self) -> Option<u64> {
         self.shared().disk.sync_delay.micros()
     }
 
     /// Returns (size of the file system, space that this node can still write), in bytes. May block. Fails if the file
     /// system does not report its size.
-    pub fn disk_space(&self) -> io::Result<(i64, i64)> {
+    pub(crate) fn disk_space(&self) -> io::Result<(i64, i64)> {
         let capacity = &self.shared().disk.capacity;
         Ok((capacity.total()?, capacity.remaining_bytes().max(0)))
     }
 
-    pub fn stats(&self) -> StorageStats {
+    pub(crate) fn stats(&self) -> StorageStats {
         *self.shared().stats()
     }
 }

@@ -23,7 +23,7 @@ const SOFT_LIMIT: u64 = MAX_QUEUED / 2;
 const MAX_BATCH: u64 = 16 << 20;
 
 /// The write-ahead log records of one call. They are written in the same batch.
-pub struct WriteOp {
+pub(crate) struct WriteOp {
     pub group: Arc<LogInner>,
     pub records: Vec<WalRecord>,
     pub done: Option<OnSynced>,
@@ -33,7 +33,7 @@ pub struct WriteOp {
 
 /// When an operation is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Urgency {
+pub(crate) enum Urgency {
     /// The writer thread writes the operation at once.
     Now,
     /// The operation waits in the queue, and is written together with the next urgent one.
@@ -41,7 +41,7 @@ pub enum Urgency {
 }
 
 #[derive(Default)]
-pub struct WriteQueue {
+pub(crate) struct WriteQueue {
     inner: Mutex<QueueState>,
     filled: Condvar,
     /// The error of the disk failure, if there was one.
@@ -71,7 +71,7 @@ enum Stop {
 
 impl WriteOp {
     /// The size of the WAL records, including their headers.
-    pub fn size_bytes(&self) -> u64 {
+    pub(crate) fn size_bytes(&self) -> u64 {
         let payload = |record: &WalRecord| record.payload().len() + HEADER;
         self.records.iter().map(payload).sum::<usize>() as u64
     }
@@ -80,13 +80,13 @@ impl WriteOp {
 impl WriteQueue {
     /// Whether the queue has room for another append. Also true once the storage has stopped, so that appends do not
     /// wait forever.
-    pub fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         let inner = self.inner();
         inner.stop.is_some() || inner.bytes <= SOFT_LIMIT
     }
 
     /// Waits until there is capacity, or until the storage has stopped.
-    pub async fn wait_for_capacity(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         loop {
             // Registered before the check, so that capacity freed in between is not missed.
             let freed = self.freed.notified();
@@ -98,7 +98,7 @@ impl WriteQueue {
     }
 
     /// Checks that the queue can accept another write. Fails if the queue is full or the storage has stopped.
-    pub fn check_capacity(&self) -> io::Result<()> {
+    pub(crate) fn check_capacity(&self) -> io::Result<()> {
         let inner = self.inner();
         inner.check()?;
         if inner.bytes > MAX_QUEUED {
@@ -110,7 +110,7 @@ impl WriteQueue {
 
     /// Queues an operation for the writer thread. Operations take effect in the order of the calls. `urgency` decides
     /// whether `op` is written at once or with the next urgent operation. Fails if the storage has stopped.
-    pub fn push(&self, op: WriteOp, urgency: Urgency) -> io::Result<()> {
+    pub(crate) fn push(&self, op: WriteOp, urgency: Urgency) -> io::Result<()> {
         let mut inner = self.inner();
         inner.check()?;
         inner.bytes += op.size_bytes();
@@ -127,7 +127,7 @@ impl WriteQueue {
 
     /// Blocks until queued writes are due, then removes and returns a batch of them for the write-ahead log. Returns
     /// `None` when the storage stops.
-    pub fn take(&self) -> Option<Vec<WriteOp>> {
+    pub(crate) fn take(&self) -> Option<Vec<WriteOp>> {
         let idle = |inner: &mut QueueState| inner.stop.is_none() && !inner.urgent;
         let mut inner = self
             .filled
@@ -150,7 +150,7 @@ impl WriteQueue {
 
     /// Frees `bytes` of queue capacity after queued writes have reached their segment files. Wakes waiting appends if
     /// there is room again.
-    pub fn release(&self, bytes: u64) {
+    pub(crate) fn release(&self, bytes: u64) {
         let mut inner = self.inner();
         inner.bytes = inner.bytes.saturating_sub(bytes);
         if inner.bytes <= SOFT_LIMIT {
@@ -159,18 +159,18 @@ impl WriteQueue {
     }
 
     /// Closes the queue, so that it rejects new writes. Writes that are already queued still complete.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.stop(Stop::Closing);
     }
 
     /// Accepts no more operations and drops the queued ones, as if the process had been killed.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.stop(Stop::Abandoned);
         self.refuse_all();
     }
 
     /// Stops after a disk failure. All waiting and all later calls fail with this error.
-    pub fn fail(&self, error: &io::Error) {
+    pub(crate) fn fail(&self, error: &io::Error) {
         self.stop(Stop::Failed(error.to_string()));
         self.refuse_all();
         self.failed.send_replace(Some(error.to_string()));
@@ -178,12 +178,12 @@ impl WriteQueue {
 
     /// Whether the storage is shutting down cleanly. In that case, queued writes must still be written to the segment
     /// files.
-    pub fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         matches!(self.inner().stop, Some(Stop::Closing))
     }
 
     /// Checks that the queue still accepts operations. Fails if the storage has stopped.
-    pub fn check_open(&self) -> io::Result<()> {
+    pub(crate) fn check_open(&self) -> io::Result<()> {
         self.inner().check()
     }
 

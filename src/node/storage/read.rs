@@ -41,7 +41,11 @@ static BATCH_READS: Semaphore = Semaphore::const_new(8);
 impl GroupLog {
     /// Returns the entries of an index range in order: at most `max_bytes` of payload, but at least one
     /// entry. Fails if a segment is damaged or cannot be read.
-    pub async fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
+    pub(crate) async fn entries(
+        &self,
+        range: Range<u64>,
+        max_bytes: usize,
+    ) -> io::Result<Vec<LogEntry>> {
         self.read_async(move |reader| reader.entries(range.clone(), max_bytes))
             .await
     }
@@ -49,7 +53,7 @@ impl GroupLog {
     /// Reads whole record batches, starting with the one that contains `start_offset` and stopping before `end_offset`.
     /// Returns at most `max_bytes`, unless the first batch alone is larger. Fails if a segment is damaged or cannot be
     /// read.
-    pub async fn batches(
+    pub(crate) async fn batches(
         &self,
         start_offset: i64,
         end_offset: i64,
@@ -78,7 +82,7 @@ impl GroupLog {
     }
 
     /// Returns a reader of this log that does blocking file I/O. Do not use it on an async thread.
-    pub fn reader(&self) -> Reader<'_> {
+    pub(crate) fn reader(&self) -> Reader<'_> {
         Reader {
             log: &self.inner,
             files: Some(&self.storage.shared().file_cache),
@@ -90,7 +94,7 @@ impl GroupLog {
     /// the start of the log.
     ///
     /// Fails if a segment is damaged or cannot be read. Does blocking I/O; async callers use [`GroupLog::batches`].
-    pub fn read_batches(
+    pub(crate) fn read_batches(
         &self,
         start_offset: i64,
         end_offset: i64,
@@ -103,7 +107,7 @@ impl GroupLog {
     /// (Unix time in ms). Returns `None` if there is no such batch.
     ///
     /// Does blocking I/O. Fails if a segment is damaged or cannot be read.
-    pub fn batch_with_timestamp(
+    pub(crate) fn batch_with_timestamp(
         &self,
         timestamp: i64,
         offsets: Range<i64>,
@@ -128,7 +132,7 @@ impl GroupLog {
     /// Returns `None` if there is no such batch.
     ///
     /// Blocks on file reads. Fails if a segment is damaged or unreadable.
-    pub fn batch_with_max_timestamp(&self, offsets: Range<i64>) -> io::Result<Option<i64>> {
+    pub(crate) fn batch_with_max_timestamp(&self, offsets: Range<i64>) -> io::Result<Option<i64>> {
         let reader = self.reader();
         reader.retry_if_truncated(|| {
             let largest = Cell::new(-1);
@@ -154,12 +158,12 @@ impl GroupLog {
     }
 
     /// The offset that the next record gets.
-    pub fn log_end(&self) -> i64 {
+    pub(crate) fn log_end(&self) -> i64 {
         self.inner.lock().view.next_offset
     }
 
     /// Size of the log's data files.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let visible = self.inner.lock();
         visible.view.all_segments().map(|one| one.bytes).sum()
     }
@@ -167,23 +171,26 @@ impl GroupLog {
     /// Finds where a leader epoch ends in this log, which lets clients detect truncation (KIP-320). Returns the latest
     /// epoch at or below `epoch`, and its end offset, like Kafka's `LeaderEpochFileCache`. Returns (-1, -1) for a
     /// negative or future epoch.
-    pub fn epoch_end(&self, epoch: i32) -> (i32, i64) {
+    pub(crate) fn epoch_end(&self, epoch: i32) -> (i32, i64) {
         let visible = self.inner.lock();
-        let (view, log_start) = (&visible.view, visible.log_start());
+        let view = &visible.view;
+        let log_start = visible.log_start();
         view.terms.end_of(epoch, log_start, view.next_offset)
     }
 
     /// The leader epoch of the record at `offset`; -1 if there is no such record.
-    pub fn epoch_at(&self, offset: i64) -> i32 {
+    pub(crate) fn epoch_at(&self, offset: i64) -> i32 {
         let visible = self.inner.lock();
         let view = &visible.view;
         let within = (visible.log_start()..view.next_offset).contains(&offset);
-        let epoch = within.then(|| view.terms.epoch_at(offset)).flatten();
-        epoch.unwrap_or(-1)
+        within
+            .then(|| view.terms.epoch_at(offset))
+            .flatten()
+            .unwrap_or(-1)
     }
 }
 
-pub struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     pub log: &'a LogInner,
     /// If this is `None`, a read that needs a file fails with `WouldBlock`.
     files: Option<&'a SegmentFileCache>,
@@ -195,7 +202,7 @@ impl Reader<'_> {
     ///
     /// Fails if a segment is damaged or unreadable. Fails with `WouldBlock` if the entries must be read from disk but
     /// this reader is restricted to memory.
-    pub fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
+    pub(crate) fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         self.retry_if_truncated(|| {
             let Some(first) = self.log.lock().view.first_index() else {
                 return Ok(Vec::new());
@@ -273,9 +280,11 @@ impl Reader<'_> {
         let Some(index) = found else {
             return Ok(None);
         };
-        let mut headers = self.headers_of(index, offsets.start)?.into_iter();
-        let late = headers.find(|header| is_late(header.max_timestamp));
-        let base = late.map(|header| header.base_offset);
+        let base = self
+            .headers_of(index, offsets.start)?
+            .into_iter()
+            .find(|header| is_late(header.max_timestamp))
+            .map(|header| header.base_offset);
         Ok(base.filter(|base| *base < offsets.end))
     }
 
@@ -285,8 +294,10 @@ impl Reader<'_> {
         let pieces = chunk
             .map(ConsecutiveEntries::into_batch_buffers)
             .unwrap_or_default();
-        let batches = pieces.iter().flat_map(|piece| batches::iter_batches(piece));
-        let headers = batches.map(|batch| batch.map(|batch| batch.header));
+        let headers = pieces
+            .iter()
+            .flat_map(|piece| batches::iter_batches(piece))
+            .map(|batch| batch.map(|batch| batch.header));
         let is_after = |header: &BatchHeader| header.last_offset() >= from;
         headers
             .filter(|header| header.as_ref().map_or(true, is_after))
@@ -308,7 +319,7 @@ impl Reader<'_> {
     }
 
     /// The cache of open segment files. Fails with `WouldBlock` if this reader may only read from memory.
-    pub fn file_cache(&self) -> io::Result<&SegmentFileCache> {
+    pub(crate) fn file_cache(&self) -> io::Result<&SegmentFileCache> {
         self.files.ok_or(io::ErrorKind::WouldBlock.into())
     }
 
@@ -367,7 +378,8 @@ impl Reader<'_> {
         let segment = *segments[..after].last().ok_or(io::ErrorKind::NotFound)?;
         let in_memory = visible.tail.first_index().unwrap_or(u64::MAX);
         drop(visible);
-        let (mut low, mut high) = (segment.first, in_memory.min(segment.last.index + 1));
+        let mut low = segment.first;
+        let mut high = in_memory.min(segment.last.index + 1);
         while low < high {
             let middle = low + (high - low) / 2;
             if self.rows(middle..middle + 1)?[0].end_offset() <= offset {
@@ -418,8 +430,11 @@ impl Reader<'_> {
             return Ok(row.max_timestamp);
         }
         let headers = self.headers_of(row.at.index, from)?;
-        let timestamps = headers.iter().map(|header| header.max_timestamp);
-        Ok(timestamps.max().unwrap_or(-1))
+        Ok(headers
+            .iter()
+            .map(|header| header.max_timestamp)
+            .max()
+            .unwrap_or(-1))
     }
 }
 

@@ -9,7 +9,7 @@ use super::{GroupLog, LogPosition};
 
 /// A negative limit does not apply.
 #[derive(Debug, Clone, Copy)]
-pub struct RetentionLimits {
+pub(crate) struct RetentionLimits {
     pub now_ms: i64,
     pub retention_ms: i64,
     pub retention_bytes: i64,
@@ -52,10 +52,13 @@ fn uncompacted(view: &LogView) -> impl Iterator<Item = &Segment> {
 impl GroupLog {
     /// Assigns a timestamp to each segment whose records have none, so that retention can expire it. Such a segment
     /// gets `now_ms` (Unix time) if it is new or has grown since the last call.
-    pub fn assign_missing_timestamps(&self, now_ms: i64) {
+    pub(crate) fn assign_missing_timestamps(&self, now_ms: i64) {
         let visible = &mut *self.inner.lock();
-        let segments = visible.view.compacted.iter().chain(kept(&visible.view));
-        let ends = segments
+        let ends = visible
+            .view
+            .compacted
+            .iter()
+            .chain(kept(&visible.view))
             .filter(|segment| segment.max_timestamp < 0)
             .map(|segment| segment.end_offset);
         let seen = |end| (end, visible.first_seen.get(&end).copied().unwrap_or(now_ms));
@@ -65,7 +68,7 @@ impl GroupLog {
     /// Checks whether retention should delete every record, because all have expired or `limits.retention_bytes` is 0.
     /// If so, returns the log end offset, for use as the new log start offset. Returns `None` if any record must be
     /// kept, or the log is empty.
-    pub fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
+    pub(crate) fn expired_end(&self, limits: RetentionLimits) -> Option<i64> {
         let visible = self.inner.lock();
         let mut end = visible.log_start();
         for segment in visible
@@ -90,7 +93,7 @@ impl GroupLog {
     ///
     /// The position is always the end of a closed segment, and has a snapshot that replaces the deleted entries. It is
     /// never past `commit_index`.
-    pub fn retention_point(
+    pub(crate) fn retention_point(
         &self,
         limits: RetentionLimits,
         commit_index: u64,
@@ -100,9 +103,10 @@ impl GroupLog {
         let unneeded_before = visible.deleted_before.max(visible.released_before);
         let mut later = bytes(uncompacted(view));
         // Older records are removed first, and compacted records are older.
-        let last_compacted = view.compacted.last();
-        let has_limits =
-            last_compacted.is_none_or(|last| limits.exceeded_by(&visible, last, later));
+        let has_limits = view
+            .compacted
+            .last()
+            .is_none_or(|last| limits.exceeded_by(&visible, last, later));
         let mut seals = Vec::new();
         for segment in kept(view) {
             if segment.end_offset > view.compacted_end() {
@@ -119,16 +123,19 @@ impl GroupLog {
             seals.push(segment.last);
         }
         drop(visible);
-        let mut newest_first = seals.into_iter().rev();
-        newest_first.find(|seal| self.inner.snapshots.has(*seal))
+        seals
+            .into_iter()
+            .rev()
+            .find(|seal| self.inner.snapshots.has(*seal))
     }
 
     /// Applies retention to the compacted segments of this log, oldest first. A segment is removed if it exceeds
     /// `limits`, or if a DeleteRecords request has deleted all its records. Fails if the log was removed or the storage
     /// has stopped.
-    pub fn expire_compacted(&self, limits: RetentionLimits) -> io::Result<()> {
+    pub(crate) fn expire_compacted(&self, limits: RetentionLimits) -> io::Result<()> {
         let visible = self.lock()?;
-        let (view, deleted_before) = (&visible.view, visible.deleted_before);
+        let view = &visible.view;
+        let deleted_before = visible.deleted_before;
         let mut later = bytes(view.compacted.iter()) + bytes(uncompacted(view));
         let exceeds = |segment: &&Segment| {
             later -= segment.bytes;
@@ -152,7 +159,7 @@ impl GroupLog {
     /// Allows retention to delete the original Raft entries before `offset` that have already been compacted. The
     /// originals are kept until this call, so that a lagging follower can catch up from them instead of copying all
     /// compacted segments.
-    pub fn release_compacted(&self, offset: i64) {
+    pub(crate) fn release_compacted(&self, offset: i64) {
         let mut visible = self.inner.lock();
         visible.released_before = visible.view.compacted_end().min(offset);
     }

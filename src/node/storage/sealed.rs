@@ -16,19 +16,19 @@ const VERSION: u32 = 1;
 const FRAME: usize = 24;
 
 /// The path of a file's redundant copy: `<path>.copy`.
-pub fn copy_path(path: &str) -> String {
+pub(super) fn copy_path(path: &str) -> String {
     format!("{path}.copy")
 }
 
 /// Overwrites the file at `path` and its backup copy with `bytes`. Both are durable on return. Fails if either cannot
 /// be written or synced.
-pub fn replace(disk: &Arc<Disk>, path: &str, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn replace(disk: &Arc<Disk>, path: &str, bytes: &[u8]) -> io::Result<()> {
     disk.replace(path, bytes)?;
     disk.replace(&copy_path(path), bytes)
 }
 
 /// Deletes the file at `path` and its backup `<path>.copy`, if they exist. Fails if either cannot be deleted.
-pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
+pub(super) fn remove(disk: &Disk, path: &str) -> io::Result<()> {
     disk.remove(path)?;
     disk.remove(&copy_path(path))
 }
@@ -37,13 +37,14 @@ pub fn remove(disk: &Disk, path: &str) -> io::Result<()> {
 /// accepts, and overwrites the other one if it is missing or differs.
 ///
 /// Returns `None` if neither copy exists, and `Some(Err(_))` if every existing copy is damaged. Fails on an I/O error.
-pub fn load<T>(
+pub(super) fn load<T>(
     disk: &Arc<Disk>,
     path: &str,
     decode: impl Fn(&[u8]) -> Result<T, FileDamage>,
 ) -> io::Result<Option<Result<T, FileDamage>>> {
     let copy = copy_path(path);
-    let (first, second) = (disk.read(path)?, disk.read(&copy)?);
+    let first = disk.read(path)?;
+    let second = disk.read(&copy)?;
     let mut wrong = None;
     for (bytes, other, other_path) in [(&first, &second, copy.as_str()), (&second, &first, path)] {
         match bytes.as_deref().map(&decode) {
@@ -67,7 +68,7 @@ pub fn load<T>(
 }
 
 /// Returns `body` preceded by a header with `magic`, the format version, the length and a checksum.
-pub fn seal(magic: [u8; 8], body: &[u8]) -> Vec<u8> {
+pub(super) fn seal(magic: [u8; 8], body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(FRAME + body.len());
     bytes.extend(magic);
     bytes.extend(VERSION.to_le_bytes());
@@ -79,7 +80,7 @@ pub fn seal(magic: [u8; 8], body: &[u8]) -> Vec<u8> {
 }
 
 /// Verifies the header that [`seal`] added and returns the body. Fails on a wrong magic, version, length or checksum.
-pub fn unseal(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], FileDamage> {
+pub(super) fn unseal(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], FileDamage> {
     let Some((frame, body)) = bytes.split_at_checked(FRAME) else {
         return Err(FileDamage::TooShort(bytes.len()));
     };
@@ -88,11 +89,9 @@ pub fn unseal(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], FileDamage> {
     }
     let crc = crc32c::crc32c_append(crc32c::crc32c(&frame[..20]), body);
     let mut fields = &frame[8..];
-    let (version, length, stored) = (
-        fields.get_u32_le(),
-        fields.get_u64_le(),
-        fields.get_u32_le(),
-    );
+    let version = fields.get_u32_le();
+    let length = fields.get_u64_le();
+    let stored = fields.get_u32_le();
     if version != VERSION {
         return Err(FileDamage::Version(version));
     }
@@ -111,7 +110,7 @@ pub fn unseal(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], FileDamage> {
 
 /// What is wrong with a file that could be read.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FileDamage {
+pub(super) enum FileDamage {
     #[error("the file has only {0} bytes")]
     TooShort(usize),
     #[error("the file has an unknown format")]

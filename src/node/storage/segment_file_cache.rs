@@ -17,7 +17,7 @@ use super::{GroupId, damaged};
 /// Below the usual limit of 1,024 open files, with room for sockets.
 const MAX_OPEN: usize = 384;
 
-pub struct SegmentFileCache {
+pub(crate) struct SegmentFileCache {
     disk: Arc<Disk>,
     open: Mutex<OpenFiles>,
 }
@@ -29,7 +29,7 @@ struct OpenFiles {
 }
 
 impl SegmentFileCache {
-    pub fn new(disk: Arc<Disk>) -> Self {
+    pub(crate) fn new(disk: Arc<Disk>) -> Self {
         Self {
             disk,
             open: Mutex::default(),
@@ -37,7 +37,7 @@ impl SegmentFileCache {
     }
 
     /// Opens an existing file, or returns its open handle. Fails if the file is missing or cannot be opened.
-    pub fn get(&self, path: &str) -> io::Result<Arc<DiskFile>> {
+    pub(crate) fn get(&self, path: &str) -> io::Result<Arc<DiskFile>> {
         let mut open = self.open();
         open.clock += 1;
         let now = open.clock;
@@ -52,19 +52,19 @@ impl SegmentFileCache {
 
     /// Creates an empty file, or empties an existing one, and caches its handle. Fails if the parent directory is
     /// missing, or on an I/O error.
-    pub fn create(&self, path: &str) -> io::Result<Arc<DiskFile>> {
+    pub(crate) fn create(&self, path: &str) -> io::Result<Arc<DiskFile>> {
         let file = Arc::new(self.disk.create(path)?);
         self.open().insert(path, &file);
         Ok(file)
     }
 
     /// Drops the cached handle of the file at `path`, if there is one. Call this before deleting the file.
-    pub fn forget(&self, path: &str) {
+    pub(crate) fn forget(&self, path: &str) {
         self.open().files.remove(path);
     }
 
     /// Closes all files in a directory that will be deleted.
-    pub fn close_files_in(&self, directory: &str) {
+    pub(crate) fn close_files_in(&self, directory: &str) {
         let inside = |path: &str| {
             path.strip_prefix(directory)
                 .is_some_and(|p| p.starts_with('/'))
@@ -75,7 +75,7 @@ impl SegmentFileCache {
     /// Reads `count` rows of the index file of `segment`, which is in `directory`. Each row describes one Raft entry,
     /// and `first_index` is the Raft index of the first one to read. Fails if the file cannot be read or a row is
     /// damaged.
-    pub fn read_rows(
+    pub(crate) fn read_rows(
         &self,
         group: GroupId,
         directory: &str,
@@ -99,7 +99,7 @@ impl SegmentFileCache {
     /// Reads the payloads of consecutive log entries from the file of `segment` in `directory`. `rows` gives each
     /// entry's position and checksum. Fails if the file cannot be read, a row points past the segment's end, or a
     /// checksum is wrong.
-    pub fn read_payloads(
+    pub(crate) fn read_payloads(
         &self,
         directory: &str,
         segment: &Segment,
@@ -114,7 +114,8 @@ impl SegmentFileCache {
         }
         let file = self.get(&format!("{directory}/{}", segment.data_file()))?;
         if last.end_position() > segment.bytes {
-            let (path, index) = (file.path(), last.at.index);
+            let path = file.path();
+            let index = last.at.index;
             let what = format!("{path}: row {index} points past the end of the segment");
             return Err(damaged(what));
         }
@@ -126,7 +127,8 @@ impl SegmentFileCache {
             let holds = row.end_position() == row.position
                 || slice.is_some_and(|slice| crc32c::crc32c(slice) == row.crc);
             if !holds {
-                let (path, index) = (file.path(), row.at.index);
+                let path = file.path();
+                let index = row.at.index;
                 let what = format!("{path}: the checksum of entry {index} is wrong");
                 return Err(damaged(what));
             }

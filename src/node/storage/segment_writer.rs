@@ -21,18 +21,18 @@ use super::{GroupId, damaged, sealed, synced};
 
 /// The write-ahead log batch that an entry came from.
 #[derive(Debug, Clone, Copy)]
-pub struct BatchId {
+pub(super) struct BatchId {
     pub seq: u64,
     /// Whether the batch was acknowledged without a sync.
     pub unsynced: bool,
 }
 
 /// A record and the write-ahead log batch that it came from.
-pub type WrittenRecord<'a> = (&'a WalRecord, BatchId);
+pub(super) type WrittenRecord<'a> = (&'a WalRecord, BatchId);
 
 /// The state of a group's log, with only the changes that are already written to its segments.
 #[derive(Default)]
-pub struct FlushedLog {
+pub(super) struct FlushedLog {
     pub view: LogView,
     pub group_seq: u64,
     /// The log that callers of the storage use. A checkpoint gets the commit position from it.
@@ -44,9 +44,9 @@ pub struct FlushedLog {
 }
 
 /// The logs that callers of the storage use now.
-pub type LiveLogs = Mutex<BTreeMap<GroupId, Arc<LogInner>>>;
+pub(super) type LiveLogs = Mutex<BTreeMap<GroupId, Arc<LogInner>>>;
 
-pub struct SegmentWriter {
+pub(super) struct SegmentWriter {
     disk: Arc<Disk>,
     file_cache: Arc<SegmentFileCache>,
     allocator: WalFileAllocator,
@@ -64,7 +64,7 @@ pub struct SegmentWriter {
 impl SegmentWriter {
     /// Creates the writer of a node's segment files; the logs of the Raft groups are added later. `oldest_wal_file` is
     /// the number of the oldest write-ahead log file still in use.
-    pub fn new(
+    pub(super) fn new(
         disk: Arc<Disk>,
         file_cache: Arc<SegmentFileCache>,
         allocator: WalFileAllocator,
@@ -87,7 +87,7 @@ impl SegmentWriter {
     /// all belong to that group.
     ///
     /// Fails if a segment cannot be written, or if a change does not fit the log, such as an entry that skips an index.
-    pub fn apply(&mut self, records: &[WrittenRecord<'_>]) -> io::Result<()> {
+    pub(super) fn apply(&mut self, records: &[WrittenRecord<'_>]) -> io::Result<()> {
         // Consecutive entries of one segment are written together, even if there is a new commit
         // position between them.
         let together = |_: &WrittenRecord<'_>, (next, _): &WrittenRecord<'_>| match &next.change {
@@ -116,7 +116,7 @@ impl SegmentWriter {
 
     /// Records in the file `wal/synced` that the write-ahead log is durable up to `batch`. Crash recovery reads this
     /// file (see [`synced`]). Does nothing if `batch` was written without a sync. Fails if the file cannot be written.
-    pub fn note_synced(&mut self, batch: BatchId) -> io::Result<()> {
+    pub(super) fn note_synced(&mut self, batch: BatchId) -> io::Result<()> {
         if batch.unsynced {
             return Ok(());
         }
@@ -134,7 +134,7 @@ impl SegmentWriter {
     }
 
     /// Schedules files of a Raft group for deletion after the storage writes its next checkpoint.
-    pub fn schedule_deletion(&mut self, group: GroupId, file_names: &[String]) {
+    pub(super) fn schedule_deletion(&mut self, group: GroupId, file_names: &[String]) {
         let obsolete_files = file_names.iter().map(|name| (group, name.clone()));
         self.obsolete_files.extend(obsolete_files);
     }
@@ -192,7 +192,8 @@ impl SegmentWriter {
             }
         };
         for (data_path, row_path) in written.view.files(&directory, &segment) {
-            let (data_file, row_file) = (file(&data_path)?, file(&row_path)?);
+            let data_file = file(&data_path)?;
+            let row_file = file(&row_path)?;
             if !data.is_empty() {
                 data_file.write_with_retry(&data, start.unwrap_or(0))?;
             }
@@ -204,7 +205,7 @@ impl SegmentWriter {
     /// Syncs the segment files and writes a checkpoint, so that WAL replay after a restart begins at `wal_position`.
     /// Then deletes obsolete files, except those that `open_logs` still use. Fails if a file cannot be written, synced
     /// or deleted.
-    pub fn checkpoint(
+    pub(super) fn checkpoint(
         &mut self,
         wal_position: WalPosition,
         open_logs: &LiveLogs,
@@ -218,8 +219,10 @@ impl SegmentWriter {
             unsynced.directories.push("groups".to_owned());
         }
         self.disk.sync_together(unsynced)?;
-        let groups = self.groups.iter();
-        let groups = groups.map(|(id, written)| (*id, &written.view, written.group_seq));
+        let groups = self
+            .groups
+            .iter()
+            .map(|(id, written)| (*id, &written.view, written.group_seq));
         let bytes = Checkpoint::encode(wal_position, groups);
         // Until both copies of the checkpoint are replaced, the older one may still need the
         // obsolete files.
@@ -271,7 +274,7 @@ impl SegmentWriter {
 impl FlushedLog {
     /// Creates the segment writer's state for a log that recovery found on disk. `group_seq` is the sequence number of
     /// the last WAL record that was applied to the log.
-    pub fn from_recovery(view: LogView, group_seq: u64) -> Self {
+    pub(super) fn from_recovery(view: LogView, group_seq: u64) -> Self {
         Self {
             view,
             group_seq,
@@ -326,8 +329,8 @@ mod tests {
             seq: 0,
         };
         writer.removed.insert(id);
-        let names = std::fs::read_dir(root.path().join(directory(id))).unwrap();
-        let names: Vec<String> = names
+        let names: Vec<String> = std::fs::read_dir(root.path().join(directory(id)))
+            .unwrap()
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
         writer.schedule_deletion(id, &names);

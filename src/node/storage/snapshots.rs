@@ -23,7 +23,7 @@ const SUFFIX: &str = ".state";
 
 const MAGIC: [u8; 8] = *b"chrstate";
 
-pub struct SnapshotFiles {
+pub(crate) struct SnapshotFiles {
     disk: Arc<Disk>,
     directory: String,
     /// The terms by index. Async code uses this lock, so it is never held while a file is written.
@@ -49,7 +49,7 @@ fn position(name: &str) -> Option<LogPosition> {
 }
 
 impl SnapshotFiles {
-    pub fn new(disk: &Arc<Disk>, group: GroupId) -> Self {
+    pub(crate) fn new(disk: &Arc<Disk>, group: GroupId) -> Self {
         Self {
             disk: disk.clone(),
             directory: directory(group),
@@ -60,7 +60,7 @@ impl SnapshotFiles {
 
     /// Finds and verifies the snapshot files of a Raft group. Returns the intact snapshots, and an error message for
     /// each damaged one. Fails if the directory or a file cannot be read.
-    pub fn find(disk: &Arc<Disk>, group: GroupId) -> io::Result<(Self, Vec<String>)> {
+    pub(crate) fn find(disk: &Arc<Disk>, group: GroupId) -> io::Result<(Self, Vec<String>)> {
         let snapshots = Self::new(disk, group);
         let mut damaged = Vec::new();
         let mut positions: Vec<_> = disk
@@ -85,15 +85,18 @@ impl SnapshotFiles {
 
     /// Returns a message that names a damaged snapshot file, or `None` if there is none. Finds only files whose damage
     /// was detected earlier, and which were therefore renamed to `*.bad-<n>`. Fails if the directory cannot be listed.
-    pub fn earlier_damage(&self) -> io::Result<Option<String>> {
-        let mut names = self.disk.list(&self.directory)?.into_iter();
-        let name = names.find(|name| name.contains(&format!("{SUFFIX}.bad-")));
+    pub(crate) fn earlier_damage(&self) -> io::Result<Option<String>> {
+        let name = self
+            .disk
+            .list(&self.directory)?
+            .into_iter()
+            .find(|name| name.contains(&format!("{SUFFIX}.bad-")));
         Ok(name.map(|name| format!("{}/{name} is a damaged snapshot", self.directory)))
     }
 
     /// Stores `state` as the Raft snapshot that covers the log up to `position`. The snapshot is durable on return.
     /// Waits while the disk is full. Fails if a file cannot be written or synced.
-    pub fn save(&self, position: LogPosition, state: &[u8]) -> io::Result<()> {
+    pub(crate) fn save(&self, position: LogPosition, state: &[u8]) -> io::Result<()> {
         let mut body = Vec::with_capacity(state.len() + 16);
         body.extend(position.index.to_le_bytes());
         body.extend(position.term.to_le_bytes());
@@ -116,7 +119,7 @@ impl SnapshotFiles {
 
     /// Deletes an obsolete file from the Raft group's directory. Keeps the file if a new snapshot has since been stored
     /// under its name. Fails on an I/O error.
-    pub fn discard(&self, file: &str) -> io::Result<()> {
+    pub(crate) fn discard(&self, file: &str) -> io::Result<()> {
         let files = self.files();
         if !position(file).is_some_and(|at| self.has(at)) {
             sealed::remove(&self.disk, &format!("{}/{file}", self.directory))?;
@@ -126,14 +129,14 @@ impl SnapshotFiles {
     }
 
     /// Reads the newest snapshot's position and state. `None` if there is none. Fails if it is damaged or unreadable.
-    pub fn newest(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
+    pub(crate) fn newest(&self) -> io::Result<Option<(LogPosition, Bytes)>> {
         let newest = self.known().last_key_value().map(position_of);
         self.read_known(newest)
     }
 
     /// Reads the first Raft snapshot at or after `min_position`, and returns its position and contents. Returns `None`
     /// if there is no such snapshot. Fails if its file is damaged or cannot be read.
-    pub fn read_first_from(
+    pub(crate) fn read_first_from(
         &self,
         min_position: LogPosition,
     ) -> io::Result<Option<(LogPosition, Bytes)>> {
@@ -146,13 +149,13 @@ impl SnapshotFiles {
     }
 
     /// Whether there is a snapshot at exactly this index and term.
-    pub fn has(&self, at: LogPosition) -> bool {
+    pub(crate) fn has(&self, at: LogPosition) -> bool {
         self.known().get(&at.index) == Some(&at.term)
     }
 
     /// Whether the newest Raft snapshot includes all entries that were removed from the start of the log. `last_purged`
     /// is the position of the last removed entry. False if there is no snapshot.
-    pub fn covers_purged(&self, last_purged: LogPosition) -> bool {
+    pub(crate) fn covers_purged(&self, last_purged: LogPosition) -> bool {
         self.known()
             .last_key_value()
             .is_some_and(|(index, _)| *index >= last_purged.index)
@@ -160,20 +163,20 @@ impl SnapshotFiles {
 
     /// Stops tracking the snapshots that lie beyond the log end `end`, or all snapshots if `end` is `None`. Returns
     /// their files, which the caller must delete.
-    pub fn drop_beyond(&self, end: Option<LogPosition>) -> Vec<String> {
+    pub(crate) fn drop_beyond(&self, end: Option<LogPosition>) -> Vec<String> {
         let end = end.map(|end| end.index);
         self.drop_where(|at| Some(at.index) > end)
     }
 
     /// Stops tracking the snapshots whose Raft log index is below `index`. Returns their files, which the caller must
     /// delete.
-    pub fn drop_before(&self, index: u64) -> Vec<String> {
+    pub(crate) fn drop_before(&self, index: u64) -> Vec<String> {
         self.drop_where(|at| at.index < index)
     }
 
     /// Forgets all snapshots except the one at `position`. Returns the files of the forgotten snapshots, which the
     /// caller deletes.
-    pub fn forget_all_except(&self, position: LogPosition) -> Vec<String> {
+    pub(crate) fn forget_all_except(&self, position: LogPosition) -> Vec<String> {
         self.drop_where(|at| at != position)
     }
 
@@ -203,7 +206,8 @@ impl SnapshotFiles {
 
     /// Reads a snapshot. A damaged one is renamed and reported as an error.
     fn read(&self, at: LogPosition) -> io::Result<Bytes> {
-        let (disk, path) = (&self.disk, self.path(at));
+        let disk = &self.disk;
+        let path = self.path(at);
         let read = sealed::load(disk, &path, |bytes| check(at, bytes))?;
         read.ok_or(io::ErrorKind::NotFound)?.or_else(|what| {
             let bad = disk.unused_bad_name(&path);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 /// Upper bounds of the sync latency buckets in microseconds. The last bucket has no bound.
-pub const SYNC_BOUNDS_US: [u64; 11] = [
+pub(crate) const SYNC_BOUNDS_US: [u64; 11] = [
     100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 51_200, 204_800, 819_200,
 ];
 
 /// Counters since the storage was opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct StorageStats {
+pub(crate) struct StorageStats {
     /// Number of write-ahead log syncs per latency bucket, not cumulative.
     pub syncs: [u64; SYNC_BOUNDS_US.len() + 1],
     /// Total duration of all syncs in microseconds.
@@ -26,7 +26,7 @@ pub struct StorageStats {
 
 impl StorageStats {
     /// Adds one disk sync to the latency histogram and the total sync time.
-    pub fn add_sync(&mut self, duration: Duration) {
+    pub(crate) fn add_sync(&mut self, duration: Duration) {
         let us = duration.as_micros() as u64;
         let bucket = SYNC_BOUNDS_US.partition_point(|bound| *bound < us);
         self.syncs[bucket] += 1;

@@ -8,11 +8,11 @@
 //! too high. The file itself is never synced: it survives a kill of the process in the page cache.
 //! After a power loss its number may be too low or unreadable.
 
-pub const PATH: &str = "wal/synced";
+pub(super) const PATH: &str = "wal/synced";
 const LEN: usize = 12;
 
 /// Encodes the number of the last synced WAL batch, followed by its checksum.
-pub fn encode(batch_seq: u64) -> [u8; LEN] {
+pub(super) fn encode(batch_seq: u64) -> [u8; LEN] {
     let mut bytes = [0; LEN];
     bytes[..8].copy_from_slice(&batch_seq.to_le_bytes());
     bytes[8..].copy_from_slice(&crc32c::crc32c(&batch_seq.to_le_bytes()).to_le_bytes());
@@ -21,7 +21,7 @@ pub fn encode(batch_seq: u64) -> [u8; LEN] {
 
 /// Decodes the content of the file `wal/synced`: the sequence number of the last write-ahead log batch that was synced
 /// to disk. Returns 0 if the bytes are invalid.
-pub fn decode(bytes: &[u8]) -> u64 {
+pub(super) fn decode(bytes: &[u8]) -> u64 {
     let seq = bytes
         .first_chunk::<8>()
         .map_or(0, |seq| u64::from_le_bytes(*seq));

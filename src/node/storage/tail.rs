@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::index_row::IndexRow;
 
 #[derive(Debug, Clone)]
-pub struct TailEntry {
+pub(crate) struct TailEntry {
     pub row: IndexRow,
     pub payload: Bytes,
     group_seq: u64,
@@ -20,13 +20,13 @@ pub struct TailEntry {
 
 /// Consecutive entries, up to the last one of the log.
 #[derive(Debug, Default)]
-pub struct Tail(VecDeque<TailEntry>);
+pub(crate) struct Tail(VecDeque<TailEntry>);
 
 impl Tail {
     /// Appends an entry to the in-memory end of the log. `row` describes the entry's position. `group_seq` is the
     /// sequence number of its write-ahead log record, which [`Self::evict`] uses to decide when to drop the entry from
     /// memory.
-    pub fn push(&mut self, row: IndexRow, payload: Bytes, group_seq: u64) {
+    pub(crate) fn push(&mut self, row: IndexRow, payload: Bytes, group_seq: u64) {
         self.0.push_back(TailEntry {
             row,
             payload,
@@ -35,19 +35,19 @@ impl Tail {
     }
 
     /// The index of the first entry in memory. `None` if the tail is empty.
-    pub fn first_index(&self) -> Option<u64> {
+    pub(crate) fn first_index(&self) -> Option<u64> {
         self.0.front().map(|entry| entry.row.at.index)
     }
 
     /// The entry with this log index. `None` if it is not in memory.
-    pub fn get(&self, index: u64) -> Option<&TailEntry> {
+    pub(crate) fn get(&self, index: u64) -> Option<&TailEntry> {
         let at = index.checked_sub(self.first_index()?)?;
         self.0.get(at as usize)
     }
 
     /// Returns the first cached log entry that ends after the Kafka offset `offset`. Returns `None` if `offset` is
     /// outside the range of the cached entries.
-    pub fn entry_at_offset(&self, offset: i64) -> Option<&TailEntry> {
+    pub(crate) fn entry_at_offset(&self, offset: i64) -> Option<&TailEntry> {
         let first = self.0.front()?;
         if first.row.base_offset > offset {
             return None;
@@ -59,7 +59,7 @@ impl Tail {
     }
 
     /// Removes the entries after index `last`, or all entries if `last` is `None`.
-    pub fn truncate(&mut self, last: Option<u64>) {
+    pub(crate) fn truncate(&mut self, last: Option<u64>) {
         let keeps = |entry: &TailEntry| last.is_some_and(|last| entry.row.at.index <= last);
         let kept = self.0.partition_point(keeps);
         self.0.truncate(kept);
@@ -67,7 +67,7 @@ impl Tail {
 
     /// Drops the cached log entries whose write-ahead log records have a sequence number of at most `group_seq`. The
     /// entries must already be written to segment files.
-    pub fn evict(&mut self, group_seq: u64) {
+    pub(crate) fn evict(&mut self, group_seq: u64) {
         let written = self.0.partition_point(|entry| entry.group_seq <= group_seq);
         self.0.drain(..written);
         if self.0.is_empty() {

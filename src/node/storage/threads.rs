@@ -36,7 +36,7 @@ const MAX_GATHERED_BYTES: u64 = 1 << 20;
 const CACHED_BYTES: usize = 4 << 20;
 
 /// A batch that the writer thread has written to the write-ahead log and acknowledged.
-pub struct SyncedBatch {
+pub(super) struct SyncedBatch {
     wal_position: WalPosition,
     unsynced: bool,
     ops: Vec<WriteOp>,
@@ -46,7 +46,7 @@ pub struct SyncedBatch {
 /// reports their completion, and sends them through `flusher` to the thread that writes the segment files.
 ///
 /// An I/O error stops the storage and fails the pending operations.
-pub fn run_writer(context: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch>) {
+pub(super) fn run_writer(context: &StorageContext, mut wal: Wal, flusher: &Sender<SyncedBatch>) {
     if let Err(error) = wal.warm_up() {
         context.queue.fail(&error);
     }
@@ -103,7 +103,7 @@ fn refuse(ops: Vec<WriteOp>, error: &io::Error) {
 }
 
 /// The flusher thread.
-pub struct Flusher {
+pub(super) struct Flusher {
     pub shared: Arc<StorageContext>,
     pub segment_writer: SegmentWriter,
     pub wal_position: WalPosition,
@@ -120,7 +120,7 @@ impl Flusher {
     /// Creates the state of the flusher thread, which copies entries from the write-ahead log to segment files.
     /// `wal_position` is where recovery stopped reading that log. After `checkpoint_bytes` of writes, the thread syncs
     /// the segment files (a checkpoint).
-    pub fn new(
+    pub(super) fn new(
         shared: Arc<StorageContext>,
         segment_writer: SegmentWriter,
         wal_position: WalPosition,
@@ -139,14 +139,14 @@ impl Flusher {
     }
 
     /// Schedules a checkpoint after WAL replay, because replay writes segment files without syncing them.
-    pub fn schedule_checkpoint(mut self) -> Self {
+    pub(super) fn schedule_checkpoint(mut self) -> Self {
         self.dirty_since = Some(Instant::now());
         self
     }
 
     /// Writes log changes to the segment files until the WAL writer thread stops. `synced_batches` delivers the changes
     /// once they are synced to the WAL. An I/O error stops the storage.
-    pub fn run(mut self, synced_batches: &Receiver<SyncedBatch>) {
+    pub(super) fn run(mut self, synced_batches: &Receiver<SyncedBatch>) {
         if let Err(error) = self.take_all(synced_batches) {
             self.shared.queue.fail(&error);
         }
@@ -194,7 +194,8 @@ impl Flusher {
         first: SyncedBatch,
         stored: &Receiver<SyncedBatch>,
     ) -> io::Result<Vec<(WriteOp, BatchId)>> {
-        let (mut first, mut ops) = (Some(first), Vec::new());
+        let mut first = Some(first);
+        let mut ops = Vec::new();
         let enough = self
             .checkpoint_bytes
             .min(self.dirty_bytes + MAX_GATHERED_BYTES);
@@ -238,10 +239,10 @@ impl Flusher {
 
     /// Writes operations of one log.
     fn flush(&mut self, ops: &[(WriteOp, BatchId)]) -> io::Result<()> {
-        let records = ops
+        let records: Vec<_> = ops
             .iter()
-            .flat_map(|(op, batch)| op.records.iter().map(|record| (record, *batch)));
-        let records: Vec<_> = records.collect();
+            .flat_map(|(op, batch)| op.records.iter().map(|record| (record, *batch)))
+            .collect();
         self.segment_writer.apply(&records)?;
         // If the log was removed and created again, only the last operation has the new `LogInner`.
         if let Some((last, _)) = ops.last()

@@ -20,7 +20,7 @@ use super::{LogKind, LogPosition, Lost, SavedVote, sealed};
 
 /// Consecutive entries in one pair of files.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Segment {
+pub(crate) struct Segment {
     /// Index of the first entry.
     #[prost(uint64, tag = "1")]
     pub first: u64,
@@ -45,23 +45,23 @@ pub struct Segment {
 
 impl Segment {
     /// Returns the number of Raft log entries in this segment.
-    pub fn entry_count(&self) -> u64 {
+    pub(crate) fn entry_count(&self) -> u64 {
         self.last.index + 1 - self.first
     }
 
     /// Name of the data file in the group's directory.
-    pub fn data_file(&self) -> String {
+    pub(crate) fn data_file(&self) -> String {
         format!("{:020}-{:x}.log", self.first, self.number)
     }
 
     /// Name of the index file in the group's directory.
-    pub fn index_file_name(&self) -> String {
+    pub(crate) fn index_file_name(&self) -> String {
         format!("{:020}-{:x}.idx", self.first, self.number)
     }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LogView {
+pub(crate) struct LogView {
     pub kind: Option<LogKind>,
     pub vote: Option<SavedVote>,
     pub committed: Option<LogPosition>,
@@ -87,7 +87,7 @@ pub struct LogView {
 impl LogView {
     /// Returns the paths of a segment's files in `directory`, as (data file, index file) pairs. There is one pair for a
     /// partition's log, and two for the metadata log, which keeps a backup copy of each file.
-    pub fn files(&self, directory: &str, segment: &Segment) -> Vec<(String, String)> {
+    pub(crate) fn files(&self, directory: &str, segment: &Segment) -> Vec<(String, String)> {
         let data = format!("{directory}/{}", segment.data_file());
         let rows = format!("{directory}/{}", segment.index_file_name());
         if self.kind != Some(LogKind::Opaque) {
@@ -99,12 +99,12 @@ impl LogView {
 
     /// The Raft index that the next appended entry must have. `None` if the log is new or was truncated completely: any
     /// index is then valid.
-    pub fn next_index(&self) -> Option<u64> {
+    pub(crate) fn next_index(&self) -> Option<u64> {
         self.last.map(|last| last.index + 1)
     }
 
     /// The index of the first entry that is not purged; `None` if the log is empty.
-    pub fn first_index(&self) -> Option<u64> {
+    pub(crate) fn first_index(&self) -> Option<u64> {
         let first = self.segments.first()?.first;
         let first = self
             .purged
@@ -115,13 +115,13 @@ impl LogView {
     }
 
     /// Whether the next appended entry starts a new segment. `segment_bytes` is the size at which a segment is full.
-    pub fn opens_segment(&self, segment_bytes: u64) -> bool {
+    pub(crate) fn opens_segment(&self, segment_bytes: u64) -> bool {
         let full = |segment: &Segment| segment.bytes >= segment_bytes;
         self.must_open || self.segments.last().is_none_or(full)
     }
 
     /// The segment that contains an entry. `None` if no segment has this log index.
-    pub fn segment_of(&self, index: u64) -> Option<&Segment> {
+    pub(crate) fn segment_of(&self, index: u64) -> Option<&Segment> {
         let after = self
             .segments
             .partition_point(|segment| segment.first <= index);
@@ -131,7 +131,7 @@ impl LogView {
 
     /// Whether `index` is the last entry of a segment that accepts no more entries. `segment_bytes` is the size at
     /// which a segment is full.
-    pub fn ends_sealed_segment(&self, index: u64, segment_bytes: u64) -> bool {
+    pub(crate) fn ends_sealed_segment(&self, index: u64, segment_bytes: u64) -> bool {
         let ends_here = self
             .segment_of(index)
             .is_some_and(|segment| segment.last.index == index);
@@ -144,7 +144,7 @@ impl LogView {
     /// gap.
     ///
     /// To get an appended entry's position in its segment, use [`LogView::append`] instead.
-    pub fn apply(&mut self, change: &LogChange) -> Result<Vec<Segment>, InvalidChange> {
+    pub(crate) fn apply(&mut self, change: &LogChange) -> Result<Vec<Segment>, InvalidChange> {
         match change {
             LogChange::Create(kind) => self.kind = Some(*kind),
             LogChange::Append(entry) => {
@@ -173,7 +173,7 @@ impl LogView {
 
     /// Appends an entry and returns the position of its bytes in the segment. Fails if its index, term or
     /// offset does not continue the log, or if no segment is open.
-    pub fn append(&mut self, entry: &StoredEntry) -> Result<u64, InvalidChange> {
+    pub(crate) fn append(&mut self, entry: &StoredEntry) -> Result<u64, InvalidChange> {
         self.check_append(entry)?;
         if let Some(number) = entry.opens {
             self.segments.push(Segment {
@@ -218,7 +218,8 @@ impl LogView {
             return Err(InvalidChange::LowerTerm(at));
         }
         if entry.base_offset != self.next_offset {
-            let (found, next) = (entry.base_offset, self.next_offset);
+            let found = entry.base_offset;
+            let next = self.next_offset;
             return Err(InvalidChange::Offset { at, found, next });
         }
         let open = !self.must_open && !self.segments.is_empty();
@@ -259,7 +260,7 @@ impl LogView {
 
     /// Truncates the log after `last_intact_row`, the index row of the last intact entry in `damaged_segment`. With
     /// `None`, truncates it at the start of that segment.
-    pub fn truncate_at_damage(
+    pub(crate) fn truncate_at_damage(
         &mut self,
         damaged_segment: &Segment,
         last_intact_row: Option<&IndexRow>,
@@ -268,8 +269,8 @@ impl LogView {
         let before = self
             .segments
             .iter()
-            .rfind(|one| one.first < damaged_segment.first);
-        let before = before.map(|one| (one.last, one.end_offset, one.bytes));
+            .rfind(|one| one.first < damaged_segment.first)
+            .map(|one| (one.last, one.end_offset, one.bytes));
         let end = row.or(before).filter(|(at, ..)| Some(*at) > self.purged);
         match (end, self.purged) {
             (Some((at, offset, bytes)), _) => drop(self.truncate(Some(at), offset, bytes)),
@@ -277,7 +278,8 @@ impl LogView {
                 let compacted = std::mem::take(&mut self.compacted);
                 let tombstones_upto = self.tombstones_upto;
                 drop(self.reset(purged, self.log_start));
-                (self.compacted, self.tombstones_upto) = (compacted, tombstones_upto);
+                self.compacted = compacted;
+                self.tombstones_upto = tombstones_upto;
             }
             (None, None) => drop(self.truncate(None, 0, 0)),
         }
@@ -308,7 +310,7 @@ impl LogView {
 
     /// Removes the closed segment `last` and all earlier segments from the log, and returns them. If `last` is the
     /// newest segment, the next append opens a new one.
-    pub fn purge_whole_segments(&mut self, last: &Segment) -> Vec<Segment> {
+    pub(crate) fn purge_whole_segments(&mut self, last: &Segment) -> Vec<Segment> {
         let mut removed = self.purge(last.last, last.end_offset);
         removed.extend(
             self.segments
@@ -336,7 +338,7 @@ impl LogView {
     }
 
     /// The compacted segments, followed by the regular ones.
-    pub fn all_segments(&self) -> impl Iterator<Item = &Segment> {
+    pub(crate) fn all_segments(&self) -> impl Iterator<Item = &Segment> {
         self.compacted.iter().chain(&self.segments)
     }
 
@@ -348,7 +350,7 @@ impl LogView {
 
 /// A change that the state of a log does not allow.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidChange {
+pub(crate) enum InvalidChange {
     #[error("entry {found} where entry {next} is expected")]
     Index { found: u64, next: u64 },
     #[error("entry {} goes back to the lower term {}", .0.index, .0.term)]

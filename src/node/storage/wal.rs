@@ -27,9 +27,9 @@ use super::disk::{BLOCK, DirectFile, Disk, DiskFile, SECTOR, SpaceLevel};
 use super::record::{BATCH, HEADER, LogChange, UNSYNCED, WalRecord, WalRecordHeader, padded};
 use super::stats::StorageStats;
 
-pub const DIRECTORY: &str = "wal";
+pub(super) const DIRECTORY: &str = "wal";
 /// Position of the first batch in a file.
-pub const START: u64 = 64;
+pub(super) const START: u64 = 64;
 const MAGIC: [u8; 8] = *b"chronwal";
 const VERSION: u32 = 1;
 /// Payloads up to this size are copied into the buffer with the headers, which is cheaper than a
@@ -42,7 +42,7 @@ const ZEROS: usize = 256 << 10;
 const MAX_SPARES: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WalPosition {
+pub(super) struct WalPosition {
     pub file: u64,
     /// In bytes from the start of the file.
     pub position: u64,
@@ -52,7 +52,7 @@ pub struct WalPosition {
 
 impl WalPosition {
     /// The start of the write-ahead log on a new node.
-    pub const ORIGIN: Self = Self {
+    pub(super) const ORIGIN: Self = Self {
         file: 1,
         position: START,
         seq: 0,
@@ -60,18 +60,18 @@ impl WalPosition {
 }
 
 /// The relative path of the write-ahead log file with this number.
-pub fn path(number: u64) -> String {
+pub(super) fn path(number: u64) -> String {
     format!("{DIRECTORY}/wal-{number:016x}.log")
 }
 
 /// Parses the number in the name of a write-ahead log file. `None` for the name of any other file.
-pub fn parse_file_number(name: &str) -> Option<u64> {
+pub(super) fn parse_file_number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("wal-")?.strip_suffix(".log")?;
     u64::from_str_radix(digits, 16).ok()
 }
 
 /// Encodes the header of write-ahead log file `number`: magic bytes, format version, number and checksum.
-pub fn file_header(number: u64) -> [u8; START as usize] {
+pub(super) fn file_header(number: u64) -> [u8; START as usize] {
     let mut header = [0; START as usize];
     header[..8].copy_from_slice(&MAGIC);
     header[8..12].copy_from_slice(&VERSION.to_le_bytes());
@@ -83,7 +83,7 @@ pub fn file_header(number: u64) -> [u8; START as usize] {
 
 /// Creates or recycles files.
 #[derive(Clone)]
-pub struct WalFileAllocator {
+pub(super) struct WalFileAllocator {
     disk: Arc<Disk>,
     largest: u64,
     spares: Arc<Mutex<Vec<u64>>>,
@@ -91,7 +91,7 @@ pub struct WalFileAllocator {
 
 impl WalFileAllocator {
     /// Creates an allocator whose new files have at most `wal_bytes` bytes.
-    pub fn new(disk: Arc<Disk>, wal_bytes: u64) -> Self {
+    pub(super) fn new(disk: Arc<Disk>, wal_bytes: u64) -> Self {
         Self {
             disk,
             largest: wal_bytes.max(START + HEADER as u64),
@@ -101,7 +101,7 @@ impl WalFileAllocator {
 
     /// Deletes the WAL file `number`, or keeps it as a spare for reuse. Call this once a checkpoint has made the file
     /// unnecessary for recovery. Fails if the file cannot be opened or deleted.
-    pub fn retire(&self, number: u64) -> io::Result<()> {
+    pub(super) fn retire(&self, number: u64) -> io::Result<()> {
         let path = path(number);
         if !self.disk.exists(&path) {
             return Ok(());
@@ -162,13 +162,15 @@ impl WalFileAllocator {
     fn size(&self, number: u64) -> u64 {
         let doublings = number.saturating_sub(1).min(20);
         let share = (self.disk.capacity.remaining_bytes() / 8).max(0) as u64;
-        let size = (defaults::FIRST_WAL_BYTES << doublings).min(share);
-        size.max(defaults::FIRST_WAL_BYTES).min(self.largest)
+        (defaults::FIRST_WAL_BYTES << doublings)
+            .min(share)
+            .max(defaults::FIRST_WAL_BYTES)
+            .min(self.largest)
     }
 }
 
 /// Writes batches to the end of the write-ahead log.
-pub struct Wal {
+pub(super) struct Wal {
     allocator: WalFileAllocator,
     sync: SyncMode,
     end: WalPosition,
@@ -221,7 +223,11 @@ impl CurrentWalFile {
 
 impl Wal {
     /// Creates a writer that appends at `wal_position`. Opens no file yet.
-    pub fn new(allocator: WalFileAllocator, sync: SyncMode, wal_position: WalPosition) -> Self {
+    pub(super) fn new(
+        allocator: WalFileAllocator,
+        sync: SyncMode,
+        wal_position: WalPosition,
+    ) -> Self {
         Self {
             allocator,
             sync,
@@ -233,7 +239,7 @@ impl Wal {
 
     /// Opens or creates the write-ahead log's current file in advance, so that the first write is not delayed. Fails if
     /// the file cannot be opened or written.
-    pub fn warm_up(&mut self) -> io::Result<()> {
+    pub(super) fn warm_up(&mut self) -> io::Result<()> {
         let path = path(self.end.file);
         if self.end.position == START || !self.allocator.disk.exists(&path) {
             let made = if self.allocator.disk.exists(&path) {
@@ -253,7 +259,7 @@ impl Wal {
     ///
     /// The configured `SyncMode` decides whether the batch is synced. A batch with a Raft vote is always synced, so
     /// that the node cannot vote twice in a term.
-    pub fn write(
+    pub(super) fn write(
         &mut self,
         records: &[&WalRecord],
         stats: &Mutex<StorageStats>,
@@ -312,19 +318,20 @@ impl Wal {
     }
 
     /// Whether entries are acknowledged before they are synced.
-    pub fn acks_before_sync(&self) -> bool {
+    pub(super) fn acks_before_sync(&self) -> bool {
         self.sync == SyncMode::Os
     }
 
     /// Starts a thread that creates the next write-ahead log file, once the current file is half full. Fails if the
     /// thread cannot be started.
-    pub fn preallocate_next(&mut self) -> io::Result<()> {
+    pub(super) fn preallocate_next(&mut self) -> io::Result<()> {
         let half = self
             .current
             .as_ref()
             .is_some_and(|current| self.end.position > current.size / 2);
         if half && self.next.is_none() {
-            let (allocator, number) = (self.allocator.clone(), self.end.file + 1);
+            let allocator = self.allocator.clone();
+            let number = self.end.file + 1;
             let make = move || allocator.make(number);
             let thread = std::thread::Builder::new().name("wal-next".to_owned());
             self.next = Some(thread.spawn(make)?);
@@ -333,7 +340,7 @@ impl Wal {
     }
 
     /// Waits for the creation of a next file that is no longer needed. Fails if that has failed.
-    pub fn close(mut self) -> io::Result<()> {
+    pub(super) fn close(mut self) -> io::Result<()> {
         self.next.take().map(joined).transpose().map(drop)
     }
 

@@ -20,16 +20,16 @@ use crate::cluster::Cluster;
 use crate::coordinator::{self, HostedCoordinators, InternalTopic};
 
 /// The internal topic that holds the state of all transactional ids.
-pub const STATE_TOPIC: &str = "__transaction_state";
+pub(super) const STATE_TOPIC: &str = "__transaction_state";
 /// The version of AddPartitionsToTxn between nodes: the latest one.
 const ADD_PARTITIONS: i16 = 5;
 
 /// The coordinator of a transactional id, or the error for the client.
-pub type CoordinatorLookup<L> = coordinator::CoordinatorLookup<TransactionTable, L>;
+pub(super) type CoordinatorLookup<L> = coordinator::CoordinatorLookup<TransactionTable, L>;
 
 /// What a partition's leader wants from the coordinator before it opens a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PartitionCheck {
+pub(crate) enum PartitionCheck {
     /// The client has added the partitions.
     Verify,
     /// The client leaves it to the broker to add them (KIP-890).
@@ -38,15 +38,16 @@ pub enum PartitionCheck {
 
 /// The transaction coordinators of this node. Clones share their state.
 #[derive(Clone)]
-pub struct TransactionCoordinators {
+pub(crate) struct TransactionCoordinators {
     pub hosted: Arc<HostedCoordinators<TransactionTable>>,
 }
 
 impl TransactionCoordinators {
     /// Creates this node's transaction coordinators without starting them. A coordinator starts when it receives its
     /// first request, or when [`Self::run`] starts it.
-    pub fn new(cluster: Cluster) -> Self {
-        let (settings, nodes) = (&cluster.spec().settings, cluster.spec().node_ids().len());
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        let settings = &cluster.spec().settings;
+        let nodes = cluster.spec().node_ids().len();
         let topic = InternalTopic::new(STATE_TOPIC, settings.transaction_topic(nodes));
         let create = |_: &Cluster| TransactionTable::default();
         let hosted = Arc::new(HostedCoordinators::new(cluster, topic, create));
@@ -56,7 +57,7 @@ impl TransactionCoordinators {
     /// Runs this node's transaction coordinators, one per partition of `__transaction_state`, until they are closed.
     /// When a transaction ends, writes its commit or abort markers to its partitions (KIP-98). Failed marker writes are
     /// retried.
-    pub async fn run(&self) {
+    pub(crate) async fn run(&self) {
         let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
         ticks.mark_changed();
         let ending = async {
@@ -83,7 +84,7 @@ impl TransactionCoordinators {
     /// Asks the transaction coordinator to verify that `partitions` are in the producer's transaction, or to add them
     /// (KIP-890). `check` selects which. Fails with the first error that the coordinator returns, or with
     /// `CoordinatorNotAvailable` if it is unreachable.
-    pub async fn check_partitions(
+    pub(crate) async fn check_partitions(
         &self,
         id: &TransactionalId,
         producer: Producer,

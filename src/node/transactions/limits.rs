@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 /// Kafka's `transactional.id.expiration.ms`.
-pub const ID_EXPIRATION: Duration = Duration::from_hours(7 * 24);
+pub(super) const ID_EXPIRATION: Duration = Duration::from_hours(7 * 24);
 /// Maximum bytes of a transactional id. Kafka allows 32 KiB, but no readable name is that long.
-pub const ID: usize = 1024;
+pub(super) const ID: usize = 1024;
 /// Maximum number of transactional ids per partition of `__transaction_state`. Clients that make up
 /// an id for each start reach it last.
-pub const IDS: usize = 100_000;
+pub(super) const IDS: usize = 100_000;
 /// Timeout of a request to another broker, which itself waits five seconds for its appends.
-pub const MARKER_WAIT: Duration = Duration::from_secs(6);
+pub(super) const MARKER_WAIT: Duration = Duration::from_secs(6);
 /// Pause before a failed write or marker is repeated.
-pub const RETRY: Duration = Duration::from_millis(100);
+pub(super) const RETRY: Duration = Duration::from_millis(100);

@@ -36,7 +36,7 @@ type MarkerResult = Result<(), ResponseError>;
 
 /// Ends a transaction by writing its commit or abort marker to each partition in `pending`. Then marks the transaction
 /// as complete in `coordinator`. Retries each step until it succeeds or another node becomes the coordinator.
-pub async fn end_transaction(
+pub(super) async fn end_transaction(
     cluster: Cluster,
     coordinator: LocalCoordinator<TransactionTable>,
     mut pending: PendingMarkers,
@@ -90,8 +90,9 @@ async fn write_markers(cluster: &Cluster, pending: &mut PendingMarkers) {
         }
     }
     let marker = pending.marker;
-    let writes = by_leader.into_iter();
-    let writes = writes.map(|(node, partitions)| write_on(cluster, node, marker, partitions));
+    let writes = by_leader
+        .into_iter()
+        .map(|(node, partitions)| write_on(cluster, node, marker, partitions));
     for written in join_all(writes).await.iter().flatten() {
         pending.partitions.remove(written);
     }
@@ -106,7 +107,8 @@ async fn write_markers(cluster: &Cluster, pending: &mut PendingMarkers) {
 
 /// `None` if the topic was deleted, also if it was created again with fewer partitions.
 fn group_of(image: &MetadataImage, topic: &str, index: i32) -> Option<GroupId> {
-    let (topic, index) = (image.topic(topic)?, u32::try_from(index).ok()?);
+    let topic = image.topic(topic)?;
+    let index = u32::try_from(index).ok()?;
     let exists =
         (index as usize) < topic.partitions.len() || planted(Bug::MarkerForDeletedPartition);
     exists.then(|| topic.group(index))
@@ -176,7 +178,7 @@ fn request(marker: Marker, partitions: &Partitions) -> WriteTxnMarkersRequest {
 }
 
 /// Converts an entry of a WriteTxnMarkers request into the commit or abort marker that it asks for.
-pub fn requested_marker(request: &WritableTxnMarker) -> Marker {
+pub(crate) fn requested_marker(request: &WritableTxnMarker) -> Marker {
     let outcome = request.unknown_tagged_fields.get(&OUTCOME);
     Marker {
         producer_id: request.producer_id.0,
@@ -188,20 +190,20 @@ pub fn requested_marker(request: &WritableTxnMarker) -> Marker {
 }
 
 fn results_in(response: WriteTxnMarkersResponse) -> Vec<((String, i32), MarkerResult)> {
-    let topics = response
+    let results = response
         .markers
         .into_iter()
-        .flat_map(|marker| marker.topics);
-    let results = topics.flat_map(|topic| {
-        let name = topic.name.to_string();
-        topic.partitions.into_iter().map(move |partition| {
-            let error = partition.error_code.err();
-            (
-                (name.clone(), partition.partition_index),
-                error.map_or(Ok(()), Err),
-            )
-        })
-    });
+        .flat_map(|marker| marker.topics)
+        .flat_map(|topic| {
+            let name = topic.name.to_string();
+            topic.partitions.into_iter().map(move |partition| {
+                let error = partition.error_code.err();
+                (
+                    (name.clone(), partition.partition_index),
+                    error.map_or(Ok(()), Err),
+                )
+            })
+        });
     results.collect()
 }
 

@@ -33,6 +33,6 @@ mod transaction;
 #[cfg(test)]
 mod tests;
 
-pub use coordinators::{PartitionCheck, TransactionCoordinators};
-pub use markers::requested_marker;
-pub use transaction::Producer;
+pub(crate) use coordinators::{PartitionCheck, TransactionCoordinators};
+pub(crate) use markers::requested_marker;
+pub(crate) use transaction::Producer;

@@ -63,7 +63,7 @@ impl OpenTransaction {
 /// Whether this ListTransactions request comes from a node that searches for orphaned transactions, rather than from a
 /// client. A transaction is orphaned if it stays open forever because its end marker or its coordinator's state was
 /// lost.
-pub fn is_orphan_query(request: &ListTransactionsRequest) -> bool {
+pub(super) fn is_orphan_query(request: &ListTransactionsRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&PARTITION)
 }
 
@@ -115,10 +115,12 @@ impl TransactionCoordinators {
             .collect();
         let queries = (0..topic.partitions.len() as u32)
             .map(|index| self.known_ids(topic.group(index), &ids));
-        let known = try_join_all(queries)
+        let known: BTreeSet<i64> = try_join_all(queries)
             .await
-            .map_err(|error| (first, error))?;
-        let known: BTreeSet<i64> = known.into_iter().flatten().collect();
+            .map_err(|error| (first, error))?
+            .into_iter()
+            .flatten()
+            .collect();
         open.retain(|open| !known.contains(&open.producer.producer_id));
         join_all(open.iter().map(OpenTransaction::abort))
             .await
@@ -132,8 +134,10 @@ impl TransactionCoordinators {
             if matches!(partition.serving_role(), ServingRole::Leader { .. })
                 && is_wanted(&partition)
             {
-                let producers = partition.producers_state().into_iter();
-                let producers = producers.filter(|producer| producer.transaction_start.is_some());
+                let producers = partition
+                    .producers_state()
+                    .into_iter()
+                    .filter(|producer| producer.transaction_start.is_some());
                 open.extend(producers.map(|producer| OpenTransaction {
                     partition: Arc::clone(&partition),
                     producer,
@@ -190,11 +194,11 @@ impl TransactionCoordinators {
             let shard = self.hosted.coordinator_of(partition)?;
             shard
                 .execute_confirmed(|table, _| {
-                    let ids = table
+                    table
                         .all()
-                        .map(|(_, stored)| ProducerId(stored.producer_id));
-                    let ids = ids.filter(|id| request.producer_id_filters.contains(id));
-                    ids.map(|id| TransactionState::default().with_producer_id(id))
+                        .map(|(_, stored)| ProducerId(stored.producer_id))
+                        .filter(|id| request.producer_id_filters.contains(id))
+                        .map(|id| TransactionState::default().with_producer_id(id))
                         .collect()
                 })
                 .await

@@ -18,12 +18,12 @@ const PREVIOUS_ID: u32 = 0;
 const NEXT_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
 
-pub const NO_PRODUCER_ID: i64 = -1;
-pub const NO_EPOCH: i16 = -1;
+pub(super) const NO_PRODUCER_ID: i64 = -1;
+pub(super) const NO_EPOCH: i16 = -1;
 
 /// The state of a transactional id. The numbers are those of Kafka's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TransactionState {
+pub(crate) enum TransactionState {
     /// The producer has not written in a transaction yet.
     Empty = 0,
     Ongoing = 1,
@@ -46,7 +46,7 @@ impl TransactionState {
     ];
 
     /// Kafka's name of the state.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
             Self::Ongoing => "Ongoing",
@@ -58,20 +58,21 @@ impl TransactionState {
     }
 
     /// Whether `name` is Kafka's name of a transaction state.
-    pub fn is_name(name: &str) -> bool {
+    pub(crate) fn is_name(name: &str) -> bool {
         Self::ALL.iter().any(|state| state.name() == name)
     }
 
     fn decode(number: i8) -> Result<Self, RecordError> {
-        let mut all = Self::ALL.into_iter();
-        all.find(|state| *state as i8 == number)
+        Self::ALL
+            .into_iter()
+            .find(|state| *state as i8 == number)
             .ok_or(RecordError::State(number))
     }
 }
 
 /// How the producer ends its transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProtocolVersion {
+pub(crate) enum ProtocolVersion {
     /// The producer keeps its epoch.
     Classic = 0,
     /// The producer gets a new epoch with each transaction (KIP-890).
@@ -80,7 +81,7 @@ pub enum ProtocolVersion {
 
 /// The value of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TransactionValue {
+pub(crate) struct TransactionValue {
     pub producer_id: i64,
     /// The id before the last one, if its epochs were exhausted.
     pub previous_id: i64,
@@ -100,7 +101,7 @@ pub struct TransactionValue {
 
 impl TransactionValue {
     /// Encodes the value of a `__transaction_state` record.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut writer = Writer::versioned(WRITTEN);
         writer.i64(self.producer_id);
         writer.i16(self.epoch);
@@ -109,7 +110,8 @@ impl TransactionValue {
         self.encode_partitions(&mut writer);
         writer.i64(self.updated_at);
         writer.i64(self.started_at);
-        let (previous, next) = (self.previous_id.to_be_bytes(), self.next_id.to_be_bytes());
+        let previous = self.previous_id.to_be_bytes();
+        let next = self.next_id.to_be_bytes();
         let protocol = (self.protocol as i16).to_be_bytes();
         let mut tags: Vec<(u32, &[u8])> = Vec::new();
         if self.previous_id != NO_PRODUCER_ID {
@@ -144,7 +146,7 @@ impl TransactionValue {
 
     /// Decodes the value of a `__transaction_state` record. Fails on an unknown version or state, and on truncated or
     /// malformed bytes.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
         if !(0..=WRITTEN).contains(&version) {
@@ -204,7 +206,7 @@ fn decode_partitions(
 }
 
 /// Encodes the key of the `__transaction_state` record for a transactional id.
-pub fn transaction_key(id: &str) -> Bytes {
+pub(super) fn transaction_key(id: &str) -> Bytes {
     let mut writer = Writer::versioned(KEY);
     writer.string(id);
     writer.finish()
@@ -212,7 +214,7 @@ pub fn transaction_key(id: &str) -> Bytes {
 
 /// Reads the transactional id from the key of a `__transaction_state` record. Returns `None` if the key has an unknown
 /// record type. Fails if the key is truncated or malformed.
-pub fn decode_key(bytes: &[u8]) -> Result<Option<String>, RecordError> {
+pub(super) fn decode_key(bytes: &[u8]) -> Result<Option<String>, RecordError> {
     let mut reader = Reader(bytes);
     if reader.i16()? != KEY {
         return Ok(None);

@@ -14,7 +14,7 @@ const LENGTH: usize = 4;
 
 /// Sends a request to the broker of another node. Fails with the retriable `CoordinatorNotAvailable`
 /// if no valid response arrives within `timeout`.
-pub async fn call_broker(
+pub(super) async fn call_broker(
     cluster: &Cluster,
     node: NodeId,
     (key, version): (ApiKey, i16),
@@ -28,8 +28,10 @@ pub async fn call_broker(
     let frame = encode_request(key, version, 0, "", request);
     let frame = frame.map_err(|error| failed(error.to_string()))?;
     let payload = frame.slice(LENGTH..);
-    let response = cluster.call_broker(node, payload, timeout).await;
-    let response = response.ok_or_else(|| failed("no response".to_owned()))?;
+    let response = cluster
+        .call_broker(node, payload, timeout)
+        .await
+        .ok_or_else(|| failed("no response".to_owned()))?;
     let response = decode_response(key, version, response);
     response
         .map(|(_, body)| body)

@@ -14,11 +14,11 @@ use crate::coordinator::{
     self, EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine, Timers,
 };
 
-pub type Effects = coordinator::Effects<TransactionResponse, TransactionWrite>;
+pub(super) type Effects = coordinator::Effects<TransactionResponse, TransactionWrite>;
 
 /// A new state of a transactional id, or its removal.
 #[derive(Debug)]
-pub struct TransactionWrite {
+pub(crate) struct TransactionWrite {
     id: String,
     record: LogRecord,
     change: Option<Box<Change>>,
@@ -33,7 +33,7 @@ impl LogWrite for TransactionWrite {
 
 /// The marker that ends a transaction, and the partitions that need it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PendingMarkers {
+pub(crate) struct PendingMarkers {
     pub id: String,
     pub marker: Marker,
     pub partitions: BTreeSet<(String, i32)>,
@@ -42,7 +42,7 @@ pub struct PendingMarkers {
 }
 
 #[derive(Debug, Default)]
-pub struct TransactionTable {
+pub(crate) struct TransactionTable {
     by_id: HashMap<String, Transaction>,
     timers: Timers,
     /// The ids whose transactions are ending, but whose markers no task writes yet.
@@ -59,23 +59,22 @@ pub struct TransactionTable {
 impl TransactionTable {
     /// Returns the state of the transactional id `id`. Returns `None` if the id is unknown, or is so new that the
     /// coordinator has not stored it in its log yet.
-    pub fn get(&self, id: &str) -> Option<&Transaction> {
+    pub(crate) fn get(&self, id: &str) -> Option<&Transaction> {
         let transaction = self.by_id.get(id);
         transaction.filter(|transaction| transaction.stored.epoch != NO_EPOCH)
     }
 
     /// Returns each transactional id with its state as stored in `__transaction_state`. Skips ids whose first record is
     /// not stored yet.
-    pub fn all(&self) -> impl Iterator<Item = (&str, &TransactionValue)> {
-        let all = self
-            .by_id
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&str, &TransactionValue)> {
+        self.by_id
             .iter()
-            .map(|(id, transaction)| (id.as_str(), &transaction.stored));
-        all.filter(|(_, stored)| stored.epoch != NO_EPOCH)
+            .map(|(id, transaction)| (id.as_str(), &transaction.stored))
+            .filter(|(_, stored)| stored.epoch != NO_EPOCH)
     }
 
     /// The coordinator epoch.
-    pub fn epoch(&self) -> i32 {
+    pub(crate) fn epoch(&self) -> i32 {
         self.epoch
     }
 
@@ -83,7 +82,7 @@ impl TransactionTable {
     /// transaction, if any. `effects` receives the log writes and the response.
     ///
     /// If the transactional id is new and the table has no room for it, the response is `CoordinatorNotAvailable`.
-    pub fn init_producer_id(
+    pub(crate) fn init_producer_id(
         &mut self,
         transactional_id: &str,
         init: &Initialization,
@@ -107,7 +106,13 @@ impl TransactionTable {
     /// Handles EndTxn (KIP-98): starts to commit or abort the transaction with the transactional id `id`, as `ending`
     /// specifies. Adds the next step to `effects`: a write to the transaction log or, if `request` is rejected or
     /// changes nothing, its response.
-    pub fn end(&mut self, id: &str, ending: &Ending, request: RequestId, effects: &mut Effects) {
+    pub(crate) fn end(
+        &mut self,
+        id: &str,
+        ending: &Ending,
+        request: RequestId,
+        effects: &mut Effects,
+    ) {
         let now_ms = effects.now.wall_ms;
         self.change(id, request, effects, |transaction| {
             transaction.end(ending, now_ms)
@@ -119,15 +124,17 @@ impl TransactionTable {
     /// that write.
     ///
     /// If the id is unknown, `transition` fails, or the state stays the same, queues only the response.
-    pub fn change(
+    pub(crate) fn change(
         &mut self,
         id: &str,
         request: RequestId,
         effects: &mut Effects,
         transition: impl FnOnce(&Transaction) -> Result<Step, ResponseError>,
     ) {
-        let transaction = self.by_id.get(id);
-        let transaction = transaction.ok_or(ResponseError::InvalidProducerIdMapping);
+        let transaction = self
+            .by_id
+            .get(id)
+            .ok_or(ResponseError::InvalidProducerIdMapping);
         let response = match transaction.and_then(transition) {
             Ok(Step::Store(change)) => return self.store(id, *change, Some(request), effects),
             Ok(Step::Done(producer)) => Ok(producer),
@@ -171,31 +178,32 @@ impl TransactionTable {
 
     /// Takes the queued commit and abort markers. The caller writes them to their partitions, and then calls
     /// [`TransactionTable::complete`].
-    pub fn take_pending_markers(&mut self) -> Vec<PendingMarkers> {
-        let unsent = std::mem::take(&mut self.unsent).into_iter();
-        let pending = unsent.filter_map(|id| {
-            let transaction = self.by_id.get(&id)?;
-            let stored = &transaction.stored;
-            Some(PendingMarkers {
-                marker: Marker {
-                    producer_id: stored.producer_id,
-                    producer_epoch: stored.epoch,
-                    coordinator_epoch: if transaction.offset < self.valid_from {
-                        Marker::RESTORED
-                    } else {
-                        self.epoch
+    pub(crate) fn take_pending_markers(&mut self) -> Vec<PendingMarkers> {
+        let pending = std::mem::take(&mut self.unsent)
+            .into_iter()
+            .filter_map(|id| {
+                let transaction = self.by_id.get(&id)?;
+                let stored = &transaction.stored;
+                Some(PendingMarkers {
+                    marker: Marker {
+                        producer_id: stored.producer_id,
+                        producer_epoch: stored.epoch,
+                        coordinator_epoch: if transaction.offset < self.valid_from {
+                            Marker::RESTORED
+                        } else {
+                            self.epoch
+                        },
+                        result: match stored.state {
+                            TransactionState::PrepareCommit => TransactionResult::Commit,
+                            _ => TransactionResult::Abort,
+                        },
+                        outcome: Some(transaction.offset),
                     },
-                    result: match stored.state {
-                        TransactionState::PrepareCommit => TransactionResult::Commit,
-                        _ => TransactionResult::Abort,
-                    },
-                    outcome: Some(transaction.offset),
-                },
-                partitions: stored.partitions.clone(),
-                epoch: self.epoch,
-                id,
-            })
-        });
+                    partitions: stored.partitions.clone(),
+                    epoch: self.epoch,
+                    id,
+                })
+            });
         pending.collect()
     }
 
@@ -204,7 +212,7 @@ impl TransactionTable {
     /// `effects`.
     ///
     /// Repeated or late calls are safe: they never complete a newer transaction.
-    pub fn complete(
+    pub(crate) fn complete(
         &mut self,
         markers: &PendingMarkers,
         request: RequestId,
@@ -239,11 +247,12 @@ impl TransactionTable {
         } else {
             self.unsent.remove(id);
         }
-        let expires_at = transaction.and_then(Transaction::expires_at);
-        let deadline = expires_at.and_then(|at| {
-            let wait = u64::try_from(at.saturating_sub(now.wall_ms)).unwrap_or(0);
-            now.at.checked_add(Duration::from_millis(wait))
-        });
+        let deadline = transaction
+            .and_then(Transaction::expires_at)
+            .and_then(|at| {
+                let wait = u64::try_from(at.saturating_sub(now.wall_ms)).unwrap_or(0);
+                now.at.checked_add(Duration::from_millis(wait))
+            });
         self.timers.set_deadline(id, deadline);
     }
 
@@ -290,7 +299,8 @@ impl StateMachine for TransactionTable {
             .is_some_and(|transaction| transaction.is_changing);
         match (value.transpose()?, self.by_id.get_mut(&id)) {
             (Some(value), Some(transaction)) => {
-                (transaction.stored, transaction.offset) = (value, record.offset);
+                transaction.stored = value;
+                transaction.offset = record.offset;
             }
             (Some(value), None) => {
                 let transaction = Transaction::restore(value, record.offset);

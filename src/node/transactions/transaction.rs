@@ -16,7 +16,7 @@ use crate::metadata::MetadataImage;
 use crate::planted_bugs;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Producer {
+pub(crate) struct Producer {
     pub id: i64,
     pub epoch: i16,
 }
@@ -24,17 +24,17 @@ pub struct Producer {
 impl Producer {
     /// Whether the epoch has reached `i16::MAX - 1`, the highest that a producer gets. `i16::MAX` is reserved for
     /// fencing the producer.
-    pub fn is_exhausted(self) -> bool {
+    pub(crate) fn is_exhausted(self) -> bool {
         self.epoch >= i16::MAX - 1
     }
 }
 
 /// The response to a request: the producer id and epoch to use from now on.
-pub type TransactionResponse = Result<Producer, ResponseError>;
+pub(super) type TransactionResponse = Result<Producer, ResponseError>;
 
 /// A state to store, and the response after that.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
+pub(crate) struct Change {
     pub value: TransactionValue,
     pub last_epoch: i16,
     pub response: TransactionResponse,
@@ -42,7 +42,7 @@ pub struct Change {
 
 /// The result of a valid request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// The request was handled before.
     Done(Producer),
     Store(Box<Change>),
@@ -50,7 +50,7 @@ pub enum Step {
 
 /// InitProducerId.
 #[derive(Debug, Clone, Copy)]
-pub struct Initialization {
+pub(crate) struct Initialization {
     pub timeout_ms: i32,
     /// The producer that continues after an error (KIP-360).
     pub known: Option<Producer>,
@@ -60,7 +60,7 @@ pub struct Initialization {
 
 /// EndTxn.
 #[derive(Debug, Clone, Copy)]
-pub struct Ending {
+pub(crate) struct Ending {
     pub producer: Producer,
     pub result: TransactionResult,
     pub protocol: ProtocolVersion,
@@ -69,7 +69,7 @@ pub struct Ending {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Transaction {
+pub(crate) struct Transaction {
     /// The state in the log.
     pub stored: TransactionValue,
     /// The offset of that state. It identifies the outcome of a transaction: markers carry it.
@@ -84,7 +84,7 @@ pub struct Transaction {
 impl Transaction {
     /// Creates the state for the first InitProducerId request of a transactional id. The state has no producer epoch
     /// yet, and exists only in memory.
-    pub fn new(init: &Initialization) -> Self {
+    pub(crate) fn new(init: &Initialization) -> Self {
         let value = TransactionValue {
             producer_id: init.new_id,
             previous_id: NO_PRODUCER_ID,
@@ -101,7 +101,7 @@ impl Transaction {
     }
 
     /// Rebuilds a transaction from its record at `offset` of `__transaction_state`.
-    pub fn restore(record: TransactionValue, offset: i64) -> Self {
+    pub(crate) fn restore(record: TransactionValue, offset: i64) -> Self {
         Self {
             stored: record,
             offset,
@@ -111,7 +111,7 @@ impl Transaction {
     }
 
     /// Updates the transaction's in-memory state after `change` was written to the transaction log at `offset`.
-    pub fn apply_change(&mut self, change: Change, offset: i64) {
+    pub(crate) fn apply_change(&mut self, change: Change, offset: i64) {
         *self = Self {
             stored: change.value,
             offset,
@@ -120,7 +120,7 @@ impl Transaction {
         };
     }
 
-    pub fn producer(&self) -> Producer {
+    pub(crate) fn producer(&self) -> Producer {
         Producer {
             id: self.stored.producer_id,
             epoch: self.stored.epoch,
@@ -132,7 +132,7 @@ impl Transaction {
     ///
     /// Fails if the requesting producer is fenced, an earlier change is still being stored, or a commit or abort is in
     /// progress.
-    pub fn init_producer(
+    pub(crate) fn init_producer(
         &self,
         request: &Initialization,
         now_ms: i64,
@@ -213,7 +213,7 @@ impl Transaction {
     ///
     /// The change bumps the producer epoch as if the producer had requested the abort (KIP-890). If the producer later
     /// does request it, that request succeeds and returns the new epoch.
-    pub fn abort(&self, now_ms: i64) -> Change {
+    pub(crate) fn abort(&self, now_ms: i64) -> Change {
         let ending = Ending {
             producer: self.producer(),
             result: TransactionResult::Abort,
@@ -245,7 +245,7 @@ impl Transaction {
     /// Returns `Step::Done` if the open transaction already has them all.
     ///
     /// Fails if the producer id or epoch is wrong, another change is being stored, or the transaction is ending.
-    pub fn add_partitions(
+    pub(crate) fn add_partitions(
         &self,
         producer: Producer,
         partitions: &BTreeSet<(String, i32)>,
@@ -274,7 +274,7 @@ impl Transaction {
     /// Checks that `partition`, given as topic name and index, is part of the producer's open transaction (KIP-890).
     /// Fails with `TransactionAbortable` if it is not. Also fails if the producer id or epoch is wrong, or while the
     /// coordinator is updating or ending the transaction.
-    pub fn verify(
+    pub(crate) fn verify(
         &self,
         producer: Producer,
         partition: &(String, i32),
@@ -307,7 +307,7 @@ impl Transaction {
     }
 
     /// Whether the outcome is decided but not all markers are written.
-    pub fn is_ending(&self) -> bool {
+    pub(crate) fn is_ending(&self) -> bool {
         matches!(
             self.stored.state,
             TransactionState::PrepareCommit | TransactionState::PrepareAbort
@@ -316,7 +316,7 @@ impl Transaction {
 
     /// Whether a partition in the producer's open transaction has lost records since the transaction began. Such a
     /// transaction must not commit, because its records in that partition are gone or aborted.
-    pub fn has_lost_records(&self, producer: Producer, image: &MetadataImage) -> bool {
+    pub(crate) fn has_lost_records(&self, producer: Producer, image: &MetadataImage) -> bool {
         let has_later_loss = |(topic, index): &(String, i32)| {
             let loss = image
                 .topic(topic)
@@ -335,7 +335,7 @@ impl Transaction {
     /// Fails if the producer id or epoch is wrong, another change is in progress, or no transaction is open. As an
     /// exception, KIP-890 allows an abort without an open transaction: its producers open transactions through Produce
     /// requests, whose outcome may be unknown.
-    pub fn end(&self, request: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
+    pub(crate) fn end(&self, request: &Ending, now_ms: i64) -> Result<Step, ResponseError> {
         self.check_settled()?;
         let is_repeated = self.check_ending(request)?;
         let is_abort = request.result == TransactionResult::Abort;
@@ -359,7 +359,8 @@ impl Transaction {
 
     /// Checks the producer of an EndTxn. Returns whether the request may be a repetition.
     fn check_ending(&self, ending: &Ending) -> Result<bool, ResponseError> {
-        let (asking, current) = (ending.producer, self.producer());
+        let asking = ending.producer;
+        let current = self.producer();
         if ending.protocol == ProtocolVersion::Classic {
             return self.check_producer(asking).map(|()| true);
         }
@@ -419,7 +420,7 @@ impl Transaction {
 
     /// Returns the state change that marks this transaction as finished (`CompleteCommit` or `CompleteAbort`). Store it
     /// after all commit or abort markers are written.
-    pub fn complete(&self, now_ms: i64) -> Change {
+    pub(crate) fn complete(&self, now_ms: i64) -> Change {
         let next = next_producer(&self.stored);
         let value = TransactionValue {
             producer_id: next.id,
@@ -443,7 +444,7 @@ impl Transaction {
 
     /// The Unix time in ms at which the open transaction times out. Without an open transaction, the time at which the
     /// transactional id expires. `None` while a commit or abort is in progress.
-    pub fn expires_at(&self) -> Option<i64> {
+    pub(crate) fn expires_at(&self) -> Option<i64> {
         match self.stored.state {
             TransactionState::Ongoing => {
                 let timeout = i64::from(self.stored.timeout_ms);

@@ -27,8 +27,9 @@ pub fn process_tree(pid: u32) -> Vec<u32> {
 
 /// The times of each thread of a process. Empty if it has exited, or the kernel has no `schedstat`. Blocks.
 pub fn thread_times(pid: u32) -> Vec<ThreadTimes> {
-    let threads = read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
-    threads
+    read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
         .filter_map(|thread| read_thread(&thread.ok()?.path()))
         .collect()
 }

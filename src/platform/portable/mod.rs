@@ -69,8 +69,12 @@ pub fn listening_pid(port: u16) -> Option<u32> {
             && one.socket.port() == port
             && (ip.is_loopback() || ip.is_unspecified())
     };
-    let all = listeners::get_all().ok()?.into_iter();
-    all.filter(conflicts).map(|one| one.process.pid).min()
+    listeners::get_all()
+        .ok()?
+        .into_iter()
+        .filter(conflicts)
+        .map(|one| one.process.pid)
+        .min()
 }
 
 /// Whether this process ignores SIGHUP. Tests it in a child shell, which inherits an ignored signal, because

@@ -75,10 +75,10 @@ pub async fn read_body(body: Body) -> Result<Bytes, BodyError> {
 /// Serves `routes` on the listeners forever, to the clients that `access` allows. A failed accept is logged and
 /// retried. If too many connections are open, closes the idle ones, and rejects the new one if that does not help.
 pub async fn serve(listeners: Vec<TcpListener>, routes: Router, access: Access) {
-    let router = routes
+    let guarded = routes
         .layer(from_fn_with_state(Arc::new(access), access::check))
         .layer(map_response(announce_idle_timeout));
-    serve_at_most(MAX_CONNECTIONS, listeners, router).await;
+    serve_at_most(MAX_CONNECTIONS, listeners, guarded).await;
 }
 
 async fn announce_idle_timeout(mut response: Response) -> Response {
@@ -282,8 +282,8 @@ mod tests {
         socket.bind(&any.into()).unwrap();
         socket.set_nonblocking(true).unwrap();
         let listener = TcpListener::from_std(socket.into()).unwrap();
-        let server = serve(vec![listener], Router::new(), Access::default());
-        let served = tokio::time::timeout(3 * ACCEPT_PAUSE, server);
+        let serving = serve(vec![listener], Router::new(), Access::default());
+        let served = tokio::time::timeout(3 * ACCEPT_PAUSE, serving);
         assert!(served.await.is_err());
         let metrics = tokio::runtime::Handle::current().metrics();
         let busy = metrics.worker_total_busy_duration(0);

@@ -57,8 +57,9 @@ impl ProjectFile {
         let listen = keys
             .listen
             .as_ref()
-            .map(|value| text_of(value).unwrap_or_default().parse());
-        let listen = listen.transpose().map_err(|why| self.mistake(&key, why))?;
+            .map(|value| text_of(value).unwrap_or_default().parse())
+            .transpose()
+            .map_err(|why| self.mistake(&key, why))?;
         if !self.is_trusted
             && matches!(listen, Some(ContainerInterface::Address(ip)) if !ip.is_loopback())
         {

@@ -8,7 +8,7 @@ use crate::Project;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a table")]
-pub struct CrashTestKeys {
+pub(super) struct CrashTestKeys {
     feed: Vec<String>,
     feed_command: Option<String>,
     expect: Vec<String>,

@@ -1,6 +1,6 @@
 //! Reads and checks a project file.
 
-pub mod containers;
+pub(crate) mod containers;
 mod crash_test;
 mod schemas;
 mod security;
@@ -65,7 +65,7 @@ struct TopicKeys {
 
 type ConfigCheck = fn(&str, &str) -> Result<ConfigEffect, ConfigError>;
 
-pub struct ProjectFile {
+pub(crate) struct ProjectFile {
     path: PathBuf,
     text: String,
     /// Whether the file, and a link that leads to it, belong to this user.
@@ -77,7 +77,7 @@ pub struct ProjectFile {
 impl ProjectFile {
     /// Reads the text of the project file (`chronik.toml`) at `path`, without parsing it. Fails if the file cannot be
     /// read or is not UTF-8.
-    pub fn read(path: PathBuf) -> Result<Self, ProjectError> {
+    pub(crate) fn read(path: PathBuf) -> Result<Self, ProjectError> {
         let text = read_regular(&path)
             .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other))
             .map_err(|source| ProjectError::Unreadable {
@@ -98,7 +98,7 @@ impl ProjectFile {
 
     /// The cluster name that the project file sets with its `name` key; `None` if the key is absent. Fails if the name
     /// is invalid or the file is not TOML.
-    pub fn name(&self) -> Result<Option<ClusterName>, Mistake> {
+    pub(crate) fn name(&self) -> Result<Option<ClusterName>, Mistake> {
         #[derive(Deserialize)]
         struct NameKey {
             name: Option<ClusterName>,
@@ -110,7 +110,11 @@ impl ProjectFile {
     ///
     /// `engine` names the engine to validate the settings for; `None` means the engine in the file. The topics' seed
     /// records are validated against the file's settings with `overrides` applied on top.
-    pub fn parse(mut self, engine: Option<&str>, overrides: &Settings) -> Result<Project, Mistake> {
+    pub(crate) fn parse(
+        mut self,
+        engine: Option<&str>,
+        overrides: &Settings,
+    ) -> Result<Project, Mistake> {
         let keys: FileKeys = self.keys()?;
         self.checks_configs = engine
             .or(keys.engine.as_deref())
@@ -256,8 +260,10 @@ impl ProjectFile {
         project: &Project,
         settings: &Settings,
     ) -> Result<(), Mistake> {
-        let all = project.topics.values().chain([topic]);
-        let partitions: usize = all
+        let partitions: usize = project
+            .topics
+            .values()
+            .chain([topic])
             .map(|topic| topic.partitions.unwrap_or(settings.num_partitions()) as usize)
             .sum();
         let nodes = usize::from(project.nodes.unwrap_or(defaults::MAX_NODES));
@@ -394,7 +400,8 @@ impl ProjectFile {
                 .flatten()
                 .find(|(name, _)| name.get_ref() == part)
             {
-                (table, at) = (value.get_ref().as_table(), name.span().start);
+                table = value.get_ref().as_table();
+                at = name.span().start;
             }
         }
         self.mistake_at(at, what)
@@ -417,7 +424,7 @@ impl ProjectFile {
 }
 
 /// Reading a pipe or a device might never end.
-pub fn read_regular(path: &Path) -> std::io::Result<Vec<u8>> {
+pub(crate) fn read_regular(path: &Path) -> std::io::Result<Vec<u8>> {
     if !path.metadata()?.is_file() {
         return Err(std::io::Error::other("not a regular file"));
     }

@@ -18,7 +18,7 @@ use crate::{Mistake, ProjectSchema};
     deny_unknown_fields,
     expecting = "a table such as [schemas.orders-value]"
 )]
-pub struct SchemaKeys {
+pub(super) struct SchemaKeys {
     file: PathBuf,
     compatibility: Option<Compatibility>,
     /// The subject for each name that the schema imports.
@@ -119,9 +119,9 @@ impl ProjectFile {
         let Some(source) = find(schemas, &subject) else {
             return Ok(None);
         };
-        let parsed = Bundle::collect(source, &|reference| find(schemas, &reference.subject))
-            .and_then(|bundle| bundle.parse());
-        let schema = parsed.map_err(|error| self.mistake(&["schemas", &subject, "file"], error))?;
+        let schema = Bundle::collect(source, &|reference| find(schemas, &reference.subject))
+            .and_then(|bundle| bundle.parse())
+            .map_err(|error| self.mistake(&["schemas", &subject, "file"], error))?;
         Ok(Some(SubjectSchema {
             subject,
             id: 0,

@@ -12,7 +12,7 @@ use crate::Mistake;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a table")]
-pub struct SecurityKeys {
+pub(super) struct SecurityKeys {
     sasl: Option<Vec<Mechanism>>,
     /// Untyped, because the error about a wrong type would quote a password.
     users: Option<Value>,
@@ -24,7 +24,7 @@ pub struct SecurityKeys {
 }
 
 /// A line of the file for an error message, unless it may have a password.
-pub fn shown_line(text: &str, index: usize) -> &str {
+pub(super) fn shown_line(text: &str, index: usize) -> &str {
     let line = text.lines().nth(index).unwrap_or_default();
     let table = text
         .lines()
@@ -125,8 +125,8 @@ impl ProjectFile {
         path: &std::path::Path,
     ) -> Result<String, Mistake> {
         let path = self.records_file(key, path)?;
-        let text = read_regular(&path)
-            .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other));
-        text.map_err(|error| self.mistake(key, format!("cannot read {}: {error}", path.display())))
+        read_regular(&path)
+            .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other))
+            .map_err(|error| self.mistake(key, format!("cannot read {}: {error}", path.display())))
     }
 }

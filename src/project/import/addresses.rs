@@ -14,7 +14,7 @@ const DOCKER_HOST: &str = "host.docker.internal";
 const OTHER_API: &str = "only Kafka and the Schema Registry are served";
 
 impl Replacement<'_> {
-    pub fn add_addresses(&self, setup: &mut ImportedSetup) {
+    pub(super) fn add_addresses(&self, setup: &mut ImportedSetup) {
         for server in self
             .replaced
             .iter()

@@ -10,14 +10,14 @@ use super::role::{ClassifiedService, Role};
 use super::setup::ImportedSetup;
 
 /// The services of a file, split into replaced and remaining.
-pub struct Replacement<'a> {
+pub(super) struct Replacement<'a> {
     pub replaced: Vec<&'a ClassifiedService<'a>>,
     /// These stay in containers.
     pub remaining: Vec<&'a ClassifiedService<'a>>,
 }
 
 /// `None` if no service is a broker.
-pub fn import(mut services: Services) -> Option<ImportedSetup> {
+pub(super) fn import(mut services: Services) -> Option<ImportedSetup> {
     add_link_aliases(&mut services);
     let all: Vec<_> = services.values().map(ClassifiedService::new).collect();
     let replacement = Replacement::choose(&all)?;
@@ -99,17 +99,16 @@ impl<'a> Replacement<'a> {
     }
 
     fn uses_other_cluster(&self, service: &ClassifiedService<'a>) -> bool {
-        let mut others = self
-            .remaining
+        self.remaining
             .iter()
-            .filter(|other| other.role == Role::Broker);
-        others.any(|broker| {
-            service.dials(broker)
-                && !self
-                    .replaced
-                    .iter()
-                    .any(|own| !own.service.hosts.is_disjoint(&broker.service.hosts))
-        })
+            .filter(|other| other.role == Role::Broker)
+            .any(|broker| {
+                service.dials(broker)
+                    && !self
+                        .replaced
+                        .iter()
+                        .any(|own| !own.service.hosts.is_disjoint(&broker.service.hosts))
+            })
     }
 
     fn is_own_zookeeper(&self, zookeeper: &ClassifiedService<'a>) -> bool {
@@ -126,11 +125,9 @@ impl<'a> Replacement<'a> {
             .remaining
             .iter()
             .filter(|other| other.role == Role::ZooKeeper && other.dials(zookeeper));
-        let others = self
-            .remaining
+        self.remaining
             .iter()
-            .filter(|other| other.role != Role::ZooKeeper);
-        others
+            .filter(|other| other.role != Role::ZooKeeper)
             .filter(|other| {
                 other.dials(zookeeper) || ensemble.clone().any(|server| other.dials(server))
             })

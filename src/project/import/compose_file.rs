@@ -12,9 +12,9 @@ use super::{ImportError, read_text};
 /// Ends a cycle of `include` or `extends`.
 const MAX_DEPTH: usize = 16;
 
-pub type Services = BTreeMap<String, ComposeService>;
+pub(super) type Services = BTreeMap<String, ComposeService>;
 
-pub struct ComposeFile<'a> {
+pub(super) struct ComposeFile<'a> {
     path: PathBuf,
     /// Relative paths begin here.
     directory: PathBuf,
@@ -23,7 +23,7 @@ pub struct ComposeFile<'a> {
 }
 
 /// The services of `paths`, where each file overrides those before it.
-pub fn read_all(
+pub(super) fn read_all(
     paths: &[PathBuf],
     variables: &ComposeVariables,
     depth: usize,
@@ -46,7 +46,7 @@ impl<'a> ComposeFile<'a> {
         Self::parse(path, &text, variables)
     }
 
-    pub fn parse(
+    pub(super) fn parse(
         path: &Path,
         text: &str,
         variables: &'a ComposeVariables,
@@ -65,7 +65,7 @@ impl<'a> ComposeFile<'a> {
         })
     }
 
-    pub fn add_to(&self, services: &mut Services, depth: usize) -> Result<(), ImportError> {
+    pub(super) fn add_to(&self, services: &mut Services, depth: usize) -> Result<(), ImportError> {
         for include in items(&self.root["include"]) {
             services.extend(self.included(include, self.deeper(depth)?)?);
         }
@@ -88,12 +88,12 @@ impl<'a> ComposeFile<'a> {
         let paths: Vec<_> = items(include.get("path").unwrap_or(include))
             .map(|path| self.resolve(path))
             .collect();
-        let env_files = items(&include["env_file"])
+        let variables = items(&include["env_file"])
             .map(|path| self.resolve(path))
-            .chain(paths.first().map(|path| path.with_file_name(".env")));
-        let variables = env_files.fold(self.variables.clone(), |variables, path| {
-            variables.with_file(&path)
-        });
+            .chain(paths.first().map(|path| path.with_file_name(".env")))
+            .fold(self.variables.clone(), |variables, path| {
+                variables.with_file(&path)
+            });
         read_all(&paths, &variables, depth)
     }
 
@@ -242,7 +242,7 @@ fn apply_commands(keys: &Value, service: &mut ComposeService) {
 }
 
 /// The ports in the container by those on the host.
-pub fn published(port: &Value) -> BTreeMap<u16, u16> {
+pub(super) fn published(port: &Value) -> BTreeMap<u16, u16> {
     let short = short_syntax(port, ["published", "target"]);
     let mut ranges = short.trim_end_matches("/tcp").rsplit(':').map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));

@@ -18,15 +18,13 @@ services:
 
 impl Replacement<'_> {
     /// JSON's strings and lists are valid in YAML.
-    pub fn override_text(&self, dialed: &ContainerAddresses) -> String {
-        let servers = self
+    pub(super) fn override_text(&self, dialed: &ContainerAddresses) -> String {
+        let hosts = self
             .replaced
             .iter()
-            .filter(|server| matches!(server.role, Role::Broker | Role::Registry));
-        let hosts = servers
+            .filter(|server| matches!(server.role, Role::Broker | Role::Registry))
             .flat_map(|server| &server.service.hosts)
-            .chain(dialed.all().map(|address| &address.host));
-        let hosts = hosts
+            .chain(dialed.all().map(|address| &address.host))
             .filter(|host| HostPort::is_host(host) && *host != "localhost")
             .cloned()
             .collect();
@@ -65,13 +63,14 @@ impl Replacement<'_> {
             .iter()
             .chain(&service.volumes_from)
             .map(|link| linked_service(link));
-        let needed = service
+        let dropped: BTreeSet<_> = service
             .depends_on
             .iter()
             .map(String::as_str)
             .chain(linked)
-            .chain(shared_network);
-        let dropped: BTreeSet<_> = needed.filter(is_replaced).collect();
+            .chain(shared_network)
+            .filter(is_replaced)
+            .collect();
         if !dropped.is_empty() {
             lines.push("depends_on:".to_owned());
         }

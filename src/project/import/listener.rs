@@ -6,12 +6,12 @@ use chronik_model::defaults;
 
 use super::setup::BrokerProperties;
 
-pub const PLAINTEXT: &str = "PLAINTEXT";
+pub(super) const PLAINTEXT: &str = "PLAINTEXT";
 const REGISTRY_PORT: u16 = 8081;
 const SECURED: [&str; 3] = ["SSL", "SASL_SSL", "SASL_PLAINTEXT"];
 
 #[derive(Debug, Clone, Copy)]
-pub struct Listener<'a> {
+pub(super) struct Listener<'a> {
     name: &'a str,
     /// As advertised; it may be empty.
     pub host: &'a str,
@@ -24,7 +24,7 @@ pub struct Listener<'a> {
 
 impl Listener<'_> {
     /// Whether only clients on the host can follow the advertised address.
-    pub fn is_local(&self) -> bool {
+    pub(super) fn is_local(&self) -> bool {
         ["localhost", "127.0.0.1"].contains(&self.host)
     }
 }
@@ -50,7 +50,7 @@ fn parse_listeners(list: &str) -> impl Iterator<Item = Listener<'_>> {
 }
 
 /// Returns at least one listener.
-pub fn client_listeners(properties: &BrokerProperties) -> Vec<Listener<'_>> {
+pub(super) fn client_listeners(properties: &BrokerProperties) -> Vec<Listener<'_>> {
     let get = |key| properties.get(key).map_or("", String::as_str);
     let list = |key| get(key).split(',').map(str::trim);
     let mut all: Vec<_> = parse_listeners(get("advertised.listeners")).collect();
@@ -96,7 +96,7 @@ pub fn client_listeners(properties: &BrokerProperties) -> Vec<Listener<'_>> {
 }
 
 /// The ports in a list of the Schema Registry's listeners, or else its default port.
-pub fn registry_ports_in(list: &str) -> Vec<u16> {
+pub(super) fn registry_ports_in(list: &str) -> Vec<u16> {
     let ports: Vec<_> = parse_listeners(list)
         .map(|listener| listener.port)
         .collect();

@@ -22,16 +22,15 @@ const SETTINGS: [(&str, &str); 9] = [
 ];
 
 /// The options of a Redpanda broker.
-pub struct RedpandaStart(ShellCommand);
+pub(super) struct RedpandaStart(ShellCommand);
 
 impl RedpandaStart {
     /// `None` unless the command is `rpk redpanda start`. The image splits each argument at white space.
-    pub fn of(command: &ShellCommand) -> Option<Self> {
-        let words = [&command.program]
+    pub(super) fn of(command: &ShellCommand) -> Option<Self> {
+        let arguments: Vec<_> = [&command.program]
             .into_iter()
             .chain(&command.arguments)
-            .flat_map(|word| word.split_whitespace());
-        let arguments: Vec<_> = words
+            .flat_map(|word| word.split_whitespace())
             .map(|word| word.trim_matches(['"', '\'']).to_owned())
             .collect();
         let is_start = arguments
@@ -48,7 +47,7 @@ impl RedpandaStart {
     }
 
     /// A setting that Kafka lacks keeps its name.
-    pub fn properties(&self) -> BrokerProperties {
+    pub(super) fn properties(&self) -> BrokerProperties {
         let settings = self
             .0
             .values(&["--set"])
@@ -69,12 +68,12 @@ impl RedpandaStart {
     }
 
     /// The ports of its built-in Schema Registry.
-    pub fn registry_ports(&self) -> Vec<u16> {
+    pub(super) fn registry_ports(&self) -> Vec<u16> {
         registry_ports_in(&self.list("--schema-registry-addr"))
     }
 
     /// The brokers that it joins, separated by commas.
-    pub fn seeds(&self) -> String {
+    pub(super) fn seeds(&self) -> String {
         self.list("--seeds")
     }
 

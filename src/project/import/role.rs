@@ -50,7 +50,7 @@ const CONNECT_SCRIPTS: [&str; 3] = [
 const START_SCRIPTS: [&str; 4] = ["schema-registry-start", "start-kafka", "run", "launch"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub(super) enum Role {
     Broker,
     Controller,
     ZooKeeper,
@@ -61,7 +61,7 @@ pub enum Role {
 }
 
 #[derive(Debug)]
-pub struct ClassifiedService<'a> {
+pub(super) struct ClassifiedService<'a> {
     pub service: &'a ComposeService,
     pub role: Role,
     pub properties: BrokerProperties,
@@ -78,7 +78,7 @@ pub struct ClassifiedService<'a> {
 }
 
 impl<'a> ClassifiedService<'a> {
-    pub fn new(service: &'a ComposeService) -> Self {
+    pub(super) fn new(service: &'a ComposeService) -> Self {
         let mut reader = ScriptReader::new(service);
         reader.read(&arguments(service));
         let configuration = service.configuration();
@@ -120,7 +120,7 @@ impl<'a> ClassifiedService<'a> {
         classified
     }
 
-    pub fn dials(&self, other: &Self) -> bool {
+    pub(super) fn dials(&self, other: &Self) -> bool {
         let is_value = |host: &String| self.service.environment.values().any(|value| value == host);
         let hosts = &other.service.hosts;
         hosts.iter().any(is_value)
@@ -135,7 +135,7 @@ impl<'a> ClassifiedService<'a> {
     }
 
     /// Whether two brokers or controllers belong to one cluster.
-    pub fn shares_cluster_with(&self, other: &Self) -> bool {
+    pub(super) fn shares_cluster_with(&self, other: &Self) -> bool {
         let equal = |keys: [&str; 2]| {
             let [own, others] =
                 [self, other].map(|broker| keys.iter().find_map(|key| broker.properties.get(*key)));
@@ -186,11 +186,10 @@ impl<'a> ClassifiedService<'a> {
             "controller.quorum.voters",
             "controller.quorum.bootstrap.servers",
         ];
-        let lists = keys
+        let hosts = keys
             .into_iter()
             .filter_map(|key| self.properties.get(key))
-            .chain([&peers]);
-        let hosts = lists
+            .chain([&peers])
             .flat_map(|list| list.split(','))
             .filter_map(|entry| entry.trim().rsplit('@').next()?.split([':', '/']).next());
         self.peers = hosts
@@ -378,8 +377,9 @@ fn addresses_in(text: &str) -> BTreeSet<HostPort> {
         Regex::new(r"(\w[\w.-]*):(\d+)\b|-v?zv? ([\w.-]+) (\d+)\b")
             .expect("the expression is valid")
     });
-    let found = ADDRESS.captures_iter(text).map(|found| found.extract());
-    found
+    ADDRESS
+        .captures_iter(text)
+        .map(|found| found.extract())
         .filter_map(|(_, [host, port])| format!("{host}:{port}").parse().ok())
         .collect()
 }

@@ -35,7 +35,7 @@ pub struct ImportedSecurity {
 }
 
 /// Whether `[security]` takes the place of this setting.
-pub fn is_replaced(name: &str) -> bool {
+pub(super) fn is_replaced(name: &str) -> bool {
     PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         && !UNSUPPORTED.iter().any(|word| name.contains(word))
 }
@@ -67,7 +67,7 @@ impl ImportedSecurity {
     }
 
     /// Finds the users in a JAAS configuration, and in the options of `kafka-storage --add-scram`.
-    pub fn add_users(&mut self, text: &str) {
+    pub(crate) fn add_users(&mut self, text: &str) {
         static USER: LazyLock<Regex> = LazyLock::new(|| {
             Regex::new(r#"\buser_([\w.@-]+)\s*=\s*["']([^"'\n]+)|\[name="?([^",]+)"?,password="?([^"\],]+)"#).expect("the expression is valid")
         });
@@ -77,7 +77,7 @@ impl ImportedSecurity {
     }
 
     /// The protocol that all listeners of the imported cluster have.
-    pub fn served_protocol(&self) -> &str {
+    pub(crate) fn served_protocol(&self) -> &str {
         if self.protocol.is_empty() || self.is_optional {
             PLAINTEXT
         } else {
@@ -92,7 +92,7 @@ impl ImportedSecurity {
     }
 
     /// The table for the project file. It is a comment if clients need not use it.
-    pub fn toml_lines(&self) -> Vec<String> {
+    pub(crate) fn toml_lines(&self) -> Vec<String> {
         if self.protocol.is_empty() {
             return Vec::new();
         }

@@ -26,7 +26,7 @@ const CONFIG_EXTENSIONS: [&str; 11] = [
 ];
 
 #[derive(Debug, Default)]
-pub struct ComposeService {
+pub(super) struct ComposeService {
     pub name: String,
     /// Without the registry, the owner and the tag.
     pub image: String,
@@ -58,14 +58,14 @@ pub struct ComposeService {
 }
 
 #[derive(Debug)]
-pub enum Mount {
+pub(super) enum Mount {
     Path(PathBuf),
     /// The `content` of a config.
     Text(String),
 }
 
 impl ComposeService {
-    pub fn new(name: &str) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         Self {
             name: name.into(),
             hosts: [name.into()].into(),
@@ -73,12 +73,12 @@ impl ComposeService {
         }
     }
 
-    pub fn label(&self) -> String {
+    pub(super) fn label(&self) -> String {
         format!("service {}", self.name)
     }
 
     /// The port on the host that leads to `port` in the container.
-    pub fn published(&self, port: u16) -> Option<u16> {
+    pub(super) fn published(&self, port: u16) -> Option<u16> {
         self.ports
             .iter()
             .find_map(|(on_host, inside)| (*inside == port).then_some(*on_host))
@@ -86,7 +86,7 @@ impl ComposeService {
 
     /// Reads a file by its path in the container; `None` if it is not mounted. The image decides the working directory,
     /// so a relative path may match any mount.
-    pub fn read_mounted(&self, path: &Path) -> Option<io::Result<String>> {
+    pub(super) fn read_mounted(&self, path: &Path) -> Option<io::Result<String>> {
         let path = path.strip_prefix(".").unwrap_or(path);
         self.mounts
             .iter()
@@ -110,7 +110,7 @@ impl ComposeService {
 
     /// The mounted files, and the scripts and configuration files directly in mounted directories, by their paths in
     /// the container.
-    pub fn mounted_files(&self) -> BTreeMap<PathBuf, io::Result<String>> {
+    pub(super) fn mounted_files(&self) -> BTreeMap<PathBuf, io::Result<String>> {
         let mut paths = Vec::new();
         for (target, mount) in &self.mounts {
             match mount {
@@ -134,7 +134,7 @@ impl ComposeService {
     }
 
     /// All text in which the service may name the addresses that it dials.
-    pub fn configuration(&self) -> String {
+    pub(super) fn configuration(&self) -> String {
         let commands = [&self.entrypoint, &self.command]
             .into_iter()
             .chain(&self.hooks)

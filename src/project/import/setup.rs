@@ -19,7 +19,7 @@ const MAX_TYPOS: usize = 2;
 const FAILOVER_REASON: &str = "three nodes and replicas let a leader fail over";
 
 /// The configs of one broker, by Kafka's names.
-pub type BrokerProperties = BTreeMap<String, String>;
+pub(super) type BrokerProperties = BTreeMap<String, String>;
 
 #[derive(Debug, Default)]
 pub struct ImportedSetup {
@@ -70,7 +70,7 @@ impl NamesByReason {
 
 impl ImportedSetup {
     /// Derives a cluster setup from one broker's `server.properties`; `None` if it has no known Kafka setting.
-    pub fn of_properties(properties: &BrokerProperties) -> Option<Self> {
+    pub(crate) fn of_properties(properties: &BrokerProperties) -> Option<Self> {
         properties.keys().find(|name| is_known(name))?;
         let mut setup = Self::default();
         setup.add_broker(properties, Some);
@@ -95,8 +95,11 @@ impl ImportedSetup {
     /// The Kafka ports on the host, at most one for each node.
     pub(super) fn host_ports(&self) -> Vec<u16> {
         let mut seen = BTreeSet::new();
-        let all = self.ports.iter().chain(&self.further_ports).copied();
-        all.filter(|port| (1..=defaults::MAX_KAFKA_PORT).contains(port) && seen.insert(*port))
+        self.ports
+            .iter()
+            .chain(&self.further_ports)
+            .copied()
+            .filter(|port| (1..=defaults::MAX_KAFKA_PORT).contains(port) && seen.insert(*port))
             .take(self.nodes().into())
             .collect()
     }
@@ -167,7 +170,7 @@ impl ImportedSetup {
 
     /// Adds a topic, without the configs that chronik-dev does not apply. If the topic's name is invalid, skips the
     /// topic and records a warning.
-    pub fn add_topic(&mut self, mut topic: NewTopic) {
+    pub(crate) fn add_topic(&mut self, mut topic: NewTopic) {
         if check_name(&topic.name).is_err() {
             self.warnings.insert(format!(
                 "{:?} is not the name of a topic; add that topic by hand",

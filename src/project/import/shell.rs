@@ -28,19 +28,19 @@ const MAX_VALUE_BYTES: usize = 16 << 10;
 const UNKNOWN: &str = "$?";
 
 #[derive(Debug, Clone)]
-pub struct ShellCommand {
+pub(super) struct ShellCommand {
     /// Without its directory and `.sh`.
     pub program: String,
     pub arguments: Vec<String>,
 }
 
 impl ShellCommand {
-    pub fn has(&self, argument: &str) -> bool {
+    pub(super) fn has(&self, argument: &str) -> bool {
         self.arguments.iter().any(|word| word == argument)
     }
 
     /// The values of the options `names`, each given as `NAME VALUE` or `NAME=VALUE`.
-    pub fn values<'a>(&'a self, names: &'a [&str]) -> impl Iterator<Item = &'a str> {
+    pub(super) fn values<'a>(&'a self, names: &'a [&str]) -> impl Iterator<Item = &'a str> {
         self.arguments
             .iter()
             .enumerate()
@@ -54,7 +54,7 @@ impl ShellCommand {
     }
 }
 
-pub struct ScriptReader<'a> {
+pub(super) struct ScriptReader<'a> {
     service: &'a ComposeService,
     variables: Variables,
     functions: BTreeMap<String, Vec<String>>,
@@ -68,7 +68,7 @@ pub struct ScriptReader<'a> {
 }
 
 impl<'a> ScriptReader<'a> {
-    pub fn new(service: &'a ComposeService) -> Self {
+    pub(super) fn new(service: &'a ComposeService) -> Self {
         Self {
             service,
             variables: service.environment.clone(),
@@ -82,7 +82,7 @@ impl<'a> ScriptReader<'a> {
     }
 
     /// Reads the arguments of a container. A single one may be a whole script, for a shell in the image's entrypoint.
-    pub fn read(&mut self, words: &[String]) {
+    pub(super) fn read(&mut self, words: &[String]) {
         match words {
             [script] => self.read_block(&statements(script), 0),
             _ => self.read_command(words, 0),
@@ -278,7 +278,7 @@ impl<'a> ScriptReader<'a> {
 }
 
 /// Splits a line as a shell does, or at white space if a quote is not closed.
-pub fn words(line: &str) -> Vec<String> {
+pub(super) fn words(line: &str) -> Vec<String> {
     shlex::split(line).unwrap_or_else(|| line.split_whitespace().map(str::to_owned).collect())
 }
 

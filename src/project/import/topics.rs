@@ -54,7 +54,7 @@ const RPK_FLAGS: [&str; 5] = [
 
 /// The effects of the commands of a service.
 #[derive(Debug, Default)]
-pub struct TopicScript {
+pub(super) struct TopicScript {
     pub topics: Vec<NewTopic>,
     /// Whether it also creates topics whose names or settings are computed at run time.
     pub has_unknown_topics: bool,
@@ -67,7 +67,7 @@ pub struct TopicScript {
 }
 
 impl TopicScript {
-    pub fn new(commands: &[ShellCommand], environment: &Variables) -> Self {
+    pub(super) fn new(commands: &[ShellCommand], environment: &Variables) -> Self {
         let mut script = Self {
             topics: declared_topics(environment).collect(),
             ..Self::default()
@@ -93,7 +93,7 @@ impl TopicScript {
     }
 
     /// Whether `up` does all that the script does.
-    pub fn is_replaceable(&self) -> bool {
+    pub(super) fn is_replaceable(&self) -> bool {
         (!self.topics.is_empty() || !self.unsupported.is_empty())
             && !self.has_unknown_topics
             && self.other_programs.is_empty()
@@ -178,32 +178,31 @@ fn declared_topics(variables: &Variables) -> impl Iterator<Item = NewTopic> {
     let separator = variables
         .get("KAFKA_CREATE_TOPICS_SEPARATOR")
         .map_or(",", String::as_str);
-    let lists = ["KAFKA_CREATE_TOPICS", "CREATE_TOPICS"]
+    ["KAFKA_CREATE_TOPICS", "CREATE_TOPICS"]
         .into_iter()
-        .filter_map(|name| variables.get(name));
-    let entries = lists
+        .filter_map(|name| variables.get(name))
         .flat_map(move |list| list.trim_matches(['"', '\'']).split(separator))
-        .flat_map(str::lines);
-    entries.filter_map(|entry| {
-        let options = ShellCommand {
-            program: String::new(),
-            arguments: words(entry),
-        };
-        // An application may have a switch of the same name.
-        let mut parts = options
-            .arguments
-            .first()
-            .filter(|word| !["true", "false", "0", "1"].contains(&&*word.to_lowercase()))?
-            .split(':');
-        Some(NewTopic {
-            name: parts.next()?.to_owned(),
-            partitions: parts.next().and_then(|count| count.parse().ok()),
-            replication_factor: parts.next().and_then(|count| count.parse().ok()),
-            configs: parts
-                .take(1)
-                .map(|policy| ("cleanup.policy".to_owned(), policy.to_owned()))
-                .chain(options.values(&["--config"]).filter_map(assignment))
-                .collect(),
+        .flat_map(str::lines)
+        .filter_map(|entry| {
+            let options = ShellCommand {
+                program: String::new(),
+                arguments: words(entry),
+            };
+            // An application may have a switch of the same name.
+            let mut parts = options
+                .arguments
+                .first()
+                .filter(|word| !["true", "false", "0", "1"].contains(&&*word.to_lowercase()))?
+                .split(':');
+            Some(NewTopic {
+                name: parts.next()?.to_owned(),
+                partitions: parts.next().and_then(|count| count.parse().ok()),
+                replication_factor: parts.next().and_then(|count| count.parse().ok()),
+                configs: parts
+                    .take(1)
+                    .map(|policy| ("cleanup.policy".to_owned(), policy.to_owned()))
+                    .chain(options.values(&["--config"]).filter_map(assignment))
+                    .collect(),
+            })
         })
-    })
 }

@@ -15,16 +15,16 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$\$|\$\{?(\w+)(?::?([-+?]))?").expect("the expression is valid")
 });
 
-pub type Variables = BTreeMap<String, String>;
+pub(super) type Variables = BTreeMap<String, String>;
 
 #[derive(Clone)]
-pub struct ComposeVariables {
+pub(super) struct ComposeVariables {
     lookup: VariableLookup,
     from_files: Variables,
 }
 
 impl ComposeVariables {
-    pub fn new(lookup: VariableLookup) -> Self {
+    pub(super) fn new(lookup: VariableLookup) -> Self {
         Self {
             lookup,
             from_files: Variables::new(),
@@ -32,29 +32,30 @@ impl ComposeVariables {
     }
 
     /// Adds the variables of an env file that are not set yet. The file may be missing.
-    pub fn with_file(mut self, path: &Path) -> Self {
+    pub(super) fn with_file(mut self, path: &Path) -> Self {
         for (name, value) in self.parse_env_file(&read_text(path).unwrap_or_default()) {
             self.from_files.entry(name).or_insert(value);
         }
         self
     }
 
-    pub fn get(&self, name: &str) -> Option<String> {
+    pub(super) fn get(&self, name: &str) -> Option<String> {
         (self.lookup)(name).or_else(|| self.from_files.get(name).cloned())
     }
 
     /// The variables in `text` that have neither a value nor a default.
-    pub fn unset_in(&self, text: &str) -> BTreeSet<String> {
-        let references = REFERENCE
+    pub(super) fn unset_in(&self, text: &str) -> BTreeSet<String> {
+        REFERENCE
             .captures_iter(text)
-            .filter(|found| found.get(2).is_none_or(|operator| operator.as_str() == "?"));
-        let names = references.filter_map(|found| Some(found.get(1)?.as_str().to_owned()));
-        names.filter(|name| self.get(name).is_none()).collect()
+            .filter(|found| found.get(2).is_none_or(|operator| operator.as_str() == "?"))
+            .filter_map(|found| Some(found.get(1)?.as_str().to_owned()))
+            .filter(|name| self.get(name).is_none())
+            .collect()
     }
 
     /// Parses YAML, and replaces its variables. Unlike in Compose, a required variable may be unset, because it is often
     /// the password of another service; its reference then stays.
-    pub fn parse_yaml(&self, text: &str) -> Result<Value, Box<serde_saphyr::Error>> {
+    pub(super) fn parse_yaml(&self, text: &str) -> Result<Value, Box<serde_saphyr::Error>> {
         let values = REFERENCE.captures_iter(text).filter_map(|found| {
             let name = found.get(1)?.as_str();
             let reference = found[0].ends_with('?').then(|| format!("${name}"));
@@ -77,7 +78,7 @@ impl ComposeVariables {
         )?)
     }
 
-    pub fn parse_env_file(&self, text: &str) -> Variables {
+    pub(super) fn parse_env_file(&self, text: &str) -> Variables {
         let mut scope = self.clone();
         let mut defined = Variables::new();
         for line in text
@@ -113,7 +114,7 @@ impl ComposeVariables {
 }
 
 /// Splits `NAME=VALUE`.
-pub fn assignment(text: &str) -> Option<(String, String)> {
+pub(super) fn assignment(text: &str) -> Option<(String, String)> {
     let (name, value) = text.split_once('=')?;
     Some((
         name.trim().to_owned(),

@@ -111,12 +111,11 @@ impl<'a> ProjectSetup<'a> {
         let had_failover = self
             .run_admin("delete the topics", async |admin| {
                 admin.delete_all_topics().await?;
-                let topics = admin
+                Ok(admin
                     .view
                     .topics
                     .iter()
-                    .filter(|topic| !topic.internal && topic.name != SCHEMAS_TOPIC);
-                Ok(topics
+                    .filter(|topic| !topic.internal && topic.name != SCHEMAS_TOPIC)
                     .flat_map(|topic| &topic.partitions)
                     .any(|partition| partition.epoch > FIRST_EPOCH))
             })

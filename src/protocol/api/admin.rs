@@ -4,7 +4,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::{SupportedApi, row};
 
-pub const ADMIN_APIS: &[SupportedApi] = &[
+pub(super) const ADMIN_APIS: &[SupportedApi] = &[
     row(ApiKey::DescribeGroups, 0, 6)
         .request("groups:[]string include_authorized_operations(3+):bool")
         .response(

@@ -4,7 +4,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::{SupportedApi, row};
 
-pub const CLIENT_APIS: &[SupportedApi] = &[
+pub(super) const CLIENT_APIS: &[SupportedApi] = &[
     row(ApiKey::Produce, 3, 12)
         .advertised_from(0)
         .request(

@@ -3,7 +3,7 @@
 use super::RequestHead;
 
 /// An error of the codec (`kafka-protocol`), boxed to keep its type out of this module's API.
-pub type CodecError = Box<dyn std::error::Error + Send + Sync + 'static>;
+pub(super) type CodecError = Box<dyn std::error::Error + Send + Sync + 'static>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {

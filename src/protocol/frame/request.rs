@@ -88,11 +88,10 @@ fn capacity(body: &RequestKind) -> usize {
     let RequestKind::Produce(produce) = body else {
         return length::SMALL;
     };
-    let partitions = produce
+    produce
         .topic_data
         .iter()
-        .flat_map(|topic| &topic.partition_data);
-    partitions
+        .flat_map(|topic| &topic.partition_data)
         .map(|partition| partition.records.as_ref().map_or(0, Bytes::len) + length::PARTITION)
         .sum::<usize>()
         + length::SMALL

@@ -79,8 +79,10 @@ fn capacity(body: &ResponseKind) -> usize {
     let ResponseKind::Fetch(fetch) = body else {
         return length::SMALL;
     };
-    let partitions = fetch.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions
+    fetch
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions)
         .map(|partition| partition.records.as_ref().map_or(0, Bytes::len) + length::PARTITION)
         .sum::<usize>()
         + length::SMALL

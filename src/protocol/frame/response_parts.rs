@@ -32,7 +32,8 @@ pub fn encode_response_parts(
         *field = Some(Bytes::new());
     }
     let with_empty = encode_response(head, &body)?;
-    let (mut parts, mut from) = (Vec::new(), size_of::<i32>());
+    let mut parts = Vec::new();
+    let mut from = size_of::<i32>();
     for records in large.into_iter().flatten() {
         let prefix_at = (from..with_null.len())
             .find(|at| with_null[*at] != with_empty[*at])

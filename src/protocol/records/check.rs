@@ -78,7 +78,8 @@ pub fn validate_for_append(batch: &Bytes, max_bytes: usize) -> Result<BatchHeade
 }
 
 fn check_extent(header: &BatchHeader, batch: &[u8], max: usize) -> Result<(), RecordError> {
-    let (size, have) = (header.size(), batch.len());
+    let size = header.size();
+    let have = batch.len();
     if size > have {
         return Err(RecordError::Truncated { need: size, have });
     }

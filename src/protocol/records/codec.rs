@@ -25,7 +25,7 @@ const SNAPPY_BEST_RATIO: usize = 22;
 
 /// Decompresses the records of one batch. Fails if the data is corrupt or expands to more than [`MAX_DECOMPRESSED`]
 /// bytes.
-pub fn decompress(codec: Compression, data: &[u8]) -> Result<Vec<u8>, RecordError> {
+pub(super) fn decompress(codec: Compression, data: &[u8]) -> Result<Vec<u8>, RecordError> {
     match codec {
         Compression::None => Ok(data.to_vec()),
         Compression::Gzip => read_capped(flate2::bufread::MultiGzDecoder::new(data)),
@@ -106,7 +106,7 @@ fn torn_snappy() -> RecordError {
 
 /// Compresses the records of one batch and appends them to `out`, in the format that Java clients read. Fails
 /// only if the codec's encoder does.
-pub fn compress(codec: Compression, data: &[u8], out: &mut BytesMut) -> io::Result<()> {
+pub(super) fn compress(codec: Compression, data: &[u8], out: &mut BytesMut) -> io::Result<()> {
     match codec {
         Compression::None => out.put_slice(data),
         Compression::Gzip => {

@@ -39,7 +39,8 @@ pub fn filter(
         codec => Cow::Owned(decompress(codec, packed)?),
     };
     let mut rest = &body[..];
-    let (mut kept, mut newest) = (Vec::new(), NO_TIMESTAMP);
+    let mut kept = Vec::new();
+    let mut newest = NO_TIMESTAMP;
     for _ in 0..header.count {
         let from = rest;
         let raw = RawRecord::take(&mut rest)?;
@@ -125,7 +126,8 @@ mod tests {
                 records(&kept).unwrap(),
                 [before[0].clone(), before[2].clone()]
             );
-            let (old, new) = (BatchHeader::parse(&batch).unwrap(), verify(&kept).unwrap());
+            let old = BatchHeader::parse(&batch).unwrap();
+            let new = verify(&kept).unwrap();
             let expected = BatchHeader {
                 batch_length: new.batch_length,
                 crc: new.crc,

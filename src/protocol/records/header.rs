@@ -8,19 +8,19 @@ use super::RecordError;
 pub const HEADER_LEN: usize = 61;
 
 /// The batch length field counts the bytes from here.
-pub const LENGTH_END: usize = 12;
-pub const LEADER_EPOCH_AT: usize = 12;
+pub(super) const LENGTH_END: usize = 12;
+pub(super) const LEADER_EPOCH_AT: usize = 12;
 const MAGIC_AT: usize = 16;
-pub const CRC_AT: usize = 17;
+pub(super) const CRC_AT: usize = 17;
 /// The first byte that the checksum covers.
-pub const CRC_FROM: usize = 21;
-pub const ATTRIBUTES_AT: usize = 21;
-pub const MAX_TIMESTAMP_AT: usize = 35;
+pub(super) const CRC_FROM: usize = 21;
+pub(super) const ATTRIBUTES_AT: usize = 21;
+pub(super) const MAX_TIMESTAMP_AT: usize = 35;
 
-pub const CODEC_MASK: i16 = 0b111;
-pub const APPEND_TIME_BIT: i16 = 1 << 3;
-pub const TRANSACTIONAL_BIT: i16 = 1 << 4;
-pub const CONTROL_BIT: i16 = 1 << 5;
+pub(super) const CODEC_MASK: i16 = 0b111;
+pub(super) const APPEND_TIME_BIT: i16 = 1 << 3;
+pub(super) const TRANSACTIONAL_BIT: i16 = 1 << 4;
+pub(super) const CONTROL_BIT: i16 = 1 << 5;
 
 /// How the records of a batch are compressed, as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -38,7 +38,7 @@ pub enum Compression {
 
 impl Compression {
     /// Reads the codec from a batch's attributes. Fails if the codec is unknown.
-    pub fn from_attributes(attributes: i16) -> Result<Self, RecordError> {
+    pub(crate) fn from_attributes(attributes: i16) -> Result<Self, RecordError> {
         match attributes & CODEC_MASK {
             0 => Ok(Self::None),
             1 => Ok(Self::Gzip),

@@ -127,7 +127,8 @@ impl Iterator for Records {
         let taken = self.take();
         if taken.is_err() {
             self.body.clear();
-            (self.at, self.left) = (0, 0);
+            self.at = 0;
+            self.left = 0;
         }
         taken.transpose()
     }
@@ -167,7 +168,8 @@ pub fn validate_records(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
         max_timestamp_at: 0,
         min_timestamp: i64::MAX,
     };
-    let (mut rest, mut headers) = (&body[..], 0);
+    let mut rest = &body[..];
+    let mut headers = 0;
     for index in 0..header.count {
         let raw = RawRecord::take(&mut rest)?;
         headers += raw.headers.len();
@@ -185,7 +187,8 @@ pub fn validate_records(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
             found.min_timestamp = found.min_timestamp.min(timestamp);
         }
         if timestamp > found.max_timestamp {
-            (found.max_timestamp, found.max_timestamp_at) = (timestamp, index);
+            found.max_timestamp = timestamp;
+            found.max_timestamp_at = index;
         }
     }
     end(rest)?;
@@ -194,7 +197,7 @@ pub fn validate_records(batch: &[u8]) -> Result<RecordsSummary, RecordError> {
 
 /// Splits a record batch into its parsed header and the bytes of its records, which may be compressed. Fails if the
 /// batch is truncated, the header cannot be parsed, or the record count is negative or above `MAX_RECORDS`.
-pub fn split_header(batch: &[u8]) -> Result<(BatchHeader, &[u8]), RecordError> {
+pub(super) fn split_header(batch: &[u8]) -> Result<(BatchHeader, &[u8]), RecordError> {
     let header = BatchHeader::parse(batch)?;
     let packed = batch
         .get(HEADER_LEN..header.size())
@@ -218,7 +221,7 @@ fn end(rest: &[u8]) -> Result<(), RecordError> {
 
 /// Returns a record's offset in its partition: the base offset in the batch's `header` plus the offset delta in `raw`.
 /// Fails if the offset is outside the batch's range or overflows.
-pub fn offset(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
+pub(super) fn offset(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
     if !(0..=header.last_offset_delta).contains(&raw.offset_delta) {
         return Err(RecordError::Invalid(
             "a record's offset is outside its batch",
@@ -231,7 +234,7 @@ pub fn offset(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordEr
 }
 
 /// The timestamp of a record in ms; with LogAppendTime, that of the batch. Fails if it overflows.
-pub fn timestamp(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
+pub(super) fn timestamp(header: &BatchHeader, raw: &RawRecord<'_>) -> Result<i64, RecordError> {
     match header.timestamp_type() {
         TimestampType::LogAppendTime => Ok(header.max_timestamp),
         TimestampType::CreateTime => header

@@ -8,7 +8,7 @@ use super::varint::{take_i32, take_i64};
 
 /// A parsed record that borrows its bytes from the batch.
 #[derive(Debug, Clone, Copy)]
-pub struct RawRecord<'a> {
+pub(super) struct RawRecord<'a> {
     pub timestamp_delta: i64,
     pub offset_delta: i32,
     pub key: Option<&'a [u8]>,
@@ -19,7 +19,7 @@ pub struct RawRecord<'a> {
 impl<'a> RawRecord<'a> {
     /// Takes one record from the front of `bytes`. Its headers are not parsed yet. Fails if the record is
     /// truncated or has an invalid length.
-    pub fn take(bytes: &mut &'a [u8]) -> Result<Self, RecordError> {
+    pub(super) fn take(bytes: &mut &'a [u8]) -> Result<Self, RecordError> {
         let length = take_i32(bytes)?;
         let mut record = take_slice(bytes, length)?.ok_or(NO_LENGTH)?;
         // Skip the record's attributes, which Kafka does not use yet.
@@ -41,7 +41,7 @@ type RawHeader<'a> = (&'a [u8], Option<&'a [u8]>);
 /// The record headers that have not been read yet: an ordered list in which keys may repeat
 /// (KIP-82).
 #[derive(Debug, Clone, Copy)]
-pub struct RawHeaders<'a> {
+pub(super) struct RawHeaders<'a> {
     left: usize,
     bytes: &'a [u8],
 }
@@ -61,12 +61,12 @@ impl<'a> RawHeaders<'a> {
     }
 
     /// Returns the number of record headers that have not been read yet.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.left
     }
 
     /// Takes the next header; `None` after the last one. Fails on a malformed header or trailing bytes.
-    pub fn next(&mut self) -> Result<Option<RawHeader<'a>>, RecordError> {
+    pub(super) fn next(&mut self) -> Result<Option<RawHeader<'a>>, RecordError> {
         if self.left == 0 {
             return match self.bytes {
                 [] => Ok(None),
@@ -79,7 +79,7 @@ impl<'a> RawHeaders<'a> {
     }
 
     /// Reads all record headers, only to validate them. Fails on a malformed header or trailing bytes.
-    pub fn check(mut self) -> Result<(), RecordError> {
+    pub(super) fn check(mut self) -> Result<(), RecordError> {
         while self.next()?.is_some() {}
         Ok(())
     }

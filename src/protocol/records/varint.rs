@@ -8,17 +8,18 @@ use bytes::{BufMut, BytesMut};
 use super::RecordError;
 
 /// Reads a zigzag varint from the front of `bytes`. Fails if it is truncated or exceeds 32 bits.
-pub fn take_i32(bytes: &mut &[u8]) -> Result<i32, RecordError> {
+pub(super) fn take_i32(bytes: &mut &[u8]) -> Result<i32, RecordError> {
     let before = bytes.len();
     let raw = u32::try_from(take_raw(bytes)?).ok();
     // Java's reader fails after five bytes, also if the others are padding.
-    let raw = raw.filter(|_| before - bytes.len() <= 5);
-    let raw = raw.ok_or(RecordError::Invalid("a varint with more than 32 bits"))?;
+    let raw = raw
+        .filter(|_| before - bytes.len() <= 5)
+        .ok_or(RecordError::Invalid("a varint with more than 32 bits"))?;
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
 /// Reads a zigzag varint from the front of `bytes`. Fails if it is truncated or too long.
-pub fn take_i64(bytes: &mut &[u8]) -> Result<i64, RecordError> {
+pub(super) fn take_i64(bytes: &mut &[u8]) -> Result<i64, RecordError> {
     let raw = take_raw(bytes)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
@@ -43,7 +44,7 @@ fn take_raw(bytes: &mut &[u8]) -> Result<u64, RecordError> {
 }
 
 /// Appends `value` as a zigzag varint. 32-bit and 64-bit fields have the same encoding.
-pub fn put(out: &mut BytesMut, value: i64) {
+pub(super) fn put(out: &mut BytesMut, value: i64) {
     let mut raw = ((value << 1) ^ (value >> 63)) as u64;
     while raw >= 0x80 {
         out.put_u8(raw as u8 | 0x80);
@@ -53,7 +54,7 @@ pub fn put(out: &mut BytesMut, value: i64) {
 }
 
 /// Number of bytes that [`put`] writes.
-pub fn size(value: i64) -> usize {
+pub(super) fn size(value: i64) -> usize {
     let raw = ((value << 1) ^ (value >> 63)) as u64;
     (u64::BITS - raw.leading_zeros()).div_ceil(7).max(1) as usize
 }

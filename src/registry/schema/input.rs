@@ -13,13 +13,13 @@ use serde_json::value::RawValue;
 use super::{Result, error, require};
 
 /// Arithmetic on a number such as `1e999999999` would not end.
-pub const MAX_DIGITS: usize = 2000;
+pub(super) const MAX_DIGITS: usize = 2000;
 /// The limit of `serde_json`.
 const MAX_DEPTH: usize = 128;
 
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-pub enum Input {
+pub(super) enum Input {
     Null,
     Bool(bool),
     Number(Box<RawValue>),
@@ -30,14 +30,14 @@ pub enum Input {
 
 impl Input {
     /// Fails if the text is not JSON, or an object has a key twice.
-    pub fn parse(text: &str) -> Result<Self> {
+    pub(super) fn parse(text: &str) -> Result<Self> {
         serde_json::from_str(text)
             .and_then(|raw| Self::from_raw(raw, 0))
             .map_err(|cause| error(format_args!("invalid JSON: {cause}")))
     }
 
     /// Fails if the value is too deeply nested.
-    pub fn from_value(value: &Value) -> Result<Self> {
+    pub(super) fn from_value(value: &Value) -> Result<Self> {
         Self::parse(&value.to_string())
     }
 
@@ -56,9 +56,10 @@ impl Input {
                 Self::Array(items.collect::<serde_json::Result<_>>()?)
             }
             b'{' => {
-                let entries = raw.deserialize_map(UniqueKeys)?.into_iter();
-                let entries =
-                    entries.map(|(key, value)| Ok((key, Self::from_raw(value, depth + 1)?)));
+                let entries = raw
+                    .deserialize_map(UniqueKeys)?
+                    .into_iter()
+                    .map(|(key, value)| Ok((key, Self::from_raw(value, depth + 1)?)));
                 Self::Object(entries.collect::<serde_json::Result<_>>()?)
             }
             _ => Self::Number(raw.to_owned()),
@@ -66,7 +67,7 @@ impl Input {
     }
 
     /// The text of a number, or the content of a string.
-    pub fn text(&self) -> Option<&str> {
+    pub(super) fn text(&self) -> Option<&str> {
         match self {
             Self::Number(number) => Some(number.get()),
             Self::String(text) => Some(text),
@@ -75,7 +76,7 @@ impl Input {
     }
 
     /// The exact value of a number, which may be in quotes.
-    pub fn decimal(&self) -> Option<BigDecimal> {
+    pub(super) fn decimal(&self) -> Option<BigDecimal> {
         let text = self.text().filter(|text| text.len() <= MAX_DIGITS)?;
         // The crate also reads `1_0` and `.+5`.
         text.parse::<f64>().ok()?;
@@ -84,7 +85,7 @@ impl Input {
     }
 
     /// `None` if the number has a fraction, or is out of range.
-    pub fn integer<T: TryFrom<i128>>(&self) -> Option<T> {
+    pub(super) fn integer<T: TryFrom<i128>>(&self) -> Option<T> {
         let digits = self.text()?.parse().ok();
         let whole = digits.or_else(|| self.decimal().filter(BigDecimal::is_integer)?.to_i128())?;
         whole.try_into().ok()
@@ -92,7 +93,7 @@ impl Input {
 
     /// Rounds a fraction to a float with a mantissa of so many bits. Fails if the whole part of the number would change,
     /// or if it would become zero.
-    pub fn float<T: FromStr + Into<f64> + LowerExp + Copy>(&self, bits: u32) -> Result<T> {
+    pub(super) fn float<T: FromStr + Into<f64> + LowerExp + Copy>(&self, bits: u32) -> Result<T> {
         let mismatch = || error(format_args!("expected a number, found {self}"));
         let rounded: T = self
             .text()
@@ -118,7 +119,7 @@ impl Input {
     }
 
     /// JSON has no NaN and no infinity, so these are strings.
-    pub fn is_not_finite(&self) -> bool {
+    pub(super) fn is_not_finite(&self) -> bool {
         matches!(self.text(), Some("NaN" | "Infinity" | "-Infinity"))
     }
 }

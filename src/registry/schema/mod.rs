@@ -21,7 +21,7 @@ use serde_json::Value;
 use self::input::Input;
 
 /// The limit of Confluent Cloud.
-pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
+pub(crate) const MAX_SCHEMA_BYTES: usize = 1 << 20;
 /// The most brackets that may be open in a schema. An optional Avro record within another one takes four.
 const MAX_NESTING: usize = 96;
 /// The stack that a compatibility check needs for [`MAX_DEPTH`]. Only the used part takes memory.
@@ -340,7 +340,7 @@ impl Schema {
     }
 
     /// The text that the registry stores and returns for this schema, which was parsed from `text`.
-    pub fn stored_text(&self, text: &str, normalization: Normalization) -> String {
+    pub(crate) fn stored_text(&self, text: &str, normalization: Normalization) -> String {
         match (self, normalization) {
             (Self::Protobuf(file), _) if protobuf::is_serialized(text) => {
                 protobuf::text::print(file, protobuf::text::Order::Declared)
@@ -352,7 +352,7 @@ impl Schema {
     }
 
     /// A hash that is equal for schemas which get the same id, apart from their references.
-    pub fn fingerprint(&self, text: &str, normalization: Normalization) -> String {
+    pub(crate) fn fingerprint(&self, text: &str, normalization: Normalization) -> String {
         let canonical = match self {
             Self::Avro(schema) => serde_json::to_string(schema).expect("all keys are strings"),
             Self::Protobuf(file) => protobuf::canonical(file, text, normalization),
@@ -365,7 +365,7 @@ impl Schema {
     }
 
     /// The descriptor of a Protobuf schema in base64, which some serializers ask for; `None` for other formats.
-    pub fn serialized(&self) -> Option<String> {
+    pub(crate) fn serialized(&self) -> Option<String> {
         let Self::Protobuf(file) = self else {
             return None;
         };
@@ -405,8 +405,8 @@ impl Schema {
                 .map_err(error)?
                 .to_string(),
         };
-        let bare = serde_json::from_str::<String>(&json).ok();
-        Ok(bare
+        Ok(serde_json::from_str::<String>(&json)
+            .ok()
             .filter(|text| self.is_bare_string(text))
             .unwrap_or(json))
     }

@@ -8,7 +8,7 @@ use indexmap::IndexSet;
 use super::{Result, SchemaError, check_effort, error};
 
 /// `Pair` identifies a part of the reader and a part of the writer.
-pub struct Proof<Pair> {
+pub(super) struct Proof<Pair> {
     /// The pairs that are proved or being proved, so that recursive schemas end.
     assumed: IndexSet<Pair>,
     refuted: HashMap<Pair, SchemaError>,
@@ -17,7 +17,7 @@ pub struct Proof<Pair> {
 }
 
 impl<Pair: Copy + Eq + Hash> Proof<Pair> {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             assumed: IndexSet::new(),
             refuted: HashMap::new(),
@@ -27,7 +27,7 @@ impl<Pair: Copy + Eq + Hash> Proof<Pair> {
     }
 
     /// Runs `compare`, unless the result for this pair is known. Also fails if the comparison has taken too many steps.
-    pub fn prove(
+    pub(super) fn prove(
         &mut self,
         pair: Pair,
         compare: impl FnOnce(&mut Self) -> Result<()>,
@@ -54,7 +54,7 @@ impl<Pair: Copy + Eq + Hash> Proof<Pair> {
 }
 
 /// Succeeds if `check` does for one of the candidates. Otherwise returns the first error.
-pub fn any<T>(
+pub(super) fn any<T>(
     candidates: impl IntoIterator<Item = T>,
     mut check: impl FnMut(T) -> Result<()>,
 ) -> Result<()> {

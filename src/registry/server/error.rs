@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::schema::SchemaError;
 
 #[derive(Debug, thiserror::Error)]
-pub enum RegistryError {
+pub(super) enum RegistryError {
     #[error("Malformed request: {0}")]
     Malformed(String),
     #[error("HTTP 404 Not Found")]
@@ -61,7 +61,7 @@ pub enum RegistryError {
 
 impl RegistryError {
     /// The field `error_code`. Its first three digits are the HTTP status.
-    pub fn code(&self) -> u16 {
+    pub(super) fn code(&self) -> u16 {
         match self {
             Self::Malformed(_) => 400,
             Self::NoRoute => 404,
@@ -89,13 +89,13 @@ impl RegistryError {
         }
     }
 
-    pub fn status(&self) -> StatusCode {
+    pub(super) fn status(&self) -> StatusCode {
         let code = self.code();
         StatusCode::from_u16(if code < 1000 { code } else { code / 100 })
             .expect("each code begins with a status")
     }
 
-    pub fn body(&self) -> Value {
+    pub(super) fn body(&self) -> Value {
         json!({ "error_code": self.code(), "message": self.to_string() })
     }
 }

@@ -10,7 +10,7 @@ use super::state::Visibility;
 use super::{RegistryError, Result};
 
 #[derive(Debug)]
-pub struct ApiRequest {
+pub(super) struct ApiRequest {
     pub method: String,
     pub path: Vec<String>,
     query: BTreeMap<String, String>,
@@ -29,7 +29,7 @@ fn is_blank(value: &Value) -> bool {
 
 impl ApiRequest {
     /// Fails if there is a body that is no JSON object.
-    pub fn parse(method: &str, uri: &Uri, body: &[u8]) -> Result<Self> {
+    pub(super) fn parse(method: &str, uri: &Uri, body: &[u8]) -> Result<Self> {
         let body: Option<Map<_, _>> = if body.is_empty() {
             None
         } else {
@@ -54,7 +54,7 @@ impl ApiRequest {
     }
 
     /// False for the requests that never change anything, lookups and compatibility checks among them.
-    pub fn may_write(&self) -> bool {
+    pub(super) fn may_write(&self) -> bool {
         match self.method.as_str() {
             "GET" => false,
             "POST" => self.path.len() == 3,
@@ -63,16 +63,16 @@ impl ApiRequest {
     }
 
     /// A parameter of the query; empty if it is absent.
-    pub fn parameter(&self, name: &str) -> &str {
+    pub(super) fn parameter(&self, name: &str) -> &str {
         self.query.get(name).map_or("", String::as_str)
     }
 
     /// Whether a parameter of the query is `true`.
-    pub fn has(&self, flag: &str) -> bool {
+    pub(super) fn has(&self, flag: &str) -> bool {
         self.parameter(flag).eq_ignore_ascii_case("true")
     }
 
-    pub fn visibility(&self) -> Visibility {
+    pub(super) fn visibility(&self) -> Visibility {
         if self.has("deletedOnly") {
             Visibility::Deleted
         } else if self.has("deleted") {
@@ -83,14 +83,14 @@ impl ApiRequest {
     }
 
     /// A positive number in the body. Clients send 0 or -1 for none.
-    pub fn number(&self, field: &str) -> Option<i32> {
+    pub(super) fn number(&self, field: &str) -> Option<i32> {
         i32::try_from(self.body.get(field)?.as_i64()?)
             .ok()
             .filter(|number| *number > 0)
     }
 
     /// The items that `offset` and `limit` select.
-    pub fn page(&self, items: impl IntoIterator<Item = impl Into<Value>>) -> Value {
+    pub(super) fn page(&self, items: impl IntoIterator<Item = impl Into<Value>>) -> Value {
         let limit = self
             .parameter("limit")
             .parse()

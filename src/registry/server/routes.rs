@@ -11,7 +11,7 @@ use crate::schema::{Format, Reference};
 
 /// Returns the body of the response, where a string stands for plain text. It may only be sent after `changes` are
 /// stored. Fails with the error for the client.
-pub fn handle(
+pub(super) fn handle(
     state: &RegistryState,
     request: &ApiRequest,
     changes: &mut Vec<Change>,
@@ -188,8 +188,9 @@ impl ReadRequest<'_> {
 
     fn version(&self, subject: &str, version: Version) -> Result<Value> {
         let mut response = self.schema(version.id)?;
-        (response["subject"], response["version"], response["id"]) =
-            (subject.into(), version.number.into(), version.id.into());
+        response["subject"] = subject.into();
+        response["version"] = version.number.into();
+        response["id"] = version.id.into();
         Ok(response)
     }
 }

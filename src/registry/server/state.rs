@@ -8,12 +8,12 @@ use super::{RegistryError, Result, SchemaTrial};
 use crate::schema::{Bundle, Compatibility, Reference, Schema, SchemaSource};
 
 /// The subject whose config and mode apply to all others.
-pub const GLOBAL: &str = "";
+pub(super) const GLOBAL: &str = "";
 /// Raise it if fingerprints change, or if a parser refuses schemas that it has accepted.
-pub const STORAGE_VERSION: u32 = 1;
+pub(super) const STORAGE_VERSION: u32 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredSchema {
+pub(super) struct StoredSchema {
     pub source: SchemaSource,
     pub fingerprint: String,
     #[serde(default)]
@@ -23,7 +23,7 @@ pub struct StoredSchema {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Version {
+pub(super) struct Version {
     pub number: i32,
     pub id: i32,
     pub is_deleted: bool,
@@ -31,7 +31,7 @@ pub struct Version {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Config {
+pub(super) struct Config {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compatibility_level: Option<Compatibility>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,7 +40,7 @@ pub struct Config {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
-pub enum Mode {
+pub(super) enum Mode {
     #[default]
     Readwrite,
     Readonly,
@@ -50,7 +50,7 @@ pub enum Mode {
 
 /// The default is a subject that does not exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subject {
+pub(super) struct Subject {
     /// In order.
     pub versions: Vec<Version>,
     pub config: Config,
@@ -59,14 +59,17 @@ pub struct Subject {
 
 /// Which versions a request sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Visibility {
+pub(super) enum Visibility {
     Live,
     Deleted,
     All,
 }
 
 impl Subject {
-    pub fn visible(&self, visibility: Visibility) -> impl DoubleEndedIterator<Item = Version> {
+    pub(super) fn visible(
+        &self,
+        visibility: Visibility,
+    ) -> impl DoubleEndedIterator<Item = Version> {
         self.versions.iter().copied().filter(move |version| {
             visibility == Visibility::All
                 || version.is_deleted == (visibility == Visibility::Deleted)
@@ -77,13 +80,13 @@ impl Subject {
 /// The value of a record in the topic. It replaces the earlier one with the same key.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Change {
+pub(super) enum Change {
     Schema(i32, StoredSchema),
     Subject(String, Subject),
 }
 
 impl Change {
-    pub fn key(&self) -> String {
+    pub(super) fn key(&self) -> String {
         match self {
             Self::Schema(id, _) => format!("schema {id}"),
             Self::Subject(name, _) => format!("subject {name}"),
@@ -92,7 +95,7 @@ impl Change {
 }
 
 #[derive(Default)]
-pub struct RegistryState {
+pub(super) struct RegistryState {
     pub schemas: BTreeMap<i32, StoredSchema>,
     pub subjects: BTreeMap<String, Subject>,
     /// Starts the process that tries the schemas of requests.
@@ -100,7 +103,7 @@ pub struct RegistryState {
 }
 
 impl RegistryState {
-    pub fn apply(&mut self, change: Change) {
+    pub(super) fn apply(&mut self, change: Change) {
         match change {
             Change::Schema(id, schema) => drop(self.schemas.insert(id, schema)),
             Change::Subject(name, subject) if subject == Subject::default() => {
@@ -111,7 +114,7 @@ impl RegistryState {
     }
 
     /// The changes that lead from an empty registry to this one.
-    pub fn snapshot(&self) -> impl Iterator<Item = Change> {
+    pub(super) fn snapshot(&self) -> impl Iterator<Item = Change> {
         let schemas = self
             .schemas
             .iter()
@@ -124,12 +127,12 @@ impl RegistryState {
     }
 
     /// A copy of a subject, which is empty if the subject does not exist.
-    pub fn subject(&self, name: &str) -> Subject {
+    pub(super) fn subject(&self, name: &str) -> Subject {
         self.subjects.get(name).cloned().unwrap_or_default()
     }
 
     /// Fails if the subject has no visible version.
-    pub fn versions(&self, subject: &str, visibility: Visibility) -> Result<Vec<Version>> {
+    pub(super) fn versions(&self, subject: &str, visibility: Visibility) -> Result<Vec<Version>> {
         Some(
             self.subject(subject)
                 .visible(visibility)
@@ -140,7 +143,12 @@ impl RegistryState {
     }
 
     /// `number` may be [`Reference::LATEST`]. Fails if the subject or the version is not visible.
-    pub fn version(&self, subject: &str, number: i32, visibility: Visibility) -> Result<Version> {
+    pub(super) fn version(
+        &self,
+        subject: &str,
+        number: i32,
+        visibility: Visibility,
+    ) -> Result<Version> {
         self.versions(subject, visibility)?
             .into_iter()
             .rfind(|version| number == Reference::LATEST || version.number == number)
@@ -148,7 +156,10 @@ impl RegistryState {
     }
 
     /// The visible versions of all subjects, with the subject's name.
-    pub fn all_versions(&self, visibility: Visibility) -> impl Iterator<Item = (&str, Version)> {
+    pub(super) fn all_versions(
+        &self,
+        visibility: Visibility,
+    ) -> impl Iterator<Item = (&str, Version)> {
         self.subjects.iter().flat_map(move |(name, subject)| {
             subject
                 .visible(visibility)
@@ -157,7 +168,7 @@ impl RegistryState {
     }
 
     /// Fails if no schema has this id, or if it was deleted permanently.
-    pub fn schema(&self, id: i32) -> Result<&StoredSchema> {
+    pub(super) fn schema(&self, id: i32) -> Result<&StoredSchema> {
         self.schemas
             .get(&id)
             .filter(|schema| !schema.is_removed)
@@ -165,7 +176,7 @@ impl RegistryState {
     }
 
     /// Fails if a reference of the schema cannot be resolved.
-    pub fn bundle(&self, source: &SchemaSource) -> Result<Bundle> {
+    pub(super) fn bundle(&self, source: &SchemaSource) -> Result<Bundle> {
         Ok(Bundle::collect(source, &|reference| {
             Some(&self.schemas.get(&reference.id?)?.source)
         })?)
@@ -173,7 +184,7 @@ impl RegistryState {
 
     /// Parses the schema of a request, after a child process has survived that. Fails if the schema is invalid, or takes
     /// too much memory, stack or time.
-    pub fn parse_untrusted(&self, source: &SchemaSource) -> Result<Schema> {
+    pub(super) fn parse_untrusted(&self, source: &SchemaSource) -> Result<Schema> {
         let bundle = self.bundle(source)?;
         if let Some(trial) = &self.trial
             && !self.schemas.values().any(|known| known.source == *source)
@@ -197,12 +208,17 @@ impl RegistryState {
     }
 
     /// Fails if no schema has this id.
-    pub fn parse(&self, id: i32) -> Result<Schema> {
+    pub(super) fn parse(&self, id: i32) -> Result<Schema> {
         Ok(self.bundle(&self.schema(id)?.source)?.parse()?)
     }
 
     /// The ids of the visible schemas that refer to a version of a subject.
-    pub fn referrers(&self, subject: &str, number: i32, visibility: Visibility) -> BTreeSet<i32> {
+    pub(super) fn referrers(
+        &self,
+        subject: &str,
+        number: i32,
+        visibility: Visibility,
+    ) -> BTreeSet<i32> {
         let refers = |schema: &StoredSchema| {
             schema
                 .source
@@ -225,7 +241,7 @@ impl RegistryState {
     }
 
     /// What `reset` leaves of a subject: as soft deleted, the versions through which clients resolve references.
-    pub fn after_reset(&self, name: &str) -> Subject {
+    pub(super) fn after_reset(&self, name: &str) -> Subject {
         let needed = self.subject(name).versions.into_iter().filter(|version| {
             !self
                 .referrers(name, version.number, Visibility::All)
@@ -243,7 +259,7 @@ impl RegistryState {
     }
 
     /// The subject's own config, completed by the global one.
-    pub fn config(&self, subject: &str) -> Config {
+    pub(super) fn config(&self, subject: &str) -> Config {
         let [own, global] = [subject, GLOBAL].map(|name| self.subject(name).config);
         Config {
             compatibility_level: Some(
@@ -256,7 +272,7 @@ impl RegistryState {
     }
 
     /// The mode that applies to a subject.
-    pub fn mode(&self, subject: &str) -> Mode {
+    pub(super) fn mode(&self, subject: &str) -> Mode {
         match self.subject(GLOBAL).mode {
             Some(Mode::ReadonlyOverride) => Mode::ReadonlyOverride,
             global => self.subject(subject).mode.or(global).unwrap_or_default(),

@@ -18,7 +18,7 @@ use super::state::{Change, RegistryState, STORAGE_VERSION};
 use super::{RegistryError, Result, SchemaTrial};
 
 /// Longer than a failover of Apache Kafka.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// A paused leader never answers. Each attempt gets twice the time of the one before.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -26,7 +26,7 @@ const MAX_RECORD_BYTES: usize = 16 << 20;
 
 type CallResult<T> = std::result::Result<T, CallError>;
 
-pub struct Store {
+pub(super) struct Store {
     brokers: BrokerAddresses,
     state: RegistryState,
     is_loaded: bool,
@@ -39,7 +39,7 @@ pub struct Store {
 
 /// Each async method fails if the topic is not available within [`REQUEST_TIMEOUT`].
 impl Store {
-    pub fn new(brokers: BrokerAddresses, trial: SchemaTrial) -> Self {
+    pub(super) fn new(brokers: BrokerAddresses, trial: SchemaTrial) -> Self {
         Self {
             brokers,
             state: RegistryState {
@@ -54,12 +54,12 @@ impl Store {
     }
 
     /// The changes that the topic has acknowledged.
-    pub fn state(&self) -> &RegistryState {
+    pub(super) fn state(&self) -> &RegistryState {
         &self.state
     }
 
     /// Creates or reads the topic, unless that has been done. Fails if its schemas have another storage version.
-    pub async fn load(&mut self) -> Result<()> {
+    pub(super) async fn load(&mut self) -> Result<()> {
         if !self.is_loaded {
             self.retry(Self::try_load).await?;
         }
@@ -71,13 +71,13 @@ impl Store {
     }
 
     /// Stores and applies the changes. After a failure, the next [`Self::flush`] does that.
-    pub async fn write(&mut self, changes: Vec<Change>) -> Result<()> {
+    pub(super) async fn write(&mut self, changes: Vec<Change>) -> Result<()> {
         self.unwritten.extend(changes);
         self.flush().await
     }
 
     /// Completes the last write.
-    pub async fn flush(&mut self) -> Result<()> {
+    pub(super) async fn flush(&mut self) -> Result<()> {
         if self.unwritten.is_empty() {
             Ok(())
         } else {
@@ -159,7 +159,8 @@ impl Store {
                 .snapshot()
                 .chain(self.unwritten.drain(..))
                 .collect();
-            (self.topic, self.producer) = (topic, None);
+            self.topic = topic;
+            self.producer = None;
         }
         while let Some(change) = self.unwritten.front().cloned() {
             let (producer, sequence) = match self.producer {

@@ -13,7 +13,7 @@ use crate::schema::{MAX_SCHEMA_BYTES, Normalization, Schema, SchemaSource};
 const MAX_NAME_BYTES: usize = 1024;
 
 /// Each method returns the body of the response, or fails with the error for the client.
-pub struct SubjectRequest<'a> {
+pub(super) struct SubjectRequest<'a> {
     pub state: &'a RegistryState,
     pub request: &'a ApiRequest,
     pub name: &'a str,
@@ -88,7 +88,7 @@ impl SubjectRequest<'_> {
     }
 
     /// Finds the version that has the schema of the body.
-    pub fn look_up(&self) -> Result<Version> {
+    pub(super) fn look_up(&self) -> Result<Version> {
         let versions = self.state.versions(self.name, self.request.visibility())?;
         let (schema, _) = self.read_schema()?;
         versions
@@ -98,7 +98,7 @@ impl SubjectRequest<'_> {
     }
 
     /// Adds a version, unless the subject has the schema already.
-    pub fn register(&mut self) -> Result<Value> {
+    pub(super) fn register(&mut self) -> Result<Value> {
         let (schema, parsed) = self.read_schema()?;
         let mut subject = self.state.subject(self.name);
         let live = subject.visible(Visibility::Live).collect::<Vec<_>>();
@@ -150,12 +150,10 @@ impl SubjectRequest<'_> {
 
     fn choose_id(&self, schema: &StoredSchema) -> Result<i32> {
         let ids = || self.state.schemas.keys().copied();
-        let chosen = self
-            .request
+        self.request
             .number("id")
             .or_else(|| ids().find(|id| self.has_schema(*id, schema)))
-            .or(ids().next_back().unwrap_or(0).checked_add(1));
-        chosen
+            .or(ids().next_back().unwrap_or(0).checked_add(1))
             .filter(|id| !self.state.schemas.contains_key(id) || self.has_schema(*id, schema))
             .ok_or(RegistryError::NotPermitted(
                 "the id belongs to another schema",
@@ -199,7 +197,7 @@ impl SubjectRequest<'_> {
     }
 
     /// Compares the schema of the body with these versions, as far as the subject's level asks for it.
-    pub fn test_compatibility(&self, versions: &[Version]) -> Result<Value> {
+    pub(super) fn test_compatibility(&self, versions: &[Version]) -> Result<Value> {
         let messages = match self.compare(&self.read_schema()?.1, versions) {
             Ok(()) => Vec::new(),
             Err(error @ RegistryError::Incompatible(..)) => vec![error.to_string()],
@@ -213,7 +211,7 @@ impl SubjectRequest<'_> {
     }
 
     /// Returns the numbers of the deleted versions.
-    pub fn delete_subject(&mut self) -> Result<Value> {
+    pub(super) fn delete_subject(&mut self) -> Result<Value> {
         let all = self.state.versions(self.name, Visibility::All)?;
         let deleted = match (
             self.request.has("permanent"),
@@ -228,7 +226,7 @@ impl SubjectRequest<'_> {
     }
 
     /// Returns the number of the deleted version.
-    pub fn delete_version(&mut self, number: i32) -> Result<Value> {
+    pub(super) fn delete_version(&mut self, number: i32) -> Result<Value> {
         let find = |visibility| self.state.version(self.name, number, visibility);
         let version = find(Visibility::Live).or_else(|_| find(Visibility::All))?;
         match (self.request.has("permanent"), version.is_deleted) {
@@ -261,7 +259,8 @@ impl SubjectRequest<'_> {
             !versions.contains(version) || !std::mem::replace(&mut version.is_deleted, true)
         });
         if subject.visible(Visibility::Live).next().is_none() {
-            (subject.config, subject.mode) = (Config::default(), None);
+            subject.config = Config::default();
+            subject.mode = None;
         }
         self.store(subject)?;
         for removed in versions.iter().filter(|version| version.is_deleted) {
@@ -283,7 +282,7 @@ impl SubjectRequest<'_> {
     }
 
     /// Reads, sets or deletes the config.
-    pub fn config(&mut self) -> Result<Value> {
+    pub(super) fn config(&mut self) -> Result<Value> {
         let mut subject = self.state.subject(self.name);
         let exists = self.name == GLOBAL || subject.config != Config::default();
         let mut response = json!(self.state.config(self.name));
@@ -319,7 +318,7 @@ impl SubjectRequest<'_> {
     }
 
     /// Reads, sets or deletes the mode.
-    pub fn mode(&mut self) -> Result<Value> {
+    pub(super) fn mode(&mut self) -> Result<Value> {
         let subject = self.state.subject(self.name);
         let before = self.state.mode(self.name);
         let exists = self.name == GLOBAL || subject.mode.is_some();

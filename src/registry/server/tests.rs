@@ -6,7 +6,8 @@ use super::{ApiRequest, routes};
 impl RegistryState {
     /// Returns the response, or the error code.
     fn send(&mut self, line: &str, body: &Value) -> Value {
-        let ((method, uri), mut changes) = (line.split_once(' ').unwrap(), Vec::new());
+        let (method, uri) = line.split_once(' ').unwrap();
+        let mut changes = Vec::new();
         let request =
             ApiRequest::parse(method, &uri.parse().unwrap(), body.to_string().as_bytes()).unwrap();
         let response = routes::handle(self, &request, &mut changes);

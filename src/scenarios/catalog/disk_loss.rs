@@ -88,7 +88,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     for node in run.nodes() {
         run.wait_for_rejoin(node).await?;
     }
-    run.wait_until_synced(&orders.name, orders.partitions)
+    run.wait_poll_until_synced(&orders.name, orders.partitions)
         .await?;
     run.finish().await
 }
@@ -101,9 +101,9 @@ async fn parts(run: &ScenarioRun, orders: &LoadTopic) -> Result<NodeRoles, Scena
     let down = run.minority_with(leader).len();
     let mut others = run.nodes_except(&[leader]);
     let behind = others.split_off(others.len() - down);
-    let lost = others.pop();
-    let lost =
-        lost.ok_or_else(|| ScenarioError::Unsupported(String::from("there are too few nodes")))?;
+    let lost = others
+        .pop()
+        .ok_or_else(|| ScenarioError::Unsupported(String::from("there are too few nodes")))?;
     others.push(leader);
     Ok(NodeRoles {
         complete: others,

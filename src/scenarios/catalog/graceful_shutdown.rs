@@ -58,10 +58,13 @@ struct NodeExit {
 }
 
 fn end_of(history: &History, stop: FaultNumber, node: NodeId) -> Option<NodeExit> {
-    let mut faults = history.faults.iter();
-    let signaled = faults.find(|fault| fault.began.fault == stop)?.began.at;
-    let mut events = history.nodes.iter();
-    events.find_map(|event| match &event.change {
+    let signaled = history
+        .faults
+        .iter()
+        .find(|fault| fault.began.fault == stop)?
+        .began
+        .at;
+    history.nodes.iter().find_map(|event| match &event.change {
         NodeChange::Exited { status, .. } if event.node == node && event.at >= signaled => {
             Some(NodeExit {
                 signaled,

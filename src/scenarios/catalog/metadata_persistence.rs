@@ -81,11 +81,13 @@ async fn compare(
     when: &str,
 ) -> Result<(), ScenarioError> {
     for topic in &run.topics {
-        run.wait_until_synced(&topic.name, topic.partitions).await?;
+        run.wait_poll_until_synced(&topic.name, topic.partitions)
+            .await?;
     }
     let now = remember(run, orders).await?;
     let differs = |was: &dyn std::fmt::Debug, is: &dyn std::fmt::Debug| {
-        let (was, is) = (format!("{was:?}"), format!("{is:?}"));
+        let was = format!("{was:?}");
+        let is = format!("{is:?}");
         if was == is {
             return Ok(());
         }
@@ -143,8 +145,8 @@ async fn ask(run: &ScenarioRun, orders: &LoadTopic) -> Result<PersistedState, Un
     let offsets = committed_offsets(&run.context.recorder, &addr, orders).await?;
     let committed = offsets
         .iter()
-        .map(|committed| (committed.partition.1, committed.offset));
-    let committed = committed.collect();
+        .map(|committed| (committed.partition.1, committed.offset))
+        .collect();
     for offset in offsets {
         run.record(Event::Committed(offset));
     }

@@ -67,16 +67,19 @@ pub struct UnknownScenario {
 
 /// The scenario with this name. Fails for an unknown name, with a list of all names.
 pub fn find(name: &str) -> Result<Scenario, UnknownScenario> {
-    let found = ALL.iter().find(|scenario| scenario.name == name);
-    found.copied().ok_or_else(|| UnknownScenario {
-        word: name.to_owned(),
-    })
+    ALL.iter()
+        .find(|scenario| scenario.name == name)
+        .copied()
+        .ok_or_else(|| UnknownScenario {
+            word: name.to_owned(),
+        })
 }
 
 /// The scenarios that do not need a new cluster.
 pub fn for_existing_cluster() -> Vec<Scenario> {
-    let all = ALL.iter().copied();
-    all.filter(|scenario| !scenario.needs.contains(&Need::NewCluster))
+    ALL.iter()
+        .copied()
+        .filter(|scenario| !scenario.needs.contains(&Need::NewCluster))
         .collect()
 }
 

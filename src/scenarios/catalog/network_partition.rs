@@ -43,7 +43,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.wait_for_acks("load on the majority's side").await?;
 
     run.end_fault(cut).await?;
-    run.wait_until_synced(&orders.name, orders.partitions)
+    run.wait_poll_until_synced(&orders.name, orders.partitions)
         .await?;
     run.finish().await
 }

@@ -46,7 +46,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.wait_until_elapsed(since, ASLEEP).await?;
 
     run.end_fault(pause).await?;
-    run.wait_until_synced(&orders.name, orders.partitions)
+    run.wait_poll_until_synced(&orders.name, orders.partitions)
         .await?;
     run.finish().await
 }

@@ -67,7 +67,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         let cut = run.nemesis()?.cut_power(&nodes, rng.random()).await?;
         run.end_fault(kill).await?;
         run.end_fault(cut).await?;
-        run.wait_until_synced(&orders.name, orders.partitions)
+        run.wait_poll_until_synced(&orders.name, orders.partitions)
             .await?;
         run.wait_for_acks("load after the cut").await?;
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_client::{ErrorCode, admin};
 use chronik_model::NodeId;
-use chronik_supervisor::wait::{unmet, until_sync};
+use chronik_supervisor::wait::{poll_until_sync, unmet};
 
 use super::load_orders;
 use crate::error::ScenarioError;
@@ -49,16 +49,20 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let kill = run.nemesis()?.kill(&majority).await?;
     let killed_at = run.now();
     run.step("writing without a quorum");
-    let rejected = until_sync(
+    let rejected = poll_until_sync(
         "writes without a quorum are rejected",
         run.progress_timeout(),
         || {
             let recorder = &run.context.recorder;
             let refused = recorder.with_history(|history| refusals(history, &survivors, killed_at));
-            let answered = orders.all_partitions().map(|partition| {
-                recorder.with_history(|history| answers(history, partition, &survivors, killed_at))
-            });
-            let answered = answered.min().unwrap_or(0);
+            let answered = orders
+                .all_partitions()
+                .map(|partition| {
+                    recorder
+                        .with_history(|history| answers(history, partition, &survivors, killed_at))
+                })
+                .min()
+                .unwrap_or(0);
             if refused >= REFUSALS && answered >= ANSWERS {
                 return Ok(());
             }
@@ -90,21 +94,24 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     for node in &majority {
         run.wait_for_rejoin(*node).await?;
     }
-    run.wait_until_synced(&orders.name, orders.partitions)
+    run.wait_poll_until_synced(&orders.name, orders.partitions)
         .await?;
     run.finish().await
 }
 
 /// Counts the retriable errors that the remaining nodes returned.
 fn refusals(history: &History, survivors: &[NodeId], since: Micros) -> usize {
-    let attempts = history.attempts.iter().rev();
-    let late = attempts.take_while(|attempt| attempt.answered >= since);
-    let refused = late.filter(|attempt| {
-        let retriable = attempt
-            .code()
-            .is_some_and(|code| ErrorCode(code).is_retriable());
-        retriable && survivors.contains(&attempt.broker)
-    });
+    let refused = history
+        .attempts
+        .iter()
+        .rev()
+        .take_while(|attempt| attempt.answered >= since)
+        .filter(|attempt| {
+            let retriable = attempt
+                .code()
+                .is_some_and(|code| ErrorCode(code).is_retriable());
+            retriable && survivors.contains(&attempt.broker)
+        });
     refused.count()
 }
 
@@ -116,15 +123,18 @@ fn answers(
     survivors: &[NodeId],
     killed_at: Micros,
 ) -> usize {
-    let attempts = history.attempts.iter().rev();
-    let late = attempts.take_while(|attempt| attempt.answered >= killed_at);
-    let answered = late.filter(|attempt| {
-        let unheard = matches!(attempt.outcome, ProduceOutcome::Unknown { code: None, .. });
-        attempt.partition == partition
-            && survivors.contains(&attempt.broker)
-            && attempt.sent > killed_at
-            && attempt.sent.since(killed_at) > IN_FLIGHT
-            && !unheard
-    });
+    let answered = history
+        .attempts
+        .iter()
+        .rev()
+        .take_while(|attempt| attempt.answered >= killed_at)
+        .filter(|attempt| {
+            let unheard = matches!(attempt.outcome, ProduceOutcome::Unknown { code: None, .. });
+            attempt.partition == partition
+                && survivors.contains(&attempt.broker)
+                && attempt.sent > killed_at
+                && attempt.sent.since(killed_at) > IN_FLIGHT
+                && !unheard
+        });
     answered.count()
 }

@@ -71,7 +71,8 @@ async fn move_back_to_a_node_that_was_down(
     original: &[Placement],
 ) -> Result<(), ScenarioError> {
     let nodes = run.nodes();
-    let (complete, stale) = (nodes[0], nodes[1]);
+    let complete = nodes[0];
+    let stale = nodes[1];
     run.step(&format!(
         "moving every partition to {complete} while {stale} is down"
     ));
@@ -103,7 +104,8 @@ async fn cancel_after_the_voters_have_left(
     original: &Placement,
 ) -> Result<(), ScenarioError> {
     run.step("cancelling a move in its last step");
-    let (mover, node) = (run.reassignment_client(), original.replicas[0]);
+    let mover = run.reassignment_client();
+    let node = original.replicas[0];
     let original = std::slice::from_ref(original);
     for _ in 0..CANCELLATIONS {
         run.start_moves(node, &all_on(original, &[node])).await?;

@@ -31,7 +31,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         run.await_new_leaders(&orders, &[node]).await?;
         run.end_fault(stop).await?;
         run.wait_for_rejoin(node).await?;
-        run.wait_until_synced(&orders.name, orders.partitions)
+        run.wait_poll_until_synced(&orders.name, orders.partitions)
             .await?;
     }
     run.wait_for_acks("load after the last restart").await?;

@@ -60,6 +60,7 @@ async fn cut_off(run: &mut ScenarioRun, logs: &LoadTopic) -> Result<(), Scenario
     run.wait_for_acks("load on the majority's side").await?;
     run.search_newest(logs, leader).await?;
     run.end_fault(cut).await?;
-    run.wait_until_synced(&logs.name, logs.partitions).await?;
+    run.wait_poll_until_synced(&logs.name, logs.partitions)
+        .await?;
     Ok(())
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use chronik_model::NodeId;
-use chronik_supervisor::wait::{unmet, until_sync};
+use chronik_supervisor::wait::{poll_until_sync, unmet};
 
 use crate::error::ScenarioError;
 use crate::history::{FaultKind, MinimumEvidence, PartitionSeen, Phase, TopicPartition};
@@ -65,7 +65,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     check_setting_had_effect(run, partition, follower);
 
     run.end_fault(kill).await?;
-    run.wait_until_synced(&orders.name, 1).await?;
+    run.wait_poll_until_synced(&orders.name, 1).await?;
     drop(unavailable);
     run.finish().await
 }
@@ -73,13 +73,16 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 /// A broker that accepts the setting but elects no replica has not shown that the setting is safe. The built-in broker
 /// says at its start that it ignores the setting.
 fn check_setting_had_effect(run: &ScenarioRun, partition: TopicPartition, follower: NodeId) {
-    let setting = run.plan.settings.get("unclean.leader.election.enable");
-    let is_enabled = setting.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let is_enabled = run
+        .plan
+        .settings
+        .get("unclean.leader.election.enable")
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let was_elected = run.context.recorder.with_history(|history| {
-        let own = history
+        history
             .metadata_of(partition)
-            .filter(|(response, _)| response.node == follower);
-        own.last()
+            .filter(|(response, _)| response.node == follower)
+            .last()
             .is_some_and(|(_, seen)| seen.leader == Some(follower))
     });
     if is_enabled && !was_elected && !run.plan.engine.is_built_in() {
@@ -99,12 +102,13 @@ async fn wait_for_metadata(
     node: NodeId,
     is_expected: impl Fn(&PartitionSeen) -> bool,
 ) -> Result<(), ScenarioError> {
-    until_sync(what, run.progress_timeout(), || {
+    poll_until_sync(what, run.progress_timeout(), || {
         let newest = run.context.recorder.with_history(|history| {
-            let own = history
+            history
                 .metadata_of(TopicPartition(0, 0))
-                .filter(|(response, _)| response.node == node);
-            own.last().map(|(_, seen)| seen.clone())
+                .filter(|(response, _)| response.node == node)
+                .last()
+                .map(|(_, seen)| seen.clone())
         });
         let seen = newest.ok_or("it is not listed")?;
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
@@ -122,16 +126,16 @@ async fn wait_for_metadata(
 
 async fn wait_for_answers(run: &ScenarioRun, leader: NodeId) -> Result<(), ScenarioError> {
     let since = run.now();
-    until_sync(
+    poll_until_sync(
         "the leader acks or rejects writes",
         run.progress_timeout(),
         || {
             let answered = run.context.recorder.with_history(|history| {
-                let late = history
+                history
                     .attempts
                     .iter()
-                    .filter(|attempt| attempt.sent >= since && attempt.broker == leader);
-                late.filter(|attempt| attempt.is_acked() || attempt.code().is_some())
+                    .filter(|attempt| attempt.sent >= since && attempt.broker == leader)
+                    .filter(|attempt| attempt.is_acked() || attempt.code().is_some())
                     .count()
             });
             (answered >= ANSWERS)

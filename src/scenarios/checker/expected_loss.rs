@@ -18,7 +18,7 @@ use chronik_report::Conclusion;
 ///
 /// Returns `None` if the first check stands: the engine allows no loss, no record was lost, a lost record had been
 /// read, or no injected fault is known to have taken effect.
-pub fn check(history: &History, strict_counts: Counts) -> Option<CheckReport> {
+pub(super) fn check(history: &History, strict_counts: Counts) -> Option<CheckReport> {
     let why = history.header.engine.as_ref()?.allowed_loss.as_ref()?;
     let lost = strict_counts
         .lost
@@ -50,11 +50,10 @@ pub fn check(history: &History, strict_counts: Counts) -> Option<CheckReport> {
 /// Makes the result of each lost batch unknown, unless it was sent after all faults were healed.
 fn without_lost_acks(history: &History) -> History {
     let facts = HistoryIndex::new(history);
-    let lost = facts
+    let lost: HashSet<_> = facts
         .acked
         .iter()
-        .filter(|acked| acked.presence == PresenceOnReplicas::Missing);
-    let lost: HashSet<_> = lost
+        .filter(|acked| acked.presence == PresenceOnReplicas::Missing)
         .map(|value| facts.contents.values.id(value.index))
         .collect();
     let after = history

@@ -134,9 +134,10 @@ pub struct CheckReport {
 impl CheckReport {
     /// The result of checking one invariant.
     pub fn invariant(&self, invariant: Invariant) -> &InvariantReport {
-        let mut reports = self.invariants.iter();
-        let found = reports.find(|report| report.invariant == invariant);
-        found.expect("every invariant is checked")
+        self.invariants
+            .iter()
+            .find(|report| report.invariant == invariant)
+            .expect("every invariant is checked")
     }
 
     /// Returns the violations of all invariants. Only the first ten of each invariant are kept.
@@ -154,7 +155,7 @@ const KEPT: usize = 10;
 const REMARKS: usize = 10;
 
 #[derive(Debug)]
-pub struct ViolationLog<'a> {
+pub(super) struct ViolationLog<'a> {
     invariant: Invariant,
     history: &'a History,
     /// Number of checked items.
@@ -167,7 +168,7 @@ pub struct ViolationLog<'a> {
 
 /// Where and when an invariant was violated. Fields that do not apply are `None`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct ViolationLocation {
+pub(super) struct ViolationLocation {
     pub partition: Option<TopicPartition>,
     pub offset: Option<i64>,
     pub value: Option<ValueId>,
@@ -177,7 +178,7 @@ pub struct ViolationLocation {
 
 impl ViolationLocation {
     /// The location of a violation that concerns a whole partition.
-    pub fn partition(partition: TopicPartition) -> Self {
+    pub(super) fn partition(partition: TopicPartition) -> Self {
         Self {
             partition: Some(partition),
             ..Self::default()
@@ -185,7 +186,7 @@ impl ViolationLocation {
     }
 
     /// The location of a violation at one offset of a partition.
-    pub fn offset(partition: TopicPartition, offset: i64) -> Self {
+    pub(super) fn offset(partition: TopicPartition, offset: i64) -> Self {
         Self {
             offset: Some(offset),
             ..Self::partition(partition)
@@ -193,7 +194,7 @@ impl ViolationLocation {
     }
 
     /// Sets which test record the violation is about. `value` is the unique id that the scenario gave the record.
-    pub fn with_value(self, value: ValueId) -> Self {
+    pub(super) fn with_value(self, value: ValueId) -> Self {
         Self {
             value: Some(value),
             ..self
@@ -201,7 +202,7 @@ impl ViolationLocation {
     }
 
     /// Adds the time of the violation.
-    pub fn at(self, moment: Micros) -> Self {
+    pub(super) fn at(self, moment: Micros) -> Self {
         Self {
             moment: Some(moment),
             ..self
@@ -211,7 +212,7 @@ impl ViolationLocation {
 
 impl<'a> ViolationLog<'a> {
     /// Creates an empty log for the violations of `invariant` in the history that `facts` indexes.
-    pub fn new(invariant: Invariant, facts: &HistoryIndex<'a>) -> Self {
+    pub(super) fn new(invariant: Invariant, facts: &HistoryIndex<'a>) -> Self {
         Self {
             invariant,
             history: facts.history,
@@ -226,7 +227,7 @@ impl<'a> ViolationLog<'a> {
     /// Records a violation of the checked invariant at `location`. `describe` receives the name of the partition in
     /// `location` (empty if there is none), and returns the description. Only the first [`KEPT`] violations are
     /// described; later ones are just counted.
-    pub fn record_violation(
+    pub(super) fn record_violation(
         &mut self,
         location: ViolationLocation,
         describe: impl FnOnce(&str) -> String,
@@ -254,7 +255,7 @@ impl<'a> ViolationLog<'a> {
 
     /// Records a state at the end of a wait, which more time might have corrected. It is a violation unless the delays of
     /// the machine explain it.
-    pub fn record_after_wait(
+    pub(super) fn record_after_wait(
         &mut self,
         wait: &Range<Micros>,
         location: ViolationLocation,
@@ -271,7 +272,7 @@ impl<'a> ViolationLog<'a> {
     }
 
     /// Records that a replica was not read to its end. It is a violation if the replica had its time.
-    pub fn record_incomplete_replica(
+    pub(super) fn record_incomplete_replica(
         &mut self,
         read: &ReplicaRead,
         describe: impl FnOnce(&str) -> String,
@@ -288,7 +289,7 @@ impl<'a> ViolationLog<'a> {
     }
 
     /// Records an expectation that was not met for the reason `why`.
-    pub fn record_broken_expectation(&mut self, expectation: &Expectation, why: &str) {
+    pub(super) fn record_broken_expectation(&mut self, expectation: &Expectation, why: &str) {
         let Expectation {
             at, began, what, ..
         } = expectation;
@@ -306,7 +307,7 @@ impl<'a> ViolationLog<'a> {
 
     /// Records that the history lacks data needed to check this invariant; `describe` says which data. The check's
     /// result is then "unknown", unless it finds a violation.
-    pub fn record_missing_evidence(&mut self, describe: impl FnOnce() -> String) {
+    pub(super) fn record_missing_evidence(&mut self, describe: impl FnOnce() -> String) {
         if self.missing_evidence.len() < REMARKS {
             self.missing_evidence.push(describe());
         }
@@ -316,7 +317,7 @@ impl<'a> ViolationLog<'a> {
     ///
     /// If the run's event history is truncated, reports missing evidence instead, because an unrecorded request could
     /// explain the apparent violation.
-    pub fn report_unless_truncated(
+    pub(super) fn report_unless_truncated(
         &mut self,
         location: ViolationLocation,
         message: impl FnOnce(&str) -> String,
@@ -335,7 +336,7 @@ impl<'a> ViolationLog<'a> {
 
     /// Adds an informational note to this invariant check, without affecting whether it passes. Only the first
     /// `REMARKS` notes are kept.
-    pub fn add_note(&mut self, note: String) {
+    pub(super) fn add_note(&mut self, note: String) {
         if self.remarks.len() < REMARKS {
             self.remarks.push(note);
         }
@@ -343,7 +344,7 @@ impl<'a> ViolationLog<'a> {
 
     /// Builds the invariant's report: failed after any violation, unknown if evidence is missing or nothing was
     /// examined, and passed otherwise.
-    pub fn into_report(mut self) -> InvariantReport {
+    pub(super) fn into_report(mut self) -> InvariantReport {
         let nothing = self.examined == 0 && self.broken == 0;
         if nothing && self.missing_evidence.is_empty() {
             self.missing_evidence

@@ -6,7 +6,7 @@ use crate::history::{EndReason, History, Micros, Phase, PhaseMark, TopicPartitio
 
 /// Returns the reasons why the recorded run proves too little to count as passed, such as too few acked records. The
 /// list is empty if the run proves enough.
-pub fn missing_evidence(history: &History) -> Vec<String> {
+pub(super) fn missing_evidence(history: &History) -> Vec<String> {
     let mut reasons: Vec<String> = ending(history).into_iter().collect();
     reasons.extend(faults(history));
     reasons.extend(acks(history));
@@ -63,8 +63,10 @@ fn acks(history: &History) -> Vec<String> {
         if marks.is_empty() {
             return Some(format!("the history has no phase {word} the fault"));
         }
-        let with_quorum = marks.iter().filter(|(mark, _)| mark.quorum);
-        let acks = with_quorum.map(|(mark, end)| acked(history, mark.at, *end));
+        let acks = marks
+            .iter()
+            .filter(|(mark, _)| mark.quorum)
+            .map(|(mark, end)| acked(history, mark.at, *end));
         let all = acks.reduce(|sum, acks| sum + acks)?;
         (all < least).then(|| format!("{all} acked records {word} the fault; {least} are needed"))
     });
@@ -73,10 +75,12 @@ fn acks(history: &History) -> Vec<String> {
 
 /// The number of records that were acked in `from..to`.
 fn acked(history: &History, from: Micros, to: Micros) -> u64 {
-    let attempts = history.attempts.iter();
-    let acked =
-        attempts.filter(|attempt| attempt.is_acked() && (from..to).contains(&attempt.answered));
-    acked.map(|attempt| u64::from(attempt.values.1)).sum()
+    history
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.is_acked() && (from..to).contains(&attempt.answered))
+        .map(|attempt| u64::from(attempt.values.1))
+        .sum()
 }
 
 fn phases_with_ends(history: &History) -> impl Iterator<Item = (&PhaseMark, Micros)> {

@@ -113,33 +113,40 @@ fn check(invariant: Invariant, facts: &HistoryIndex<'_>) -> InvariantReport {
 /// Returns one line for each invariant whose result is `result`: its first violation or, if there
 /// is none, the first remark in its report.
 fn reasons(invariants: &[&InvariantReport], result: InvariantResult) -> Vec<String> {
-    let reports = invariants.iter().filter(|report| report.result == result);
-    let reasons = reports.map(|report| {
-        let violation = report.anomalies.first().map(|violation| &violation.what);
-        let first = violation.or(report.remarks.first());
-        format!("{}: {}", report.invariant, first.map_or("", String::as_str))
-    });
+    let reasons = invariants
+        .iter()
+        .filter(|report| report.result == result)
+        .map(|report| {
+            let violation = report.anomalies.first().map(|violation| &violation.what);
+            let first = violation.or(report.remarks.first());
+            format!("{}: {}", report.invariant, first.map_or("", String::as_str))
+        });
     reasons.collect()
 }
 
 fn counts(facts: &HistoryIndex<'_>, invariants: &[InvariantReport]) -> Counts {
     // The number of violations, if the invariant had something to check.
     let broken = |invariant| {
-        let mut reports = invariants.iter();
-        let report = reports.find(|report| report.invariant == invariant)?;
+        let report = invariants
+            .iter()
+            .find(|report| report.invariant == invariant)?;
         (report.examined > 0).then_some(report.broken)
     };
     let sent = !facts.sent.is_empty();
-    let unknown = facts.sent.iter();
-    let unknown = unknown.filter(|value| value.ack_event_index().is_none() && !value.is_rejected());
+    let unknown = facts
+        .sent
+        .iter()
+        .filter(|value| value.ack_event_index().is_none() && !value.is_rejected());
     let acked = |presence| {
         broken(Invariant::AckedIsDurable)?;
         let acked = facts.acked.iter();
         Some(acked.filter(|acked| acked.presence == presence).count() as u64)
     };
-    let allowed = facts.duplicates.iter();
-    let allowed = allowed.filter(|double| facts.sent[double.index as usize].may_be_repeated());
-    let allowed = allowed.count() as u64;
+    let allowed = facts
+        .duplicates
+        .iter()
+        .filter(|double| facts.sent[double.index as usize].may_be_repeated())
+        .count() as u64;
     // The invariant is also violated by a batch that was rejected for no reason.
     let duplicated =
         broken(Invariant::NoDuplicate).map(|all| all.min(facts.duplicates.len() as u64 - allowed));

@@ -14,7 +14,10 @@ const KEPT: usize = 8;
 
 /// Returns the recorded events that help explain an invariant violation at `location`, sorted by time. They include the
 /// writes and reads of the affected record, faults, and leader changes.
-pub fn find_related(history: &History, mut location: ViolationLocation) -> Vec<RelatedEvent> {
+pub(super) fn find_related(
+    history: &History,
+    mut location: ViolationLocation,
+) -> Vec<RelatedEvent> {
     location.value = location.value.or_else(|| acked_at(history, location));
     let mut found = writes(history, location);
     found.extend(reads(history, location));
@@ -23,9 +26,9 @@ pub fn find_related(history: &History, mut location: ViolationLocation) -> Vec<R
     found.extend(replicas(history, location));
     // If the violation has neither an offset nor a time, all faults may be relevant.
     let has_moment = location.offset.is_some() || location.moment.is_some();
-    let moments = found.iter().filter(|_| has_moment);
-    let moments = moments.map(|event| event.at);
-    let (from, to) = (moments.clone().min(), moments.max());
+    let moments = found.iter().filter(|_| has_moment).map(|event| event.at);
+    let from = moments.clone().min();
+    let to = moments.max();
     found.extend(faults(history, from, to));
     found.extend(leaders(history, location.partition));
     found.sort();
@@ -33,7 +36,8 @@ pub fn find_related(history: &History, mut location: ViolationLocation) -> Vec<R
 }
 
 fn acked_at(history: &History, place: ViolationLocation) -> Option<ValueId> {
-    let (partition, offset) = (place.partition?, place.offset?);
+    let partition = place.partition?;
+    let offset = place.offset?;
     history.attempts.iter().find_map(|attempt| {
         let base = attempt.acked_offset()?;
         let there =
@@ -125,11 +129,11 @@ fn transactions(history: &History, place: ViolationLocation) -> Vec<RelatedEvent
     let all = history.transactions.iter();
     let Some(value) = place.value else {
         let own = all.filter(|transaction| Some(transaction.input) == place.partition);
-        let own = place
+        return place
             .moment
-            .map(|moment| near(moment, own, |transaction| transaction.sent));
-        let own = own.into_iter().flatten();
-        return own
+            .map(|moment| near(moment, own, |transaction| transaction.sent))
+            .into_iter()
+            .flatten()
             .map(|transaction| of_transaction(history, transaction))
             .collect();
     };
@@ -144,7 +148,8 @@ fn transactions(history: &History, place: ViolationLocation) -> Vec<RelatedEvent
         .map(|transaction| of_transaction(history, transaction));
     let reads = history.stable_reads.iter().filter_map(|read| {
         let offset = offset_of(&read.records, Some(value))?;
-        let (node, name) = (read.node, history.name_of(read.partition));
+        let node = read.node;
+        let name = history.name_of(read.partition);
         let what = format!("{node} returns {value} at offset {offset} of {name} as committed");
         Some(RelatedEvent {
             at: read.answered,
@@ -178,8 +183,10 @@ fn groups(history: &History, place: ViolationLocation) -> Vec<RelatedEvent> {
     let (Some(partition), Some(moment)) = (place.partition, place.moment) else {
         return Vec::new();
     };
-    let commits = history.commits.iter();
-    let commits = commits.filter(|commit| commit.partition == partition);
+    let commits = history
+        .commits
+        .iter()
+        .filter(|commit| commit.partition == partition);
     let committed = history.committed.iter();
     let committed = committed.filter(|committed| committed.partition == partition);
     let reads = history.reads.iter().filter(|read| {
@@ -245,19 +252,23 @@ fn of_committed(history: &History, committed: &CommittedOffset) -> RelatedEvent 
 }
 
 fn replicas(history: &History, place: ViolationLocation) -> Vec<RelatedEvent> {
-    let here = history.replicas.iter().rev();
-    let here = here.filter(|replica| Some(replica.partition) == place.partition);
-    let lines = here.take(KEPT).map(|replica| RelatedEvent {
-        at: replica.ended,
-        what: format!(
-            "{}'s replica of {} was read from offset {} to {}: {}",
-            replica.node,
-            history.name_of(replica.partition),
-            replica.log_start,
-            replica.end,
-            show(&replica.records, place),
-        ),
-    });
+    let lines = history
+        .replicas
+        .iter()
+        .rev()
+        .filter(|replica| Some(replica.partition) == place.partition)
+        .take(KEPT)
+        .map(|replica| RelatedEvent {
+            at: replica.ended,
+            what: format!(
+                "{}'s replica of {} was read from offset {} to {}: {}",
+                replica.node,
+                history.name_of(replica.partition),
+                replica.log_start,
+                replica.end,
+                show(&replica.records, place),
+            ),
+        });
     lines.collect()
 }
 
@@ -284,26 +295,34 @@ fn content_at(records: &Records, offset: i64) -> Option<String> {
     if let Some(run) = runs.find(|run| (run.0..run.end()).contains(&offset)) {
         return Some(ValueId(run.1.0 + (offset - run.0) as u64).to_string());
     }
-    let mut others = records.unexpected.iter();
-    let other = others.find(|other| other.offset == offset)?;
+    let other = records
+        .unexpected
+        .iter()
+        .find(|other| other.offset == offset)?;
     Some(format!("{:?} bytes", other.kind).to_lowercase())
 }
 
 fn offset_of(records: &Records, value: Option<ValueId>) -> Option<i64> {
-    let mut runs = records.values.iter();
-    runs.find_map(|run| Some(run.0 + run.range().position(value?)?))
+    records
+        .values
+        .iter()
+        .find_map(|run| Some(run.0 + run.range().position(value?)?))
 }
 
 /// Returns the faults between two times, or all faults if there are no times.
 fn faults(history: &History, from: Option<Micros>, to: Option<Micros>) -> Vec<RelatedEvent> {
-    let (from, to) = (from.unwrap_or_default(), to.unwrap_or(Micros(u64::MAX)));
-    let faults = history.faults.iter();
-    let overlapping = faults.filter(|fault| fault.overlaps(from, to));
-    let lines = overlapping.take(KEPT).flat_map(|fault| {
-        let began = (fault.began.at, format!("fault begins: {fault}"));
-        let ended = fault.ended.map(|at| (at, format!("fault ends: {fault}")));
-        std::iter::once(began).chain(ended)
-    });
+    let from = from.unwrap_or_default();
+    let to = to.unwrap_or(Micros(u64::MAX));
+    let lines = history
+        .faults
+        .iter()
+        .filter(|fault| fault.overlaps(from, to))
+        .take(KEPT)
+        .flat_map(|fault| {
+            let began = (fault.began.at, format!("fault begins: {fault}"));
+            let ended = fault.ended.map(|at| (at, format!("fault ends: {fault}")));
+            std::iter::once(began).chain(ended)
+        });
     lines.map(|(at, what)| RelatedEvent { at, what }).collect()
 }
 

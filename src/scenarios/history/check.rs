@@ -58,13 +58,17 @@ pub enum EventError {
 /// Checks that `event` may be appended to `history`. Fails if the history has ended, or its events would cover more
 /// than `MAX_RECORDS` Kafka records. Also fails on impossible data, such as an unknown partition or a response that
 /// precedes its request.
-pub fn check(history: &History, event: &Event) -> Result<(), EventError> {
+pub(super) fn check(history: &History, event: &Event) -> Result<(), EventError> {
     if history.end.is_some() {
         return Err(EventError::Over);
     }
     if history.records.saturating_add(records_in(event)) > MAX_RECORDS {
         return Err(EventError::TooMany);
     }
+    check_contents(history, event)
+}
+
+fn check_contents(history: &History, event: &Event) -> Result<(), EventError> {
     let partition = |partition| check_partition(history, partition);
     match event {
         Event::Topic(topic) => {
@@ -122,8 +126,11 @@ pub fn check(history: &History, event: &Event) -> Result<(), EventError> {
         }
         Event::ClientSpan(span) => partition(span.partition).and(in_time(span.began, span.ended)),
         Event::GapException(exception) => {
-            let mut clients = exception.only.iter().flatten();
-            clients.try_for_each(|client| partition(client.1))?;
+            exception
+                .only
+                .iter()
+                .flatten()
+                .try_for_each(|client| partition(client.1))?;
             in_time(exception.began, exception.ended)
         }
         _ => Ok(()),
@@ -174,16 +181,17 @@ fn check_transaction(transaction: &Transaction) -> Result<(), EventError> {
 }
 
 /// Returns how many Kafka records a history event covers, such as those produced, fetched or found by a search.
-pub fn records_in(event: &Event) -> u64 {
+pub(super) fn records_in(event: &Event) -> u64 {
     match event {
         Event::Produce(attempt) => u64::from(attempt.values.1),
         Event::Replica(replica) => replica.records.count(),
         Event::Search(search) => search.hits.count(),
         Event::StableRead(read) => read.records.count(),
-        Event::Transaction(transaction) => {
-            let values = transaction.values.iter();
-            values.map(|range| u64::from(range.1)).sum()
-        }
+        Event::Transaction(transaction) => transaction
+            .values
+            .iter()
+            .map(|range| u64::from(range.1))
+            .sum(),
         Event::Read(read) => match &read.answer {
             ReadAnswer::Records { records, .. } => records.count(),
             ReadAnswer::Error { .. } | ReadAnswer::Lost { .. } => 0,

@@ -47,8 +47,10 @@ pub fn time_limit_extension(delays: &[MachineDelay], wait_period: &Range<Micros>
                 && wait_period.start.since(delay.at) <= DELAY_COUNTS_FOR
                 && delay.at.since(wait_period.end) <= delay.length.duration()
         });
-        let lengths = overlapping.map(|delay| delay.length.duration());
-        lengths.max().unwrap_or_default()
+        overlapping
+            .map(|delay| delay.length.duration())
+            .max()
+            .unwrap_or_default()
     };
     longest(DelaySource::Timer) * DELAYED_PROCESSES + longest(DelaySource::Sync) * DELAYED_SYNCS
 }
@@ -91,19 +93,21 @@ pub enum Timeliness {
 
 impl History {
     /// The load at a time.
-    pub fn load_at(&self, at: Micros) -> LoadReduction {
+    pub(crate) fn load_at(&self, at: Micros) -> LoadReduction {
         let earlier = self.reductions.iter().rfind(|reduction| reduction.at <= at);
         earlier.copied().unwrap_or_default()
     }
 
     /// The part of a period that the delays of one source took.
-    pub fn total_delay(&self, source: DelaySource, period: &Range<Micros>) -> Duration {
+    pub(crate) fn total_delay(&self, source: DelaySource, period: &Range<Micros>) -> Duration {
         let overlap = |delay: &MachineDelay| {
             let began = Micros(delay.at.0.saturating_sub(delay.length.0));
             delay.at.min(period.end).since(began.max(period.start))
         };
-        let delays = self.delays.iter().filter(|delay| delay.of == source);
-        let total = delays
+        let total = self
+            .delays
+            .iter()
+            .filter(|delay| delay.of == source)
             .map(overlap)
             .fold(Duration::ZERO, Duration::saturating_add);
         total.min(period.end.since(period.start))
@@ -111,7 +115,7 @@ impl History {
 
     /// The source of delays that took most of a period, without the waits that the nodes cause themselves. Sources are not
     /// added up, because they often measure the same delay.
-    pub fn lost_time(&self, period: &Range<Micros>) -> LostTime {
+    pub(crate) fn lost_time(&self, period: &Range<Micros>) -> LostTime {
         use DelaySource::{BusyNodes, Disk, RunQueue, Sync, Throttling, Timer};
         let left_to_others = period
             .end
@@ -130,7 +134,7 @@ impl History {
     }
 
     /// Judges a wait that has ended.
-    pub fn timeliness(&self, wait: &Range<Micros>, limit: Duration) -> Timeliness {
+    pub(crate) fn timeliness(&self, wait: &Range<Micros>, limit: Duration) -> Timeliness {
         let excess = wait.end.since(wait.start).saturating_sub(limit);
         let extension = time_limit_extension(&self.delays, wait);
         let lost = self.lost_time(wait);
@@ -145,14 +149,14 @@ impl History {
 
     /// The delays that explain why a wait was given up; `None` unless they took three quarters of it. A healthy cluster
     /// needs a small part of each deadline, and on two quiet cores its own threads wait for half of the time.
-    pub fn excuse_for_deadline(&self, wait: &Range<Micros>) -> Option<LostTime> {
+    pub(crate) fn excuse_for_deadline(&self, wait: &Range<Micros>) -> Option<LostTime> {
         let lost = self.lost_time(wait);
         let delayed = lost.length.max(time_limit_extension(&self.delays, wait));
         (!wait.is_empty() && delayed > wait.end.since(wait.start) * 3 / 4).then_some(lost)
     }
 
     /// The delays that explain why the run was given up before `wait`. Its nodes may still have been starting then.
-    pub fn excuse_for_end_before(&self, wait: &Range<Micros>) -> Option<LostTime> {
+    pub(crate) fn excuse_for_end_before(&self, wait: &Range<Micros>) -> Option<LostTime> {
         let ending = self
             .ending_expectation()
             .filter(|ending| ending.at <= wait.start && !wait.is_empty())?;

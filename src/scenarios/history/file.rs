@@ -223,7 +223,9 @@ fn check_closing(text: &[u8], before: LineChecksum) -> Result<(), HistoryError> 
     let line = before.lines + 1;
     let parsed = serde_json::from_slice::<ClosedLine>(text);
     let ClosedLine { closed } = parsed.map_err(|source| HistoryError::Line { line, source })?;
-    let (counted, found, actual) = (closed.lines, closed.crc32c, before.crc32c);
+    let counted = closed.lines;
+    let found = closed.crc32c;
+    let actual = before.crc32c;
     if counted != before.lines {
         return Err(HistoryError::Lines { line, counted });
     }

@@ -46,10 +46,11 @@ pub struct Header {
 impl Header {
     /// Returns the reason why the broker implementation under test is exempt from `invariant`, or `None` if it is not
     /// exempt.
-    pub fn exemption_reason(&self, invariant: Invariant) -> Option<&str> {
+    pub(crate) fn exemption_reason(&self, invariant: Invariant) -> Option<&str> {
         let mut excepted = self.engine.iter().flat_map(|engine| &engine.excepted);
-        let found = excepted.find(|excepted| excepted.invariant == invariant);
-        found.map(|excepted| excepted.why.as_str())
+        excepted
+            .find(|excepted| excepted.invariant == invariant)
+            .map(|excepted| excepted.why.as_str())
     }
 }
 
@@ -122,9 +123,12 @@ impl MinimumEvidence {
 
     /// Returns the topics that a client of this `kind` must have used for the scenario to pass, as indexes into the
     /// run's list of topics.
-    pub fn topics_with(&self, kind: ClientKind) -> Vec<u32> {
-        let own = self.clients.iter().filter(|(needed, _)| *needed == kind);
-        own.map(|(_, topic)| *topic).collect()
+    pub(crate) fn topics_with(&self, kind: ClientKind) -> Vec<u32> {
+        self.clients
+            .iter()
+            .filter(|(needed, _)| *needed == kind)
+            .map(|(_, topic)| *topic)
+            .collect()
     }
 
     /// Returns the offset below which the scenario allows retention to delete records, for a partition whose log ends
@@ -136,7 +140,7 @@ impl MinimumEvidence {
 
     /// Sets how many scenario-specific assertions a run must evaluate before it can pass.
     #[must_use]
-    pub fn with_expectations(self, expectations: u32) -> Self {
+    pub(crate) fn with_expectations(self, expectations: u32) -> Self {
         Self {
             expectations,
             ..self
@@ -145,7 +149,7 @@ impl MinimumEvidence {
 
     /// Adds a condition for the scenario to pass: at least one partition must get a new leader after the first fault.
     #[must_use]
-    pub fn with_leader_change(self) -> Self {
+    pub(crate) fn with_leader_change(self) -> Self {
         Self {
             leader_change: true,
             ..self

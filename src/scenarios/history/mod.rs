@@ -180,8 +180,7 @@ impl History {
 
     /// All partitions of all recorded topics, including deleted topics.
     pub fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
-        let topics = self.topics.iter().enumerate();
-        topics.flat_map(|(number, topic)| {
+        self.topics.iter().enumerate().flat_map(|(number, topic)| {
             (0..topic.partitions.len())
                 .map(move |partition| TopicPartition(number as u32, partition as u32))
         })
@@ -192,10 +191,8 @@ impl History {
         &self,
         partition: TopicPartition,
     ) -> impl Iterator<Item = (&MetadataSeen, &PartitionSeen)> {
-        let (topic, lifetime) = (
-            self.topics.get(partition.0 as usize),
-            self.lifetime(partition.0),
-        );
+        let topic = self.topics.get(partition.0 as usize);
+        let lifetime = self.lifetime(partition.0);
         self.metadata.iter().filter_map(move |response| {
             let name = &topic.filter(|_| lifetime.contains(&response.at))?.name;
             let topic = response.topics.iter().find(|topic| topic.name == *name)?;
@@ -210,8 +207,9 @@ impl History {
     /// The time in which a topic's name stands for this topic, and not for another one of that name.
     fn lifetime(&self, topic: u32) -> Range<Micros> {
         let reused = self.topics.get(topic as usize).filter(|own| {
-            let mut earlier = self.topics[..topic as usize].iter();
-            earlier.any(|other| other.name == own.name)
+            self.topics[..topic as usize]
+                .iter()
+                .any(|other| other.name == own.name)
         });
         reused.map_or(Micros(0), |own| own.at)..self.deleted_at(topic).unwrap_or(Micros::MAX)
     }
@@ -232,31 +230,33 @@ impl History {
     }
 
     /// Whether `time` is at or after the time when all faults were healed. False if they never were.
-    pub fn is_after_healing(&self, time: Micros) -> bool {
+    pub(crate) fn is_after_healing(&self, time: Micros) -> bool {
         self.healed.is_some_and(|healed| time >= healed)
     }
 
     /// If true, the run has waited only briefly for each replica.
-    pub fn has_known_replication_defect(&self) -> bool {
+    pub(crate) fn has_known_replication_defect(&self) -> bool {
         self.known_defects.contains(&StartCondition::Replication)
     }
 
     /// The wait or the error after which the run was given up, if it was.
-    pub fn ending_expectation(&self) -> Option<&Expectation> {
+    pub(crate) fn ending_expectation(&self) -> Option<&Expectation> {
         self.end.filter(|end| end.how == EndReason::GaveUp)?;
         self.expectations.iter().rfind(|one| one.began.is_some())
     }
 
     /// Whether no fault had begun at `time`.
-    pub fn is_before_faults(&self, time: Micros) -> bool {
+    pub(crate) fn is_before_faults(&self, time: Micros) -> bool {
         self.faults
             .first()
             .is_none_or(|fault| time < fault.began.at)
     }
 
     fn fault_mut(&mut self, fault: FaultNumber) -> &mut RecordedFault {
-        let mut faults = self.faults.iter_mut();
-        let known = faults.rfind(|known| known.began.fault == fault);
+        let known = self
+            .faults
+            .iter_mut()
+            .rfind(|known| known.began.fault == fault);
         known.expect("an event of an unknown fault was rejected")
     }
 }

@@ -74,7 +74,7 @@ pub enum ProduceOutcome {
 
 impl ProduceOutcome {
     /// DUPLICATE_SEQUENCE_NUMBER: the broker has the batch, but no longer knows its offset.
-    pub const DUPLICATE: i16 = 46;
+    pub(crate) const DUPLICATE: i16 = 46;
 }
 
 impl ProduceAttempt {

@@ -36,7 +36,8 @@ impl ValueId {
     /// sends to one partition. Returns `None` if `text` is not a valid id.
     pub fn parse(text: &str) -> Option<Self> {
         let (lane, sequence) = text.strip_prefix('v')?.split_once('.')?;
-        let (lane, sequence) = (lane.parse().ok()?, sequence.parse().ok()?);
+        let lane = lane.parse().ok()?;
+        let sequence = sequence.parse().ok()?;
         let fits = sequence < 1 << Self::SEQUENCE_BITS && lane < 1 << 24;
         fits.then(|| Self::of(lane, sequence))
     }
@@ -81,10 +82,12 @@ pub struct ValueSet(pub Vec<Range<u64>>);
 
 impl ValueSet {
     /// Builds the set of all test record ids in `ranges`. The ranges may overlap.
-    pub fn from_ranges(ranges: impl IntoIterator<Item = ValueRange>) -> Self {
-        let ranges = ranges.into_iter();
-        let ranges = ranges.map(|range| range.0.0..range.0.0.saturating_add(u64::from(range.1)));
-        let mut all: Vec<Range<u64>> = ranges.filter(|range| !range.is_empty()).collect();
+    pub(crate) fn from_ranges(ranges: impl IntoIterator<Item = ValueRange>) -> Self {
+        let mut all: Vec<Range<u64>> = ranges
+            .into_iter()
+            .map(|range| range.0.0..range.0.0.saturating_add(u64::from(range.1)))
+            .filter(|range| !range.is_empty())
+            .collect();
         all.sort_unstable_by_key(|range| range.start);
         let mut merged = Vec::<Range<u64>>::new();
         for range in all {
@@ -102,8 +105,9 @@ impl ValueSet {
     }
 
     #[must_use]
-    pub fn intersect(&self, other: &Self) -> Self {
-        let (mut mine, mut theirs) = (self.0.iter().peekable(), other.0.iter().peekable());
+    pub(crate) fn intersect(&self, other: &Self) -> Self {
+        let mut mine = self.0.iter().peekable();
+        let mut theirs = other.0.iter().peekable();
         let mut both = Vec::new();
         while let (Some(a), Some(b)) = (mine.peek(), theirs.peek()) {
             let common = a.start.max(b.start)..a.end.min(b.end);

@@ -49,7 +49,7 @@ impl ClientProgress<'_> {
     }
 
     /// The longest time in which the client waited without progress; `None` if it never waited.
-    pub fn longest_wait(&self, history: &History) -> Option<Interval> {
+    pub(crate) fn longest_wait(&self, history: &History) -> Option<Interval> {
         let longest = self.gaps.iter().max_by_key(|gap| gap.length);
         Some(self.interval(history, longest?))
     }
@@ -71,8 +71,11 @@ pub fn measure_waits(history: &History) -> Vec<ClientProgress<'_>> {
             _ => of_consumer(history, span),
         };
         let excused = merged(no_majority.iter().cloned().chain(excused(history, span)));
-        let gaps = waits.into_iter().map(|wait| without(wait, &excused));
-        let gaps = gaps.filter(|gap| !gap.length.is_zero()).collect();
+        let gaps = waits
+            .into_iter()
+            .map(|wait| without(wait, &excused))
+            .filter(|gap| !gap.length.is_zero())
+            .collect();
         ClientProgress {
             span,
             gaps,
@@ -86,12 +89,15 @@ pub fn measure_waits(history: &History) -> Vec<ClientProgress<'_>> {
 type Waits = (Vec<Range<Micros>>, bool);
 
 fn of_producer(history: &History, span: &ClientSpan, id: ClientId) -> Waits {
-    let attempts = history.attempts.iter();
-    let own =
-        attempts.filter(|attempt| attempt.client == id && attempt.partition == span.partition);
+    let own = history
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.client == id && attempt.partition == span.partition);
     let last_answer = own.clone().map(|attempt| attempt.answered).max();
-    let acks = own.filter(|attempt| attempt.is_acked());
-    let mut times: Vec<Micros> = acks.map(|ack| ack.answered).collect();
+    let mut times: Vec<Micros> = own
+        .filter(|attempt| attempt.is_acked())
+        .map(|ack| ack.answered)
+        .collect();
     let is_unserved = times.is_empty() || times.iter().max().copied() < last_answer;
     times.extend([span.began, span.ended.max(last_answer.unwrap_or_default())]);
     times.sort_unstable();
@@ -116,7 +122,8 @@ fn of_consumer(history: &History, span: &ClientSpan) -> Waits {
         let since = available.get(next)?.at.max(position.at).max(span.began);
         (since <= span.ended).then_some(since)
     };
-    let (mut waits, mut position) = (Vec::new(), OffsetAtTime::default());
+    let mut waits = Vec::new();
+    let mut position = OffsetAtTime::default();
     for next in reached {
         waits.extend(waits_since(position).map(|since| since..next.at));
         position = next;
@@ -141,23 +148,27 @@ pub fn readable_offsets(
     client: LoadClient,
     partition: TopicPartition,
 ) -> Vec<OffsetAtTime> {
-    let transactions = history.transactions.iter();
-    let committed = transactions.filter(|one| one.outcome == TransactionOutcome::Committed);
-    let committed: HashMap<_, _> = committed
+    let committed: HashMap<_, _> = history
+        .transactions
+        .iter()
+        .filter(|one| one.outcome == TransactionOutcome::Committed)
         .flat_map(|one| one.values.iter().map(|batch| (batch.0, one.answered)))
         .collect();
     let since = |ack: &ProduceAttempt| match client {
         LoadClient::ReadCommitted(_) => *committed.get(&ack.values.0)?,
         _ => Some(ack.answered),
     };
-    let attempts = history.attempts.iter();
-    let own = attempts.filter(|attempt| attempt.partition == partition);
+    let own = history
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.partition == partition);
     let seen = LazyCell::new(|| first_offsets(history, partition));
     advances(own.filter(|attempt| attempt.is_acked()).filter_map(|ack| {
         let base = ack
             .acked_offset()
             .or_else(|| seen.get(&ack.values.0).copied())?;
-        let (at, end) = (since(ack)?, base + i64::from(ack.values.1));
+        let at = since(ack)?;
+        let end = base + i64::from(ack.values.1);
         Some(OffsetAtTime { at, end })
     }))
 }
@@ -172,10 +183,10 @@ fn first_offsets(history: &History, partition: TopicPartition) -> HashMap<ValueI
         .replicas
         .iter()
         .filter(|read| read.partition == partition);
-    let all = reads
+    let runs = reads
         .filter_map(Read::records)
-        .chain(replicas.map(|read| &read.records));
-    let runs = all.flat_map(|records| &records.values);
+        .chain(replicas.map(|read| &read.records))
+        .flat_map(|records| &records.values);
     let mut offsets = HashMap::new();
     for (offset, value) in runs.flat_map(|run| run.pairs()) {
         offsets.entry(value).or_insert(offset);
@@ -216,9 +227,11 @@ pub fn received_records(
         LoadClient::GroupReads => read.is_by_group(),
         _ => false,
     };
-    let reads = history.reads.iter();
-    let reads = reads.filter(move |read| read.partition == partition);
-    let reads = reads.filter(is_own);
+    let reads = history
+        .reads
+        .iter()
+        .filter(move |read| read.partition == partition)
+        .filter(is_own);
     let stable = history.stable_reads.iter().filter(move |read| {
         let is_running = read.goal.is_none();
         is_running && read.partition == partition && client == LoadClient::ReadCommitted(read.node)
@@ -231,8 +244,10 @@ fn commits(
     history: &History,
     partition: TopicPartition,
 ) -> impl DoubleEndedIterator<Item = &Commit> {
-    let commits = history.commits.iter();
-    commits.filter(move |commit| commit.partition == partition)
+    history
+        .commits
+        .iter()
+        .filter(move |commit| commit.partition == partition)
 }
 
 fn position_of(commit: &Commit) -> OffsetAtTime {
@@ -245,9 +260,11 @@ fn position_of(commit: &Commit) -> OffsetAtTime {
 /// The last commit of a group that was served until then, if it is stored although its response was
 /// lost.
 fn confirmed_commit(history: &History, span: &ClientSpan) -> Option<OffsetAtTime> {
-    let commits = commits(history, span.partition).rev();
-    let mut newest = commits.filter(|commit| commit.answered <= span.ended);
-    let (last, before) = (newest.next()?, newest.next()?);
+    let mut newest = commits(history, span.partition)
+        .rev()
+        .filter(|commit| commit.answered <= span.ended);
+    let last = newest.next()?;
+    let before = newest.next()?;
     let mut returned = history.committed.iter();
     let is_confirmed = span.client == LoadClient::GroupCommits
         && before.outcome == CommitOutcome::Ok
@@ -288,8 +305,7 @@ pub fn is_source_down(history: &History, client: LoadClient) -> bool {
 }
 
 fn stops_of(history: &History, client: LoadClient) -> impl Iterator<Item = &RecordedFault> {
-    let faults = history.faults.iter();
-    faults.filter(
+    history.faults.iter().filter(
         move |fault| matches!(client, LoadClient::ReadCommitted(node) if stops_node(fault, node)),
     )
 }
@@ -327,7 +343,8 @@ pub struct ExceptedTime {
 
 impl fmt::Display for ExceptedTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seconds, why) = (self.length.as_secs_f64(), &self.why);
+        let seconds = self.length.as_secs_f64();
+        let why = &self.why;
         write!(f, "gaps were not checked for {seconds:.2}s: {why}")
     }
 }
@@ -339,8 +356,7 @@ pub fn allowed_stall_times(history: &History) -> Vec<ExceptedTime> {
         let length = reasons.entry(&exception.why).or_default();
         *length = length.saturating_add(exception.ended.since(exception.began));
     }
-    let reasons = reasons.into_iter();
-    let reasons = reasons.map(|(why, length)| ExceptedTime {
+    let reasons = reasons.into_iter().map(|(why, length)| ExceptedTime {
         length,
         why: why.to_owned(),
     });

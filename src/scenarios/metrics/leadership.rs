@@ -14,7 +14,7 @@ use super::Interval;
 use crate::history::{FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition};
 
 #[derive(Debug)]
-pub struct LeaderLoss<'a> {
+pub(super) struct LeaderLoss<'a> {
     fault: &'a RecordedFault,
     pub partition: TopicPartition,
     /// The leader before the fault.
@@ -24,7 +24,7 @@ pub struct LeaderLoss<'a> {
 
 /// Finds each case in which a fault stopped or isolated a partition's leader. Leaves out cases in which no failover was
 /// possible, because a majority of the replicas became unavailable before a new leader was elected.
-pub fn leader_losses<'a>(history: &'a History, acks: &Acks) -> Vec<LeaderLoss<'a>> {
+pub(super) fn leader_losses<'a>(history: &'a History, acks: &Acks) -> Vec<LeaderLoss<'a>> {
     let mut losses = Vec::new();
     for fault in &history.faults {
         let at = fault.began.at;
@@ -51,13 +51,13 @@ pub fn leader_losses<'a>(history: &'a History, acks: &Acks) -> Vec<LeaderLoss<'a
 
 impl LeaderLoss<'_> {
     /// Whether the leader was stopped with SIGTERM, so that it could hand over leadership.
-    pub fn is_handover(&self) -> bool {
+    pub(super) fn is_handover(&self) -> bool {
         self.fault.began.kind == FaultKind::Stop
     }
 
     /// Returns the election time: the interval from the fault until a surviving node first names a new leader in a
     /// Metadata response. Returns `None` if no response names one.
-    pub fn election(&self, history: &History) -> Option<Interval> {
+    pub(super) fn election(&self, history: &History) -> Option<Interval> {
         let named = history
             .metadata_of(self.partition)
             .filter(|(response, seen)| {
@@ -65,18 +65,18 @@ impl LeaderLoss<'_> {
                     && self.survivors.contains(&response.node)
                     && seen.leader.is_some_and(|leader| leader != self.old.node)
                     && self.old.epoch.is_none_or(|old| seen.epoch > old)
-            });
-        let named = named.map(|(response, _)| response.at).min()?;
+            })
+            .map(|(response, _)| response.at)
+            .min()?;
         Some(self.measured(history, self.began(), named))
     }
 
     /// Returns the interval in which the partition acked no writes. It starts at the fault, or at the old leader's last
     /// ack if that is later, and ends at the new leader's first ack. Returns `None` if no new leader acked.
-    pub fn outage(&self, history: &History, acks: &Acks) -> Option<Interval> {
+    pub(super) fn outage(&self, history: &History, acks: &Acks) -> Option<Interval> {
         let after = acks.after(self.partition, self.began());
         // Acks of the old leader can end the outage, too, if it was restarted and elected again.
-        let events = history.nodes.iter();
-        let restarts = events.filter(|event| {
+        let restarts = history.nodes.iter().filter(|event| {
             event.node == self.old.node
                 && event.at > self.began()
                 && matches!(event.change, NodeChange::Spawned { .. })
@@ -90,7 +90,7 @@ impl LeaderLoss<'_> {
     }
 
     /// Whether Metadata names another leader after the fault, or the old one in a later epoch.
-    pub fn has_new_leader(&self, history: &History) -> bool {
+    pub(super) fn has_new_leader(&self, history: &History) -> bool {
         history.metadata_of(self.partition).any(|(response, seen)| {
             response.at > self.began()
                 && seen.leader.is_some_and(|leader| {
@@ -115,12 +115,16 @@ impl LeaderLoss<'_> {
     /// Whether a majority of the replicas ran and was connected until another node led, or until
     /// the end of the run if none did.
     fn had_quorum(&self, history: &History, acks: &Acks) -> bool {
-        let replaced = self.election(history).into_iter();
-        let replaced = replaced.chain(self.outage(history, acks));
-        let until = replaced.map(|measured| measured.to).min();
-        let until = until.unwrap_or(Micros(u64::MAX));
-        let faults = history.faults.iter();
-        let active: Vec<&RecordedFault> = faults
+        let until = self
+            .election(history)
+            .into_iter()
+            .chain(self.outage(history, acks))
+            .map(|measured| measured.to)
+            .min()
+            .unwrap_or(Micros(u64::MAX));
+        let active: Vec<&RecordedFault> = history
+            .faults
+            .iter()
             .filter(|fault| fault.overlaps(self.began(), until))
             .collect();
         let groups = connected(history, &active);
@@ -155,12 +159,13 @@ fn leader_at(
         }
     }
     let epoch = reported.and_then(|(_, leader)| leader.epoch);
-    let acked = acks.last_until(partition, at);
-    let acked = acked.filter(|ack| reported.is_none_or(|(at, _)| ack.sent > at));
-    let acked = acked.map(|ack| Leader {
-        node: ack.broker,
-        epoch,
-    });
+    let acked = acks
+        .last_until(partition, at)
+        .filter(|ack| reported.is_none_or(|(at, _)| ack.sent > at))
+        .map(|ack| Leader {
+            node: ack.broker,
+            epoch,
+        });
     acked.or(reported.map(|(_, leader)| leader))
 }
 
@@ -169,8 +174,13 @@ fn leader_at(
 fn connected(history: &History, faults: &[&RecordedFault]) -> Vec<Vec<NodeId>> {
     let is_down = |node: &NodeId| faults.iter().any(|fault| stops_node(fault, *node));
     let is_cut = |a, b| faults.iter().any(|fault| cuts(fault, a, b));
-    let nodes = history.header.nodes.iter().copied();
-    let mut left: Vec<NodeId> = nodes.filter(|node| !is_down(node)).collect();
+    let mut left: Vec<NodeId> = history
+        .header
+        .nodes
+        .iter()
+        .copied()
+        .filter(|node| !is_down(node))
+        .collect();
     let mut groups = Vec::new();
     while let Some(first) = left.pop() {
         let mut group = vec![first];
@@ -189,8 +199,7 @@ fn connected(history: &History, faults: &[&RecordedFault]) -> Vec<Vec<NodeId>> {
 
 /// Returns the group of connected nodes that contains a majority of the replicas.
 fn majority<'a>(groups: &'a [Vec<NodeId>], replicas: &[NodeId]) -> Option<&'a [NodeId]> {
-    let mut groups = groups.iter().map(Vec::as_slice);
-    groups.find(|group| {
+    groups.iter().map(Vec::as_slice).find(|group| {
         let here = replicas.iter().filter(|node| group.contains(node)).count();
         here * 2 > replicas.len()
     })
@@ -198,19 +207,29 @@ fn majority<'a>(groups: &'a [Vec<NodeId>], replicas: &[NodeId]) -> Option<&'a [N
 
 /// Returns the periods in which `replicas` could not form a majority, because injected faults had stopped or
 /// disconnected too many of them.
-pub fn periods_without_majority(history: &History, replicas: &[NodeId]) -> Vec<Range<Micros>> {
+pub(super) fn periods_without_majority(
+    history: &History,
+    replicas: &[NodeId],
+) -> Vec<Range<Micros>> {
     let active = |fault: &RecordedFault| fault.began.at..fault.ended.unwrap_or(Micros::MAX);
-    let changes = history.faults.iter().map(active);
-    let mut changes: Vec<Micros> = changes.flat_map(|time| [time.start, time.end]).collect();
+    let mut changes: Vec<Micros> = history
+        .faults
+        .iter()
+        .map(active)
+        .flat_map(|time| [time.start, time.end])
+        .collect();
     changes.sort_unstable();
-    let periods = changes.windows(2).map(|pair| pair[0]..pair[1]);
-    let without = periods.filter(|period| {
-        let faults = history.faults.iter();
-        let faults: Vec<&RecordedFault> = faults
-            .filter(|fault| active(fault).contains(&period.start))
-            .collect();
-        majority(&connected(history, &faults), replicas).is_none()
-    });
+    let without = changes
+        .windows(2)
+        .map(|pair| pair[0]..pair[1])
+        .filter(|period| {
+            let faults: Vec<&RecordedFault> = history
+                .faults
+                .iter()
+                .filter(|fault| active(fault).contains(&period.start))
+                .collect();
+            majority(&connected(history, &faults), replicas).is_none()
+        });
     without.collect()
 }
 
@@ -230,7 +249,7 @@ fn cuts(fault: &RecordedFault, a: NodeId, b: NodeId) -> bool {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ack {
+pub(super) struct Ack {
     /// When the request was sent.
     pub sent: Micros,
     /// When the response arrived.
@@ -240,11 +259,11 @@ pub struct Ack {
 
 /// The acks of each partition, sorted by the time of the response.
 #[derive(Debug, Default)]
-pub struct Acks(HashMap<TopicPartition, Vec<Ack>>);
+pub(super) struct Acks(HashMap<TopicPartition, Vec<Ack>>);
 
 impl Acks {
     /// Collects the acks of all produce attempts by partition, sorted by time.
-    pub fn of(history: &History) -> Self {
+    pub(super) fn of(history: &History) -> Self {
         let mut partitions = HashMap::<TopicPartition, Vec<Ack>>::new();
         for attempt in history.attempts.iter().filter(|one| one.is_acked()) {
             partitions.entry(attempt.partition).or_default().push(Ack {
@@ -267,12 +286,12 @@ impl Acks {
 
     /// Returns the last produce ack for `partition` at or before the time `at`. Returns `None` if there was none by
     /// then.
-    pub fn last_until(&self, partition: TopicPartition, at: Micros) -> Option<Ack> {
+    pub(super) fn last_until(&self, partition: TopicPartition, at: Micros) -> Option<Ack> {
         self.split(partition, at).0.last().copied()
     }
 
     /// The partition's acks after `at`, sorted by time.
-    pub fn after(&self, partition: TopicPartition, at: Micros) -> &[Ack] {
+    pub(super) fn after(&self, partition: TopicPartition, at: Micros) -> &[Ack] {
         self.split(partition, at).1
     }
 }

@@ -29,9 +29,9 @@ use super::history::{History, Micros, TopicPartition, millis};
 /// The milestone at which the supervisor reports the cluster as ready, as it does to `up`.
 pub const FORMED: &str = "formed";
 /// The milestone at which a restarted node is in sync again. The event names the node.
-pub const REJOINED: &str = "rejoined";
+pub(crate) const REJOINED: &str = "rejoined";
 /// The milestone at the end of an administrative operation that a fault has overlapped.
-pub const OVERLAPPED: &str = "overlapped";
+pub(crate) const OVERLAPPED: &str = "overlapped";
 
 /// A period of the run, for example a measured duration, a fault or the state of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct Metrics {
 impl Metrics {
     /// Returns when the period that `metric` measures, such as a failover, started and ended. `None` if no such period
     /// was measured.
-    pub fn measured_interval(&self, metric: Metric) -> Option<&Interval> {
+    pub(crate) fn measured_interval(&self, metric: Metric) -> Option<&Interval> {
         self.times.get(&metric)
     }
 
@@ -111,8 +111,8 @@ pub fn measure(history: &History) -> Metrics {
 
 /// Drops the metrics that were not measured.
 fn seen<T>(all: impl IntoIterator<Item = (Metric, Option<T>)>) -> BTreeMap<Metric, T> {
-    let seen = all.into_iter();
-    seen.filter_map(|(metric, value)| Some((metric, value?)))
+    all.into_iter()
+        .filter_map(|(metric, value)| Some((metric, value?)))
         .collect()
 }
 
@@ -129,17 +129,21 @@ pub fn elections(history: &History) -> Vec<(TopicPartition, Interval)> {
 }
 
 fn overlapped(history: &History) -> Option<u64> {
-    let operations = history
-        .milestones
-        .iter()
-        .filter(|one| one.what == OVERLAPPED);
-    Some(operations.count() as u64).filter(|count| *count > 0)
+    Some(
+        history
+            .milestones
+            .iter()
+            .filter(|one| one.what == OVERLAPPED)
+            .count() as u64,
+    )
+    .filter(|count| *count > 0)
 }
 
 fn longest_gap(history: &History) -> Option<Interval> {
-    let clients = measure_waits(history).into_iter();
-    let gaps = clients.filter_map(|client| client.longest_wait(history));
-    gaps.max_by_key(Interval::length)
+    measure_waits(history)
+        .into_iter()
+        .filter_map(|client| client.longest_wait(history))
+        .max_by_key(Interval::length)
 }
 
 /// Returns the longest duration. `None` if there are no durations, or if one has no end.
@@ -271,7 +275,8 @@ impl Distribution {
     pub fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<f64> = values.into_iter().collect();
         values.sort_unstable_by(f64::total_cmp);
-        let (min, max) = (*values.first()?, *values.last()?);
+        let min = *values.first()?;
+        let max = *values.last()?;
         Some(Self {
             min,
             p50: rank(&values, 50),

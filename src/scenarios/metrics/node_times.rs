@@ -10,7 +10,7 @@ use crate::history::{FaultKind, History, Micros, NodeChange, NodeEvent, TopicPar
 
 /// Returns the cluster's startup interval: from the first start of a node process until the cluster is first ready
 /// ([`FORMED`]). `None` if the history lacks either event.
-pub fn startup_interval(history: &History) -> Option<Interval> {
+pub(super) fn startup_interval(history: &History) -> Option<Interval> {
     let formed = history.milestones.iter().filter(|one| one.what == FORMED);
     Some(Interval {
         from: spawns(history).map(|event| event.at).min()?,
@@ -21,12 +21,15 @@ pub fn startup_interval(history: &History) -> Option<Interval> {
 
 /// Returns one item per node restart: the time from the restart until the node was in sync again. An item is `None` if
 /// the node was not seen in sync.
-pub fn rejoin_intervals(history: &History) -> Vec<Option<Interval>> {
-    let again = spawns(history).filter(|event| {
-        let mut all = history.nodes.iter();
-        all.any(|earlier| earlier.node == event.node && earlier.at < event.at)
-    });
-    let again = again.map(|event| (event.node, event.at));
+pub(super) fn rejoin_intervals(history: &History) -> Vec<Option<Interval>> {
+    let again = spawns(history)
+        .filter(|event| {
+            history
+                .nodes
+                .iter()
+                .any(|earlier| earlier.node == event.node && earlier.at < event.at)
+        })
+        .map(|event| (event.node, event.at));
     // Without a supervisor, the process starts with the command that ends the fault.
     let faults = history.faults.iter().filter(|fault| {
         history.nodes.is_empty() && matches!(fault.began.kind, FaultKind::Kill | FaultKind::Stop)
@@ -49,8 +52,10 @@ pub fn rejoin_intervals(history: &History) -> Vec<Option<Interval>> {
 }
 
 fn spawns(history: &History) -> impl Iterator<Item = &NodeEvent> {
-    let events = history.nodes.iter();
-    events.filter(|event| matches!(event.change, NodeChange::Spawned { .. }))
+    history
+        .nodes
+        .iter()
+        .filter(|event| matches!(event.change, NodeChange::Spawned { .. }))
 }
 
 /// The time at which a restarted node was in sync again: the time of its [`REJOINED`] milestone.
@@ -87,8 +92,9 @@ fn caught_up_at(
     partition: TopicPartition,
     lifetime: &Range<Micros>,
 ) -> Option<Micros> {
-    let ends = history.log_ends.iter();
-    let mut ends: Vec<_> = ends
+    let mut ends: Vec<_> = history
+        .log_ends
+        .iter()
         .filter(|end| end.partition == partition && lifetime.contains(&end.at))
         .collect();
     ends.sort_by_key(|end| end.at);
@@ -107,9 +113,10 @@ fn caught_up_at(
 
 /// Whether `node` is the leader with the largest epoch that was reported up to `at`.
 fn leads(history: &History, node: NodeId, partition: TopicPartition, at: Micros) -> bool {
-    let reported = history.metadata_of(partition);
-    let reported = reported.filter(|(response, seen)| response.at <= at && seen.leader.is_some());
-    let latest = reported.max_by_key(|(_, seen)| seen.epoch);
+    let latest = history
+        .metadata_of(partition)
+        .filter(|(response, seen)| response.at <= at && seen.leader.is_some())
+        .max_by_key(|(_, seen)| seen.epoch);
     latest.is_some_and(|(_, seen)| seen.leader == Some(node))
 }
 
@@ -123,8 +130,9 @@ fn listed_at(
     partition: TopicPartition,
     lifetime: &Range<Micros>,
 ) -> Option<Micros> {
-    let seen = history.metadata_of(partition);
-    let seen = seen.filter(|(response, _)| lifetime.contains(&response.at));
+    let seen = history
+        .metadata_of(partition)
+        .filter(|(response, _)| lifetime.contains(&response.at));
     let mut seen: Vec<(Micros, bool)> = seen
         .map(|(response, seen)| (response.at, seen.isr.contains(&node)))
         .collect();
@@ -136,24 +144,25 @@ fn listed_at(
 
 /// Returns one entry for each time a node was stopped with SIGTERM: the interval from the signal to the node's exit. An
 /// entry is `None` if no exit was recorded.
-pub fn shutdowns(history: &History) -> Vec<Option<Interval>> {
-    let stops = history.faults.iter();
-    let stops = stops.filter(|fault| fault.began.kind == FaultKind::Stop);
-    let measured = stops.flat_map(|fault| {
-        fault.began.nodes.iter().map(|node| {
-            Some(Interval {
-                from: fault.began.at,
-                to: exited_at(history, *node, fault.began.at)?,
-                what: format!("stop {node}"),
+pub(super) fn shutdowns(history: &History) -> Vec<Option<Interval>> {
+    let measured = history
+        .faults
+        .iter()
+        .filter(|fault| fault.began.kind == FaultKind::Stop)
+        .flat_map(|fault| {
+            fault.began.nodes.iter().map(|node| {
+                Some(Interval {
+                    from: fault.began.at,
+                    to: exited_at(history, *node, fault.began.at)?,
+                    what: format!("stop {node}"),
+                })
             })
-        })
-    });
+        });
     measured.collect()
 }
 
 fn exited_at(history: &History, node: NodeId, since: Micros) -> Option<Micros> {
-    let events = history.nodes.iter();
-    let exits = events.filter(|event| {
+    let exits = history.nodes.iter().filter(|event| {
         let exited = matches!(event.change, NodeChange::Exited { .. });
         exited && event.node == node && event.at >= since
     });
@@ -163,16 +172,27 @@ fn exited_at(history: &History, node: NodeId, since: Micros) -> Option<Micros> {
 /// Returns the number of topics in each node's last Metadata response, not counting internal topics such as
 /// `__consumer_offsets`. Returns `None` if the nodes disagree on that number, or a node has not responded since the
 /// scenario's faults were healed.
-pub fn agreed_topic_count(history: &History) -> Option<u64> {
+pub(super) fn agreed_topic_count(history: &History) -> Option<u64> {
     let since = history.healed.unwrap_or_default();
-    let counts = history.header.nodes.iter().map(|node| {
-        let responses = history.metadata.iter();
-        let own = responses.filter(|response| response.node == *node && response.at >= since);
-        let last = own.max_by_key(|response| response.at)?;
-        let listed = last.topics.iter().filter(|topic| topic.error == 0);
-        Some(listed.filter(|topic| !topic.name.starts_with("__")).count() as u64)
-    });
-    let counts: Vec<u64> = counts.collect::<Option<_>>()?;
+    let counts: Vec<u64> = history
+        .header
+        .nodes
+        .iter()
+        .map(|node| {
+            let last = history
+                .metadata
+                .iter()
+                .filter(|response| response.node == *node && response.at >= since)
+                .max_by_key(|response| response.at)?;
+            Some(
+                last.topics
+                    .iter()
+                    .filter(|topic| topic.error == 0)
+                    .filter(|topic| !topic.name.starts_with("__"))
+                    .count() as u64,
+            )
+        })
+        .collect::<Option<_>>()?;
     let first = *counts.first()?;
     counts.iter().all(|count| *count == first).then_some(first)
 }

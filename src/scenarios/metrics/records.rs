@@ -9,7 +9,7 @@ use crate::history::{
 };
 
 /// The number of acked records that every replica returned. `None` if a replica was not read.
-pub fn count_replicated(history: &History) -> Option<u64> {
+pub(super) fn count_replicated(history: &History) -> Option<u64> {
     let counts = acked(history).map(|(partition, acked)| {
         let logs = final_logs(history, partition)?;
         Some(in_all(acked, logs.into_iter().map(|log| values([log]))))
@@ -19,7 +19,7 @@ pub fn count_replicated(history: &History) -> Option<u64> {
 
 /// Counts the acked records that are on at least one replica at the end of the scenario. Returns `None` if the log of
 /// any replica was not read.
-pub fn count_surviving(history: &History) -> Option<u64> {
+pub(super) fn count_surviving(history: &History) -> Option<u64> {
     let counts = acked(history).map(|(partition, acked)| {
         let anywhere = values(final_logs(history, partition)?);
         Some(acked.intersect(&anywhere).count())
@@ -29,7 +29,7 @@ pub fn count_surviving(history: &History) -> Option<u64> {
 
 /// Counts the acked records that were consumed. A record counts only if each type of consumer (standalone, group or
 /// read-committed) that read its partition received it. Returns `None` if no consumer ran.
-pub fn count_consumed(history: &History) -> Option<u64> {
+pub(super) fn count_consumed(history: &History) -> Option<u64> {
     let counts = acked(history).filter_map(|(partition, acked)| {
         let mut kinds = BTreeMap::<_, Vec<&Records>>::new();
         for span in history
@@ -60,15 +60,18 @@ fn acked(history: &History) -> impl Iterator<Item = (TopicPartition, ValueSet)> 
     for ack in history.attempts.iter().filter(|one| one.is_acked()) {
         acked.entry(ack.partition).or_default().push(ack.values);
     }
-    let acked = acked.into_iter();
-    acked.map(|(partition, values)| (partition, ValueSet::from_ranges(values)))
+    acked
+        .into_iter()
+        .map(|(partition, values)| (partition, ValueSet::from_ranges(values)))
 }
 
 /// The last read of each replica. `None` if a replica was not read.
 fn final_logs(history: &History, partition: TopicPartition) -> Option<Vec<&Records>> {
     let logs = history.replicas_of(partition).iter().map(|node| {
-        let mut reads = history.replicas.iter();
-        let last = reads.rfind(|read| read.partition == partition && read.node == *node);
+        let last = history
+            .replicas
+            .iter()
+            .rfind(|read| read.partition == partition && read.node == *node);
         last.map(|read| &read.records)
     });
     logs.collect()

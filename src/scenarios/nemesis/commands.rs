@@ -90,7 +90,7 @@ impl FaultCommands {
 
     /// Checks that the user configured two commands for the fault `kind`: one to inject it and one to undo it. Returns
     /// an error message if either is missing, and `None` otherwise.
-    pub fn missing_command_error(&self, kind: FaultKind) -> Option<&'static str> {
+    pub(crate) fn missing_command_error(&self, kind: FaultKind) -> Option<&'static str> {
         self.pair(kind).err()
     }
 
@@ -127,7 +127,8 @@ impl FaultCommands {
 
     /// stderr is a file, because a broker that the command starts would keep a pipe open.
     async fn execute(&self, command: &str) -> io::Result<()> {
-        let (stderr, limit) = (unnamed_file(&self.temp)?, self.file.timeout);
+        let stderr = unnamed_file(&self.temp)?;
+        let limit = self.file.timeout;
         let how = match timeout(limit, run_shell_command(command, stderr.try_clone()?)).await {
             Ok(Ok(status)) if status.success() => return Ok(()),
             Ok(status) => status?.to_string(),
@@ -207,7 +208,8 @@ impl RemoteNodes {
         node: NodeId,
         admin: &Admin,
     ) -> Result<String, ScenarioError> {
-        let ([command, undo], limit) = (self.filled(kind, node)?, self.commands.file.timeout);
+        let [command, undo] = self.filled(kind, node)?;
+        let limit = self.commands.file.timeout;
         let watcher =
             ExitWatcher::with_cleanup(&undo, limit).map_err(|error| failed(&undo, &error))?;
         self.watchers.lock().await.insert(node, watcher);

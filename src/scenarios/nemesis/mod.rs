@@ -15,7 +15,8 @@ use chronik_supervisor::{
     ActiveFault, ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId,
     HealScope, LinkFault, NodeAction, ProcessFault, Selector,
 };
-pub use commands::{FaultCommands, RemoteNodes};
+pub use commands::FaultCommands;
+pub(crate) use commands::RemoteNodes;
 
 use super::error::ScenarioError;
 use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
@@ -206,7 +207,7 @@ impl Nemesis {
 
     /// Delays all traffic between two nodes, in each direction, and returns the number that identifies this fault.
     /// Fails if the cluster has no supervisor, or the supervisor cannot inject the fault.
-    pub async fn slow_link(
+    pub(crate) async fn slow_link(
         &mut self,
         a: NodeId,
         b: NodeId,
@@ -221,7 +222,7 @@ impl Nemesis {
     /// inject the fault.
     ///
     /// Restart the nodes, then pass the returned number to [`Self::end`], which verifies that the fault took effect.
-    pub async fn cut_power(
+    pub(crate) async fn cut_power(
         &mut self,
         nodes: &[NodeId],
         seed: u64,
@@ -238,19 +239,17 @@ impl Nemesis {
 
     /// Waits until a fault that targets a fixed number of client requests has affected that many. Then records the
     /// fault as confirmed and ended. Fails if the wait takes longer than `timeout`.
-    pub async fn wait_until_exhausted(
+    pub(crate) async fn wait_until_exhausted(
         &mut self,
         number: FaultNumber,
         timeout: Duration,
     ) -> Result<(), ScenarioError> {
-        let (handle, id) = (
-            self.handle()?,
-            self.active.get(&number).and_then(|active| active.id),
-        );
+        let handle = self.handle()?;
+        let id = self.active.get(&number).and_then(|active| active.id);
         let used = poll_until("the fault hits its requests", timeout, async || {
             let activity = handle.activity().await?;
-            let used = id.filter(|id| activity.used_faults.contains(id));
-            used.ok_or_else(|| unmet!("the relays still wait for requests"))
+            id.filter(|id| activity.used_faults.contains(id))
+                .ok_or_else(|| unmet!("the relays still wait for requests"))
         });
         used.await?;
         self.proven(
@@ -276,7 +275,10 @@ impl Nemesis {
 
     /// Ends an injected fault without waiting until the affected nodes or links work again. Fails if a killed or
     /// stopped node cannot be restarted.
-    pub async fn end_without_waiting(&mut self, number: FaultNumber) -> Result<(), ScenarioError> {
+    pub(crate) async fn end_without_waiting(
+        &mut self,
+        number: FaultNumber,
+    ) -> Result<(), ScenarioError> {
         let Some(active) = self.active.get(&number).cloned() else {
             return Ok(());
         };
@@ -291,7 +293,7 @@ impl Nemesis {
     }
 
     /// Ends all active faults. Returns one message for each fault that cannot be ended.
-    pub async fn heal_all(&mut self) -> Vec<String> {
+    pub(crate) async fn heal_all(&mut self) -> Vec<String> {
         let mut failures = Vec::new();
         for number in self.active.keys().copied().collect::<Vec<_>>() {
             failures.extend(self.end(number).await.err().map(|error| error.to_string()));
@@ -394,10 +396,10 @@ impl Nemesis {
         let handle = self.handle()?;
         poll_until("killed nodes start", SPAWN_TIMEOUT, async || {
             let status = handle.quick_status().await?;
-            let down = nodes
+            nodes
                 .iter()
-                .find(|node| status.nodes[node.position()].pid.is_none());
-            down.map_or(Ok(()), |node| Err(unmet!("{node} is not running")))
+                .find(|node| status.nodes[node.position()].pid.is_none())
+                .map_or(Ok(()), |node| Err(unmet!("{node} is not running")))
         })
         .await
         .map_err(ScenarioError::from)

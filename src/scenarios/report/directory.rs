@@ -51,8 +51,7 @@ pub fn write(dir: &Path, report: &Report) -> io::Result<()> {
 /// `None` for a pass that other runs may follow: its history would pass `verify`, whatever became of them.
 fn only_run(report: &Report) -> Option<&RunReport> {
     let mut runs = report.scenarios.iter().flat_map(|one| &one.runs);
-    let first = runs.next();
-    first.filter(|run| {
+    runs.next().filter(|run| {
         runs.next().is_none() && !(report.interrupted && run.conclusion == Conclusion::Pass)
     })
 }
@@ -151,7 +150,8 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     make(to)?;
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
-        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        let kind = entry.file_type()?;
+        let target = to.join(entry.file_name());
         if kind.is_dir() {
             copy_tree(&entry.path(), &target)?;
         } else if kind.is_file() {

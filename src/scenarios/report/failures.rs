@@ -10,11 +10,11 @@ use crate::history::{Expectation, ExpectationResult};
 
 /// The checks that earlier scenarios have failed without a fault. They say nothing about the fault of a later one.
 #[derive(Debug, Default)]
-pub struct ShownDefects(BTreeSet<String>);
+pub(super) struct ShownDefects(BTreeSet<String>);
 
 /// The failures of a run, one for each check.
 #[derive(Debug, Default)]
-pub struct Failures {
+pub(super) struct Failures {
     /// The most important first.
     pub described: Vec<String>,
     /// The wait that has ended a failed run, if it is no violation itself.
@@ -25,11 +25,12 @@ pub struct Failures {
 
 impl ShownDefects {
     /// Returns the failures of the next run of the summary, and remembers those that need no fault.
-    pub fn list(&mut self, run: &RunReport) -> Failures {
+    pub(super) fn list(&mut self, run: &RunReport) -> Failures {
         let reports = by_importance(&run.check.invariants, run.ending.as_ref());
         let mut names = BTreeSet::new();
-        let violations = reports.into_iter().flat_map(|report| &report.anomalies);
-        let mut violations: Vec<_> = violations
+        let mut violations: Vec<_> = reports
+            .into_iter()
+            .flat_map(|report| &report.anomalies)
             .filter(|violation| names.insert(name(violation)))
             .collect();
         let is_ending = |violation: &Violation| {

@@ -106,8 +106,7 @@ fn case(invariant: &InvariantReport) -> Case {
 
 /// The first violation, and the total number of violations.
 fn violations(invariant: &InvariantReport) -> String {
-    let first = invariant.anomalies.first();
-    let first = first.map_or_else(
+    let first = invariant.anomalies.first().map_or_else(
         || invariant.invariant.to_string(),
         |violation| violation.what.clone(),
     );

@@ -73,14 +73,17 @@ impl RunReport {
     /// Returns the scenario run's settings as `(name, value)` pairs. Omits the random seed, because reports show it
     /// separately.
     pub fn settings(&self) -> impl Iterator<Item = &(String, String)> {
-        let all = self.header.settings.iter();
-        all.filter(|(name, _)| name != "seed")
+        self.header
+            .settings
+            .iter()
+            .filter(|(name, _)| name != "seed")
     }
 }
 
 fn unread_replicas(history: &History) -> usize {
-    let reads = history.replicas.iter();
-    let last: BTreeMap<_, _> = reads
+    let last: BTreeMap<_, _> = history
+        .replicas
+        .iter()
         .map(|read| ((read.partition, read.node), read))
         .collect();
     last.values().filter(|read| !read.is_complete()).count()
@@ -88,11 +91,16 @@ fn unread_replicas(history: &History) -> usize {
 
 fn healthy(history: &History) -> usize {
     let knows_all = history.header.nodes.iter().filter(|node| {
-        let mut answers = history.metadata.iter();
-        let last = answers.rfind(|answer| answer.node == **node);
+        let last = history
+            .metadata
+            .iter()
+            .rfind(|answer| answer.node == **node);
         last.is_some_and(|answer| {
-            let mut all = history.header.nodes.iter();
-            all.all(|other| answer.brokers.contains(other))
+            history
+                .header
+                .nodes
+                .iter()
+                .all(|other| answer.brokers.contains(other))
         })
     });
     knows_all.count()
@@ -101,16 +109,20 @@ fn healthy(history: &History) -> usize {
 fn remaining(history: &History) -> Option<usize> {
     let fault = history.faults.first()?;
     let ended = fault.ended?;
-    let nodes = history.header.nodes.iter();
-    let running = nodes.filter(|node| !fault.began.nodes.contains(node));
-    let in_sync = running.filter(|node| {
-        history.partitions().all(|partition| {
-            let responses = history.metadata_of(partition);
-            let own =
-                responses.filter(|(response, _)| response.node == **node && response.at <= ended);
-            own.last().is_some_and(|(_, seen)| seen.isr.contains(node))
-        })
-    });
+    let in_sync = history
+        .header
+        .nodes
+        .iter()
+        .filter(|node| !fault.began.nodes.contains(node))
+        .filter(|node| {
+            history.partitions().all(|partition| {
+                let responses = history.metadata_of(partition);
+                responses
+                    .filter(|(response, _)| response.node == **node && response.at <= ended)
+                    .last()
+                    .is_some_and(|(_, seen)| seen.isr.contains(node))
+            })
+        });
     Some(in_sync.count())
 }
 
@@ -133,28 +145,30 @@ impl ScenarioReport {
 
     /// The worst conclusion of all runs.
     pub fn conclusion(&self) -> Conclusion {
-        let runs = self.runs.iter().map(|run| run.conclusion);
-        runs.max().expect("a scenario has a run")
+        self.runs
+            .iter()
+            .map(|run| run.conclusion)
+            .max()
+            .expect("a scenario has a run")
     }
 
     /// The total duration of all runs.
-    pub fn total_duration(&self) -> Duration {
+    pub(crate) fn total_duration(&self) -> Duration {
         self.runs.iter().map(|run| run.took).sum()
     }
 
     /// The distribution of a metric over all runs that measured it. `None` if none did.
-    pub fn distribution(&self, metric: Metric) -> Option<Distribution> {
+    pub(crate) fn distribution(&self, metric: Metric) -> Option<Distribution> {
         Distribution::of(self.runs.iter().filter_map(|run| run.metrics.value(metric)))
     }
 
     /// Sums one counter over all runs of the scenario. `selector` picks the counter from a run's [`Counts`], or returns
     /// `None` to skip the run. Returns `None` if all runs are skipped.
-    pub fn sum_counter(&self, selector: impl Fn(&Counts) -> Option<u64>) -> Option<u64> {
-        let counts = self
-            .runs
+    pub(crate) fn sum_counter(&self, selector: impl Fn(&Counts) -> Option<u64>) -> Option<u64> {
+        self.runs
             .iter()
-            .filter_map(|run| selector(&run.check.counts));
-        counts.reduce(|sum, count| sum + count)
+            .filter_map(|run| selector(&run.check.counts))
+            .reduce(|sum, count| sum + count)
     }
 
     pub fn violations(&self) -> impl Iterator<Item = &Violation> {
@@ -163,7 +177,7 @@ impl ScenarioReport {
 
     /// The directory in which this scenario's files, such as its history, were saved. With several runs, this is the
     /// parent of the runs' directories. `None` if no files were saved.
-    pub fn output_dir(&self) -> Option<PathBuf> {
+    pub(crate) fn output_dir(&self) -> Option<PathBuf> {
         match self.runs.as_slice() {
             [only] => only.kept.clone(),
             runs => {
@@ -177,9 +191,10 @@ impl ScenarioReport {
     /// overall result.
     pub fn reported_run(&self) -> &RunReport {
         let conclusion = self.conclusion();
-        let mut runs = self.runs.iter();
-        let found = runs.find(|run| run.conclusion == conclusion);
-        found.expect("the conclusion is that of a run")
+        self.runs
+            .iter()
+            .find(|run| run.conclusion == conclusion)
+            .expect("the conclusion is that of a run")
     }
 }
 
@@ -220,16 +235,19 @@ impl Report {
                 .iter()
                 .map(|scenario| &scenario.reported_run().header.untested)
         };
-        let first = lists().take(1).flatten();
-        first
+        lists()
+            .take(1)
+            .flatten()
             .filter(|setting| lists().all(|list| list.contains(setting)))
             .collect()
     }
 
     /// The number of scenarios with this conclusion.
     pub fn number_of(&self, conclusion: Conclusion) -> usize {
-        let all = self.scenarios.iter();
-        all.filter(|one| one.conclusion() == conclusion).count()
+        self.scenarios
+            .iter()
+            .filter(|one| one.conclusion() == conclusion)
+            .count()
     }
 }
 

@@ -98,7 +98,8 @@ pub fn summary(report: &Report) -> Vec<Line> {
 }
 
 fn overall(report: &Report) -> [Line; 3] {
-    let (all, passed) = (report.scenarios.len(), report.number_of(Conclusion::Pass));
+    let all = report.scenarios.len();
+    let passed = report.number_of(Conclusion::Pass);
     let others = [
         (Conclusion::Fail, "failed"),
         (Conclusion::ExpectedLoss, "with expected loss"),
@@ -203,8 +204,10 @@ fn scenario(scenario: &ScenarioReport, failures: &Failures) -> Vec<Line> {
 
 /// One line for each failure besides the first one.
 fn other_failures(failures: &Failures) -> Vec<String> {
-    let others = failures.described.iter().skip(1);
-    let mut lines: Vec<String> = others
+    let mut lines: Vec<String> = failures
+        .described
+        .iter()
+        .skip(1)
         .map(|text| format!("also: {}", shortened(text, REASON)))
         .collect();
     if lines.len() > MORE_FAILURES {
@@ -289,8 +292,10 @@ fn why(scenario: &ScenarioReport, failures: &Failures) -> String {
     let runs = match scenario.runs.len() {
         1 => String::new(),
         all => {
-            let alike = scenario.runs.iter();
-            let alike = alike.filter(|one| one.conclusion == run.conclusion);
+            let alike = scenario
+                .runs
+                .iter()
+                .filter(|one| one.conclusion == run.conclusion);
             format!("{} of {all} runs: ", alike.count())
         }
     };
@@ -324,8 +329,11 @@ fn shortened(text: &str, characters: usize) -> String {
 fn passed(scenario: &ScenarioReport) -> String {
     let runs = scenario.runs.len();
     let runs = (runs > 1).then(|| format!("{runs}/{runs} runs"));
-    let parts = [vec![runs], own_results(scenario), service(scenario)].concat();
-    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    let parts: Vec<String> = [vec![runs], own_results(scenario), service(scenario)]
+        .concat()
+        .into_iter()
+        .flatten()
+        .collect();
     if parts.is_empty() {
         return format!("in {}", seconds(scenario.total_duration()));
     }
@@ -427,10 +435,11 @@ fn home(metric: Metric) -> Option<&'static str> {
 }
 
 fn metrics(report: &Report, unit: Unit) -> Vec<Line> {
-    let own = Metric::ALL
+    Metric::ALL
         .into_iter()
-        .filter(|metric| metric.unit() == unit);
-    own.filter_map(|metric| one(report, metric)).collect()
+        .filter(|metric| metric.unit() == unit)
+        .filter_map(|metric| one(report, metric))
+        .collect()
 }
 
 fn line(metric: Metric, says: &str) -> Line {
@@ -463,11 +472,12 @@ fn source<'a>(report: &Report, scenario: &'a ScenarioReport, metric: Metric) -> 
     if metric != Metric::LongestGap {
         return (report.scenarios.len() > 1).then_some(&scenario.name);
     }
-    let gaps = scenario
+    scenario
         .runs
         .iter()
-        .filter_map(|run| run.metrics.measured_interval(metric));
-    gaps.max_by_key(|gap| gap.length()).map(|gap| &*gap.what)
+        .filter_map(|run| run.metrics.measured_interval(metric))
+        .max_by_key(|gap| gap.length())
+        .map(|gap| &*gap.what)
 }
 
 fn says(scenario: &ScenarioReport, metric: Metric) -> Option<String> {

@@ -8,14 +8,17 @@ use crate::metrics::{Distribution, Metric, Unit};
 pub fn title(name: &str) -> String {
     let words = name.split('-').map(|word| {
         let mut letters = word.chars();
-        let first = letters.next().map(|first| first.to_uppercase().to_string());
-        first.unwrap_or_default() + letters.as_str()
+        letters
+            .next()
+            .map(|first| first.to_uppercase().to_string())
+            .unwrap_or_default()
+            + letters.as_str()
     });
     words.collect::<Vec<_>>().join(" ")
 }
 
 /// Seconds as `0.21s`, or with a third decimal below 0.01 s.
-pub fn seconds(duration: Duration) -> String {
+pub(super) fn seconds(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
     if seconds >= 0.01 || seconds == 0.0 {
         format!("{seconds:.2}s")
@@ -26,7 +29,7 @@ pub fn seconds(duration: Duration) -> String {
 
 /// Formats `value` in the unit of `metric`. Times are passed in ms and shown in seconds, such as `0.21s`. Counts are
 /// shown as whole numbers.
-pub fn format_value(metric: Metric, value: f64) -> String {
+pub(super) fn format_value(metric: Metric, value: f64) -> String {
     match metric.unit() {
         Unit::Millis => seconds(Duration::from_secs_f64(value / 1e3)),
         Unit::Count => format!("{value:.0}"),
@@ -34,7 +37,7 @@ pub fn format_value(metric: Metric, value: f64) -> String {
 }
 
 /// Formats a distribution as `min 0.04s, p50 0.05s, p95 0.06s, max 0.07s`.
-pub fn distribution(metric: Metric, distribution: &Distribution) -> String {
+pub(super) fn distribution(metric: Metric, distribution: &Distribution) -> String {
     let show = |figure| format_value(metric, figure);
     format!(
         "min {}, p50 {}, p95 {}, max {}",
@@ -46,7 +49,7 @@ pub fn distribution(metric: Metric, distribution: &Distribution) -> String {
 }
 
 /// A count with its noun: `1 run`, `2 runs`.
-pub fn count_with_noun(number: usize, noun: &str) -> String {
+pub(super) fn count_with_noun(number: usize, noun: &str) -> String {
     match number {
         1 => format!("1 {noun}"),
         _ if noun.ends_with(char::is_uppercase) => format!("{number} {noun}S"),
@@ -55,9 +58,10 @@ pub fn count_with_noun(number: usize, noun: &str) -> String {
 }
 
 /// Replaces control characters, which texts from brokers may contain, with spaces.
-pub fn one_line(text: &str) -> String {
-    let plain = text.chars().map(|c| if c.is_control() { ' ' } else { c });
-    plain.collect()
+pub(super) fn one_line(text: &str) -> String {
+    text.chars()
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .collect()
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ const AROUND: (u64, u64) = (150_000, 350_000);
 /// If the detail chart would cover more time than this, it is left out.
 const LONGEST_DETAIL: Duration = Duration::from_secs(3);
 /// The load chart counts records in bins of this width in µs.
-pub const BIN: u64 = 10_000;
+pub(super) const BIN: u64 = 10_000;
 /// Maximum number of bins in the load chart, for a run of one hour.
 const MAX_BINS: usize = 360_000;
 /// Approximate maximum number of windows in the latency chart. A longer run has wider windows.
@@ -55,7 +55,7 @@ pub struct TimelineData {
 
 impl TimelineData {
     /// Extracts the data for a run's timeline charts: load, faults, elections, node states and leaders.
-    pub fn from_history(history: &History, metrics: &Metrics) -> Self {
+    pub(crate) fn from_history(history: &History, metrics: &Metrics) -> Self {
         let brokers = history.attempts.iter().map(|attempt| attempt.broker);
         let mut palette: Vec<NodeId> = brokers.chain(history.header.nodes.clone()).collect();
         palette.sort_unstable();
@@ -91,13 +91,21 @@ impl TimelineData {
 }
 
 fn whole(history: &History, load: &LoadSeries, changes: &[LeaderChange]) -> Interval {
-    let faults = history.faults.iter();
-    let faults = faults.map(|fault| fault.ended.unwrap_or(fault.began.at));
+    let faults = history
+        .faults
+        .iter()
+        .map(|fault| fault.ended.unwrap_or(fault.began.at));
     let nodes = history.nodes.iter().map(|event| event.at);
     let changes = changes.iter().map(|change| change.at);
     let load = Micros(load.missed.len() as u64 * BIN);
-    let last = faults.chain(nodes).chain(changes).chain([load]).max();
-    let last = last.unwrap_or_default().0.max(BIN);
+    let last = faults
+        .chain(nodes)
+        .chain(changes)
+        .chain([load])
+        .max()
+        .unwrap_or_default()
+        .0
+        .max(BIN);
     Interval {
         from: Micros(0),
         to: Micros(last + last / 50),
@@ -147,9 +155,13 @@ pub struct LoadSeries {
 
 impl LoadSeries {
     fn of(history: &History, palette: &[NodeId]) -> Self {
-        let ends = history.attempts.iter().map(|attempt| attempt.answered.0);
-        let bins = ends.max().map_or(0, |last| (last / BIN) as usize + 1);
-        let bins = bins.min(MAX_BINS);
+        let bins = history
+            .attempts
+            .iter()
+            .map(|attempt| attempt.answered.0)
+            .max()
+            .map_or(0, |last| (last / BIN) as usize + 1)
+            .min(MAX_BINS);
         let mut load = Self {
             acked: vec![vec![0; bins]; palette.len()],
             missed: vec![0; bins],
@@ -190,9 +202,10 @@ fn charted_attempts(history: &History) -> impl Iterator<Item = &ProduceAttempt> 
 }
 
 fn latencies(history: &History) -> Vec<LatencyWindow> {
-    let acked = history.attempts.iter();
-    let acked = acked.filter(|attempt| attempt.is_acked());
-    let mut samples: Vec<(Micros, Duration, u32)> = acked
+    let mut samples: Vec<(Micros, Duration, u32)> = history
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.is_acked())
         .map(|attempt| {
             let latency = attempt.answered.since(attempt.intended);
             (attempt.intended, latency, attempt.values.1)
@@ -276,8 +289,11 @@ fn nodes(history: &History, end: Micros) -> Vec<TimelineRow> {
 }
 
 fn node_states(history: &History, node: NodeId, end: Micros) -> Vec<(TimelineState, Interval)> {
-    let events = history.nodes.iter().filter(|event| event.node == node);
-    let mut events: Vec<_> = events.collect();
+    let mut events: Vec<_> = history
+        .nodes
+        .iter()
+        .filter(|event| event.node == node)
+        .collect();
     events.sort_by_key(|event| event.at);
     // If the cluster was already running, its nodes have no `Spawned` event and were up from the
     // start.
@@ -328,20 +344,26 @@ fn hits(fault: &RecordedFault, node: NodeId) -> bool {
 /// links, this node is its target.
 fn has_most_edges(edges: &[(NodeId, NodeId)], node: NodeId) -> bool {
     let touched = |node: NodeId| {
-        let touching = edges.iter().filter(|(a, b)| *a == node || *b == node);
-        touching.count()
+        edges
+            .iter()
+            .filter(|(a, b)| *a == node || *b == node)
+            .count()
     };
-    let ends = edges.iter().flat_map(|(a, b)| [*a, *b]);
-    let most = ends.map(touched).max().unwrap_or(0);
+    let most = edges
+        .iter()
+        .flat_map(|(a, b)| [*a, *b])
+        .map(touched)
+        .max()
+        .unwrap_or(0);
     most > 0 && touched(node) == most
 }
 
 /// The leaders of a partition, each with the time at which its epoch was first reported.
 fn leaders_of(history: &History, partition: TopicPartition) -> Vec<(Micros, i32, NodeId)> {
-    let reported = history.metadata_of(partition);
-    let reported =
-        reported.filter_map(|(response, seen)| Some((response.at, seen.epoch, seen.leader?)));
-    let mut leaders: Vec<_> = reported.collect();
+    let mut leaders: Vec<_> = history
+        .metadata_of(partition)
+        .filter_map(|(response, seen)| Some((response.at, seen.epoch, seen.leader?)))
+        .collect();
     leaders.sort_by_key(|(at, ..)| *at);
     let mut newest = None;
     leaders.retain(|(_, epoch, _)| {
@@ -354,18 +376,23 @@ fn leaders_of(history: &History, partition: TopicPartition) -> Vec<(Micros, i32,
 
 /// Every change of a partition's leader to another node.
 fn changes(history: &History) -> Vec<LeaderChange> {
-    let changes = history.partitions().flat_map(|partition| {
-        let name = history.name_of(partition);
-        let leaders = leaders_of(history, partition);
-        let pairs = leaders.windows(2).filter(|pair| pair[0].2 != pair[1].2);
-        let changes = pairs.map(|pair| {
-            let ((.., old), (at, epoch, new)) = (pair[0], pair[1]);
-            let what = format!("{name}: {old} → {new}, epoch {epoch}");
-            LeaderChange { at, what }
-        });
-        changes.collect::<Vec<_>>()
-    });
-    let mut changes: Vec<LeaderChange> = changes.collect();
+    let mut changes: Vec<LeaderChange> = history
+        .partitions()
+        .flat_map(|partition| {
+            let name = history.name_of(partition);
+            let leaders = leaders_of(history, partition);
+            let changes = leaders
+                .windows(2)
+                .filter(|pair| pair[0].2 != pair[1].2)
+                .map(|pair| {
+                    let (.., old) = pair[0];
+                    let (at, epoch, new) = pair[1];
+                    let what = format!("{name}: {old} → {new}, epoch {epoch}");
+                    LeaderChange { at, what }
+                });
+            changes.collect::<Vec<_>>()
+        })
+        .collect();
     changes.sort_by(|a, b| (a.at, &a.what).cmp(&(b.at, &b.what)));
     changes
 }
@@ -379,26 +406,29 @@ fn leaders(
     let mut loaded: Vec<_> = history.attempts.iter().map(|one| one.partition).collect();
     loaded.sort_unstable();
     loaded.dedup();
-    let rows = loaded.into_iter().filter_map(|partition| {
-        let leaders = leaders_of(history, partition);
-        leaders.first()?;
-        let ends = leaders.iter().skip(1).map(|next| next.0).chain([end]);
-        let led = leaders
-            .iter()
-            .zip(ends)
-            .map(|((since, epoch, leader), until)| {
-                let what = format!("{leader} leads in epoch {epoch}");
-                span(TimelineState::LedBy(*leader), *since, until, what)
-            });
-        let own = elections.iter().filter(|(of, _)| *of == partition);
-        let electing =
-            own.map(|(_, one)| span(TimelineState::Electing, one.from, one.to, "no leader"));
-        Some(TimelineRow {
-            name: history.name_of(partition),
-            spans: led.chain(electing).collect(),
+    let mut rows: Vec<TimelineRow> = loaded
+        .into_iter()
+        .filter_map(|partition| {
+            let leaders = leaders_of(history, partition);
+            leaders.first()?;
+            let ends = leaders.iter().skip(1).map(|next| next.0).chain([end]);
+            let led = leaders
+                .iter()
+                .zip(ends)
+                .map(|((since, epoch, leader), until)| {
+                    let what = format!("{leader} leads in epoch {epoch}");
+                    span(TimelineState::LedBy(*leader), *since, until, what)
+                });
+            let electing = elections
+                .iter()
+                .filter(|(of, _)| *of == partition)
+                .map(|(_, one)| span(TimelineState::Electing, one.from, one.to, "no leader"));
+            Some(TimelineRow {
+                name: history.name_of(partition),
+                spans: led.chain(electing).collect(),
+            })
         })
-    });
-    let mut rows: Vec<TimelineRow> = rows.collect();
+        .collect();
     let left_out = rows.len().saturating_sub(MAX_LEADERS);
     rows.truncate(MAX_LEADERS);
     (rows, left_out)

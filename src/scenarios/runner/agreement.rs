@@ -11,15 +11,17 @@ use crate::history::NO_EPOCH;
 
 /// Checks that all nodes describe `topic` alike in `views`, their Metadata responses. Fails if they differ, the
 /// partition count is not `partition_count`, or a partition lacks a leader or a complete ISR.
-pub fn check_in_sync(
+pub(super) fn check_in_sync(
     views: &[(NodeId, ClusterView)],
     topic: &str,
     partition_count: u32,
 ) -> Result<(), Unmet> {
     let mut earlier: Vec<(NodeId, &TopicView)> = Vec::new();
     for (node, view) in views {
-        let found = view.topic(topic).filter(|found| found.error.is_none());
-        let found = found.ok_or_else(|| unmet!("{node} does not list {topic}"))?;
+        let found = view
+            .topic(topic)
+            .filter(|found| found.error.is_none())
+            .ok_or_else(|| unmet!("{node} does not list {topic}"))?;
         let listed = found.partitions.len();
         if listed != partition_count as usize {
             return Err(unmet!(
@@ -42,7 +44,7 @@ pub fn check_in_sync(
 
 /// Checks that two nodes report the same metadata for a topic, and fails at the first difference. A missing topic id or
 /// leader epoch is not a difference, because older Metadata versions lack these fields.
-pub fn check_same_topic(one: &TopicView, other: &TopicView) -> Result<(), Unmet> {
+pub(super) fn check_same_topic(one: &TopicView, other: &TopicView) -> Result<(), Unmet> {
     let mut pairs = one.partitions.iter().zip(&other.partitions);
     if let Some((left, right)) = pairs.find(|(left, right)| !is_same_partition(left, right)) {
         return Err(unmet!("{}, and {}", described(left), described(right)));
@@ -87,7 +89,7 @@ fn described(partition: &PartitionView) -> String {
 ///
 /// Fails if a port differs, a host cannot be resolved, the cluster ids differ, or a response names none of its brokers
 /// as the controller.
-pub fn addresses_to_probe(
+pub(super) fn addresses_to_probe(
     views: &[(NodeId, ClusterView)],
     expected_addresses: &BTreeMap<NodeId, BrokerAddress>,
 ) -> Result<Vec<(NodeId, BrokerAddress)>, Unmet> {
@@ -111,7 +113,9 @@ pub fn addresses_to_probe(
                     others.push((*node, addr.clone()));
                 }
                 _ => {
-                    let (id, host, port) = (broker.id, &broker.host, broker.port);
+                    let id = broker.id;
+                    let host = &broker.host;
+                    let port = broker.port;
                     return Err(unmet!(
                         "{node} lists {id} at {host}:{port}, but it is at {expected_addresses}"
                     ));

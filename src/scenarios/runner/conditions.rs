@@ -6,16 +6,17 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronik_client::admin::ClusterView;
+use chronik_client::admin::{self, ClusterView};
 use chronik_client::http;
 use chronik_model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole, TopicId};
 use chronik_supervisor::has_all_kinds;
-use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
+use chronik_supervisor::wait::{Unmet, poll_until, poll_until_sync, unmet};
 
 use super::agreement;
 use super::scenario_run::ScenarioRun;
 use crate::error::ScenarioError;
-use crate::history::{ClientKind, TopicPartition};
+use crate::history::{ClientKind, Event, LogEnd, TopicPartition};
+use crate::metrics::REJOINED;
 use crate::workload::{LoadTopic, Replica, Workload};
 
 /// Time limit for replicas to appear and become complete, and for a node to seal a segment.
@@ -30,9 +31,58 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 type PartitionKey = (TopicId, u32);
 
 impl ScenarioRun {
+    /// Waits until a restarted node has caught up with every leader and is in every ISR again. Fails if a
+    /// partition takes longer than [`Self::progress_timeout`].
+    pub(crate) async fn wait_for_rejoin(&self, node: NodeId) -> Result<(), ScenarioError> {
+        self.step("waiting for the node to catch up");
+        for topic in &self.topics {
+            for partition in topic.all_partitions() {
+                let caught_up = poll_until(
+                    "a restarted node catches up",
+                    self.progress_timeout(),
+                    async || self.caught_up(node, &topic.name, partition).await,
+                );
+                for end in caught_up.await? {
+                    self.record(Event::LogEnd(end));
+                }
+            }
+        }
+        self.record_milestone(REJOINED, Some(node));
+        Ok(())
+    }
+
+    async fn caught_up(
+        &self,
+        node: NodeId,
+        topic: &str,
+        partition: TopicPartition,
+    ) -> Result<[LogEnd; 2], Unmet> {
+        let leader = self
+            .context
+            .leaders
+            .leader_of(partition)
+            .ok_or("no leader is known")?;
+        let addr = self.context.brokers[&leader].clone();
+        let view = admin::metadata(&addr, Some(&[topic]), self.timeout()).await?;
+        let isr = view
+            .topic(topic)
+            .and_then(|topic| topic.partition(partition.1))
+            .map_or(&[][..], |partition| &partition.isr);
+        if !isr.contains(&node) {
+            return Err(unmet!("the ISR of partition {} is {isr:?}", partition.1));
+        }
+        // Read the leader's log end first: the node must have all records below that offset.
+        let led = self.high_watermark(leader, topic, partition).await?;
+        let own = self.high_watermark(node, topic, partition).await?;
+        if own.end < led.end {
+            return Err(unmet!("{node} is at {}, {leader} at {}", own.end, led.end));
+        }
+        Ok([led, own])
+    }
+
     /// Waits until every replica, also of internal topics, is in sync and has all records that were committed at the
     /// time of the call. Fails on a timeout.
-    pub async fn await_full_replication(&self) -> Result<(), ScenarioError> {
+    pub(crate) async fn await_full_replication(&self) -> Result<(), ScenarioError> {
         self.step("waiting until all replicas are complete");
         let mut goal = BTreeMap::new();
         poll_until(
@@ -52,7 +102,7 @@ impl ScenarioRun {
 
     /// Waits until `node` has a non-empty file of every kind that a disk fault can damage, including a sealed log
     /// segment. Fails on a timeout, or for an external cluster, whose files are not accessible.
-    pub async fn wait_for_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_for_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
         let dir = self.nemesis()?.handle()?.dir().node_data(node);
         self.wait_for_volume(
@@ -68,7 +118,7 @@ impl ScenarioRun {
     }
 
     /// Waits until `node` returns an intact record for every acked offset of `topic`. Fails on a timeout.
-    pub async fn wait_until_intact(
+    pub(crate) async fn wait_until_intact(
         &self,
         node: NodeId,
         topic: &LoadTopic,
@@ -108,16 +158,14 @@ impl ScenarioRun {
     /// on partition 0 of `output`. Fails on a timeout.
     ///
     /// Call [`Self::abort_open_transactions`] to abort the transaction.
-    pub async fn keep_transaction_open(
+    pub(crate) async fn keep_transaction_open(
         &mut self,
         input: &LoadTopic,
         output: &LoadTopic,
     ) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment with an open transaction");
-        let (input, partition) = (
-            TopicPartition(input.number, 0),
-            TopicPartition(output.number, 0),
-        );
+        let input = TopicPartition(input.number, 0);
+        let partition = TopicPartition(output.number, 0);
         let blocked = self.allow_stalls("a transaction on partition 0 is kept open on purpose");
         self.blocked = Some(blocked.restrict_to(&[
             (ClientKind::GroupReads, input),
@@ -127,7 +175,7 @@ impl ScenarioRun {
         let own = |workload: &&Workload| workload.topic == output.number;
         for workload in self.workloads.iter().filter(own) {
             workload.keep_transaction_open();
-            until_sync("a transaction is open", self.progress_timeout(), || {
+            poll_until_sync("a transaction is open", self.progress_timeout(), || {
                 let is_open = workload.has_open_transaction();
                 is_open.then_some(()).ok_or_else(|| unmet!("none is"))
             })
@@ -144,7 +192,7 @@ impl ScenarioRun {
 
     /// Tells the test clients to abort the transactions that [`Self::keep_transaction_open`] made them keep open. Does
     /// not wait for the aborts.
-    pub fn abort_open_transactions(&mut self) {
+    pub(crate) fn abort_open_transactions(&mut self) {
         self.workloads
             .iter()
             .for_each(Workload::abort_open_transaction);
@@ -152,15 +200,18 @@ impl ScenarioRun {
     }
 
     /// Waits until retention has advanced the log start offset of every replica of the topic. Fails on a timeout.
-    pub async fn wait_for_retention(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_for_retention(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("waiting until old records expire");
         self.wait_for_volume("old records expire", EXPIRY_TIMEOUT, async || {
             let nodes = self.node_statuses().await?;
-            let partitions = nodes.iter().flat_map(|node| &node.partitions);
-            let mut own = partitions.filter(|partition| partition.topic == *topic.name);
-            let whole = own.find(|partition| partition.log_start == 0);
+            let whole = nodes
+                .iter()
+                .flat_map(|node| &node.partitions)
+                .filter(|partition| partition.topic == *topic.name)
+                .find(|partition| partition.log_start == 0);
             whole.map_or(Ok(()), |whole| {
-                let (partition, end) = (whole.partition, whole.log_end);
+                let partition = whole.partition;
+                let end = whole.log_end;
                 Err(unmet!("partition {partition} has offsets 0 to {end}"))
             })
         })
@@ -169,7 +220,7 @@ impl ScenarioRun {
 
     /// Waits until each of these nodes has a replica of every partition of a topic. The replicas may still lack
     /// records. Fails on a timeout.
-    pub async fn wait_until_hosted(
+    pub(crate) async fn wait_until_hosted(
         &self,
         nodes: &[NodeId],
         topic: &LoadTopic,
@@ -200,15 +251,17 @@ impl ScenarioRun {
             return Ok(0);
         }
         let status = node_status(node, self.cluster.metrics[&node]).await?;
-        let mut partitions = status.partitions.iter();
-        let own = partitions.find(|own| own.topic == topic && own.partition == partition);
+        let own = status
+            .partitions
+            .iter()
+            .find(|own| own.topic == topic && own.partition == partition);
         let missing = || unmet!("{node} has no replica of {topic}-{partition}");
         own.map(|own| own.log_start).ok_or_else(missing)
     }
 
     /// Checks that all replicas of `topic` on `nodes` are still behind: each must be missing at least one acked record.
     /// Fails if a replica has caught up, or if a node's status cannot be read.
-    pub async fn check_replicas_behind(
+    pub(crate) async fn check_replicas_behind(
         &self,
         nodes: &[NodeId],
         topic: &LoadTopic,
@@ -239,7 +292,7 @@ impl ScenarioRun {
 
     /// Waits until `node` has left the ISR of every partition of `topic`. Use it for a node that runs but cannot
     /// append, for example because its disk is full. Fails on a timeout.
-    pub async fn wait_until_lagging(
+    pub(crate) async fn wait_until_lagging(
         &self,
         node: NodeId,
         topic: &LoadTopic,
@@ -265,14 +318,17 @@ impl ScenarioRun {
 
     /// Each node's `/status`. Fails if a node gives no valid response in time.
     pub async fn node_statuses(&self) -> Result<Vec<NodeStatus>, Unmet> {
-        let nodes = self.cluster.metrics.iter();
-        let statuses = nodes.map(|(node, addr)| node_status(*node, *addr));
+        let statuses = self
+            .cluster
+            .metrics
+            .iter()
+            .map(|(node, addr)| node_status(*node, *addr));
         futures::future::try_join_all(statuses).await
     }
 }
 
 /// A node's `/status`. Fails if it gives no valid response in time.
-pub async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, Unmet> {
+pub(super) async fn node_status(node: NodeId, addr: SocketAddr) -> Result<NodeStatus, Unmet> {
     let answer = http::get(addr, "/status", ANSWER_TIMEOUT).await;
     let (_, body) = answer.map_err(|error| unmet!("{node}: {error}"))?;
     serde_json::from_slice(&body).map_err(|error| unmet!("{node}: {error}"))
@@ -314,7 +370,7 @@ fn is_complete(node: &NodeStatus, goal: &BTreeMap<PartitionKey, i64>) -> Result<
 impl ScenarioRun {
     /// Waits until all nodes report the same leader and a complete ISR for each of the `partition_count` partitions of
     /// `topic`, and returns that metadata. Fails on a timeout.
-    pub async fn wait_until_synced(
+    pub(crate) async fn wait_poll_until_synced(
         &self,
         topic: &str,
         partition_count: u32,
@@ -322,8 +378,10 @@ impl ScenarioRun {
         let in_sync = async || {
             let mut views = self.fetch_metadata().await?;
             agreement::check_in_sync(&views, topic, partition_count)?;
-            let last = views.pop().map(|(_, view)| view);
-            last.ok_or_else(|| unmet!("the cluster has no nodes"))
+            views
+                .pop()
+                .map(|(_, view)| view)
+                .ok_or_else(|| unmet!("the cluster has no nodes"))
         };
         poll_until(
             "all replicas are in sync again",

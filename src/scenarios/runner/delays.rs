@@ -28,7 +28,7 @@ const LARGEST_SLOWDOWN: Duration = Duration::from_millis(700);
 
 /// Starts tasks that record this machine's delays until they are aborted. `directory` must be on
 /// the disk that the nodes sync to; with `None`, no sync is measured.
-pub fn start_recording(recorder: &Recorder, directory: Option<PathBuf>) -> JoinSet<()> {
+pub(super) fn start_recording(recorder: &Recorder, directory: Option<PathBuf>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(watch_timers(recorder.clone()));
     tasks.spawn(watch_threads(recorder.clone()));
@@ -99,7 +99,8 @@ async fn watch_syncs(recorder: Recorder, disk: PathBuf) {
 
 fn record(recorder: &Recorder, of: DelaySource, length: Duration) {
     if length >= SHORTEST {
-        let (at, length) = (recorder.now(), Micros::of(length));
+        let at = recorder.now();
+        let length = Micros::of(length);
         recorder.record(Event::MachineDelay(MachineDelay { at, of, length }));
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_model::Capability;
 use chronik_supervisor::wait::TimedOut;
-use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
+use chronik_supervisor::wait::{Unmet, poll_until, poll_until_sync, unmet};
 use futures::future::{try_join, try_join_all};
 
 use super::scenario_run::ScenarioRun;
@@ -39,12 +39,13 @@ impl ScenarioRun {
     }
 
     /// Records that the scenario could not check `condition`, and why.
-    pub fn record_unchecked(&self, condition: &str, reason: String) {
+    pub(crate) fn record_unchecked(&self, condition: &str, reason: String) {
         self.note_expectation(condition, ExpectationResult::NotObserved { why: reason });
     }
 
     fn note_expectation(&self, what: &str, found: ExpectationResult) {
-        let (at, what) = (self.now(), what.to_owned());
+        let at = self.now();
+        let what = what.to_owned();
         self.record(Event::Expectation(Expectation {
             at,
             began: None,
@@ -55,7 +56,7 @@ impl ScenarioRun {
 
     /// Lets the scenario continue after a timeout: if `wait_result` is a timeout error, records a failed check for the
     /// report and returns `Ok`. Returns any other result unchanged.
-    pub fn expect_in_time(
+    pub(crate) fn expect_in_time(
         &self,
         wait_result: Result<(), ScenarioError>,
     ) -> Result<(), ScenarioError> {
@@ -70,7 +71,7 @@ impl ScenarioRun {
 
     /// Checks that the cluster acked no record that was sent more than 100 ms ([`IN_FLIGHT`]) after `since`, a time on
     /// the scenario's clock. Adds the result to the history under `check_name`.
-    pub fn expect_no_acks(&self, check_name: &str, since: Micros) {
+    pub(crate) fn expect_no_acks(&self, check_name: &str, since: Micros) {
         let acked = self.context.recorder.with_history(|history| {
             let mut attempts = history.attempts.iter();
             let late = |at: Micros| at.since(since) > IN_FLIGHT;
@@ -93,20 +94,21 @@ impl ScenarioRun {
     ///
     /// If that takes longer than the scenario allows, records a failed check in the history instead of returning an
     /// error.
-    pub async fn check_new_clients(&self) -> Result<(), ScenarioError> {
-        let (recorder, brokers, since) =
-            (&self.context.recorder, &self.context.brokers, self.now());
+    pub(crate) async fn check_new_clients(&self) -> Result<(), ScenarioError> {
+        let recorder = &self.context.recorder;
+        let brokers = &self.context.brokers;
+        let since = self.now();
         let topics = self.remaining_topics();
-        let (what, last) = (
-            "new clients start",
-            RefCell::new(String::from("a request was slow")),
-        );
+        let what = "new clients start";
+        let last = RefCell::new(String::from("a request was slow"));
         let note = |why: &Unmet| *last.borrow_mut() = why.to_string();
         let start = brokers.values().map(async |addr| {
             let producer = poll_until(what, self.progress_timeout(), async || {
                 let identity = request_producer_id(&self.context, addr).await;
-                let started = identity.map(|_identity| self.now());
-                started.map_err(Unmet::from).inspect_err(note)
+                identity
+                    .map(|_identity| self.now())
+                    .map_err(Unmet::from)
+                    .inspect_err(note)
             });
             let mut group = NewGroup::new(recorder, &topics[0]);
             let group = poll_until(what, self.progress_timeout(), async || {
@@ -137,7 +139,7 @@ impl ScenarioRun {
 
     /// Waits until the running groups have ended their rebalances, and returns that time.
     async fn groups_settle(&self) -> Result<Micros, TimedOut> {
-        until_sync(
+        poll_until_sync(
             "a new member joins the running group",
             self.progress_timeout(),
             || {
@@ -152,7 +154,7 @@ impl ScenarioRun {
 
     /// Records whether a wait for `condition` has kept its limit. If the delays of the machine explain why it has not, the
     /// condition counts as unchecked.
-    pub fn expect_within(
+    pub(crate) fn expect_within(
         &self,
         condition: &str,
         wait: &Range<Micros>,
@@ -180,7 +182,7 @@ impl ScenarioRun {
 
     /// Exempts all clients from the check for stalled progress until the returned guard is dropped. `reason` appears in
     /// the report.
-    pub fn allow_stalls(&self, reason: &str) -> ActiveException {
+    pub(crate) fn allow_stalls(&self, reason: &str) -> ActiveException {
         let now = self.now();
         ActiveException {
             recorder: self.context.recorder.clone(),
@@ -205,7 +207,7 @@ pub struct ActiveException {
 impl ActiveException {
     /// Restricts this exemption from the scenario's progress check to `clients`, each given by its kind and partition.
     /// They may stall without failing the scenario; all other clients must still make progress.
-    pub fn restrict_to(mut self, clients: &[(ClientKind, TopicPartition)]) -> Self {
+    pub(crate) fn restrict_to(mut self, clients: &[(ClientKind, TopicPartition)]) -> Self {
         self.exception.only = Some(clients.to_vec());
         self
     }
@@ -226,7 +228,7 @@ impl Drop for ActiveException {
 }
 
 /// Builds the history entry for a failed scenario assertion: `condition` was not met within `timeout`.
-pub fn missed_deadline(
+pub(super) fn missed_deadline(
     ended_at: Micros,
     condition: &str,
     timeout: Duration,

@@ -24,11 +24,11 @@ const STABLE_FOR: Duration = Duration::from_millis(100);
 impl ScenarioRun {
     /// Stops the workload, then records the final replica contents, committed offsets and metadata for the checker.
     /// Fails if the replicas do not get in sync in time, or if reading log ends or committed offsets times out.
-    pub async fn run_final_checks(&mut self) -> Result<(), ScenarioError> {
+    pub(crate) async fn run_final_checks(&mut self) -> Result<(), ScenarioError> {
         self.end_all_load().await?;
         self.record_all_healed();
         for topic in self.remaining_topics() {
-            self.wait_until_synced(&topic.name, topic.partitions)
+            self.wait_poll_until_synced(&topic.name, topic.partitions)
                 .await?;
             self.read_replicas(&topic).await?;
             self.expect_in_time(self.metadata_by_name_agrees(&topic.name).await)?;
@@ -39,7 +39,7 @@ impl ScenarioRun {
 
     /// Ends the faults and the load of a scenario that cannot go on, and records the replicas and the metadata that can
     /// be read. Errors are ignored, because the checker notices what is missing.
-    pub async fn heal_and_read_cluster(&mut self) {
+    pub(crate) async fn heal_and_read_cluster(&mut self) {
         self.step("reading what is left");
         let have_faults_ended = match &mut self.nemesis {
             Some(nemesis) => nemesis.heal_all().await.is_empty(),
@@ -79,8 +79,11 @@ impl ScenarioRun {
             nodes = served.iter().map(|end| end.node).collect();
         }
         let seen = recorder.with_history(|history| highest_watermark(history, partition));
-        let ends = served.iter().map(|end| end.end).chain(seen);
-        let goal = ends.fold(self.required_end_offset(partition), i64::max);
+        let goal = served
+            .iter()
+            .map(|end| end.end)
+            .chain(seen)
+            .fold(self.required_end_offset(partition), i64::max);
         let reads = nodes
             .iter()
             .map(|node| self.read_replica(topic, (partition, *node, goal)));
@@ -132,29 +135,35 @@ impl ScenarioRun {
     }
 
     /// The topics that were not deleted.
-    pub fn remaining_topics(&self) -> Vec<LoadTopic> {
+    pub(crate) fn remaining_topics(&self) -> Vec<LoadTopic> {
         self.context.recorder.with_history(|history| {
-            let topics = self.topics.iter();
-            let left = topics.filter(|topic| !history.is_deleted(topic.number));
-            left.cloned().collect()
+            self.topics
+                .iter()
+                .filter(|topic| !history.is_deleted(topic.number))
+                .cloned()
+                .collect()
         })
     }
 
     /// Reads every replica of a topic concurrently, and records the results for the checker. Fails if a partition's end
     /// offset cannot be determined in time.
-    pub async fn read_replicas(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) async fn read_replicas(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.step("reading every replica");
         let mut wanted = Vec::new();
         for (partition, goal) in self.goals(topic).await? {
             let replicas = self.context.recorder.with_history(|history| {
-                let replicas = history.replicas_of(partition).iter();
-                replicas.map(|node| (partition, *node, goal)).collect()
+                history
+                    .replicas_of(partition)
+                    .iter()
+                    .map(|node| (partition, *node, goal))
+                    .collect()
             });
             let replicas: Vec<_> = replicas;
             wanted.extend(replicas);
         }
-        let reads = wanted.into_iter();
-        let reads = reads.map(|wanted| self.read_replica(topic, wanted));
+        let reads = wanted
+            .into_iter()
+            .map(|wanted| self.read_replica(topic, wanted));
         join_all(reads).await;
         Ok(())
     }
@@ -176,8 +185,10 @@ impl ScenarioRun {
         let mut deadline = Instant::now() + self.progress_timeout();
         loop {
             // If the node does not report its log start, read from offset 0.
-            let start = self.log_start(node, &topic.name, partition.1).await;
-            let start = start.unwrap_or(0);
+            let start = self
+                .log_start(node, &topic.name, partition.1)
+                .await
+                .unwrap_or(0);
             let read = replica.read(start..goal, self.replica_timeout()).await;
             // Retention excuses an incomplete read only if it has deleted the next record.
             let needed = read.unread.as_ref().map_or(start, |_| read.end);
@@ -196,7 +207,10 @@ impl ScenarioRun {
 
     /// Reads every replica of a topic concurrently with `read_committed`, and records the results for the checker.
     /// Fails if a partition's end offset cannot be determined in time.
-    pub async fn read_committed_records(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) async fn read_committed_records(
+        &self,
+        topic: &LoadTopic,
+    ) -> Result<(), ScenarioError> {
         self.step("reading committed transactions");
         let mut reads = Vec::new();
         for (partition, goal) in self.goals(topic).await? {
@@ -257,7 +271,7 @@ impl ScenarioRun {
     ///
     /// If the scenario allows data loss, only records sent in the scenario's latest phase count, because a fault may
     /// have destroyed earlier ones.
-    pub fn required_end_offset(&self, partition: TopicPartition) -> i64 {
+    pub(crate) fn required_end_offset(&self, partition: TopicPartition) -> i64 {
         if self.plan.allowed_loss().is_none() {
             return self.acked_end(partition);
         }
@@ -267,13 +281,13 @@ impl ScenarioRun {
                 .last()
                 .map(|mark| mark.at)
                 .unwrap_or_default();
-            let late = history
+            history
                 .attempts
                 .iter()
-                .filter(|attempt| attempt.partition == partition && attempt.sent >= since);
-            let ends = late
-                .filter_map(|attempt| Some(attempt.acked_offset()? + i64::from(attempt.values.1)));
-            ends.max().unwrap_or(0)
+                .filter(|attempt| attempt.partition == partition && attempt.sent >= since)
+                .filter_map(|attempt| Some(attempt.acked_offset()? + i64::from(attempt.values.1)))
+                .max()
+                .unwrap_or(0)
         })
     }
 
@@ -283,8 +297,7 @@ impl ScenarioRun {
         for topic in self.remaining_topics() {
             let group = group_of(&topic);
             let has_committed = self.context.recorder.with_history(|history| {
-                let mut commits = history.commits.iter();
-                commits.any(|commit| *commit.group == *group)
+                history.commits.iter().any(|commit| *commit.group == *group)
             });
             let brokers = self.context.brokers.values();
             for addr in brokers.filter(|_| has_committed) {
@@ -306,7 +319,7 @@ impl ScenarioRun {
     ///
     /// Waits for all nodes to report the same leaders and full ISRs. If that times out, the responses are recorded
     /// anyway, and the checker reports the differences.
-    pub async fn record_final_metadata(&mut self) -> Result<(), ScenarioError> {
+    pub(crate) async fn record_final_metadata(&mut self) -> Result<(), ScenarioError> {
         abort(&mut self.observers).await;
         let alike = poll_until(
             "all nodes report the same metadata",
@@ -342,19 +355,21 @@ impl ScenarioRun {
 }
 
 fn has_final_read(history: &History, partition: TopicPartition) -> bool {
-    let mut reads = history.replicas.iter();
-    reads.any(|read| read.partition == partition && history.is_after_healing(read.began))
+    history
+        .replicas
+        .iter()
+        .any(|read| read.partition == partition && history.is_after_healing(read.began))
 }
 
 fn highest_watermark(history: &History, partition: TopicPartition) -> Option<i64> {
-    let reads = history
+    let watermarks = history
         .reads
         .iter()
-        .filter(|read| read.partition == partition);
-    let watermarks = reads.filter_map(|read| match read.answer {
-        ReadAnswer::Records { high_watermark, .. } => Some(high_watermark),
-        ReadAnswer::Error { .. } | ReadAnswer::Lost { .. } => None,
-    });
+        .filter(|read| read.partition == partition)
+        .filter_map(|read| match read.answer {
+            ReadAnswer::Records { high_watermark, .. } => Some(high_watermark),
+            ReadAnswer::Error { .. } | ReadAnswer::Lost { .. } => None,
+        });
     watermarks.max()
 }
 
@@ -367,10 +382,12 @@ fn is_healed(history: &History) -> bool {
 
 /// Whether a partition of one of the scenario's topics has no leader, or a replica outside its ISR.
 fn is_degraded(views: &[(NodeId, ClusterView)], own: &[LoadTopic]) -> bool {
-    let topics = views.iter().flat_map(|(_, view)| &view.topics);
-    let topics = topics.filter(|topic| own.iter().any(|own| *own.name == *topic.name));
-    let mut partitions = topics.flat_map(|topic| &topic.partitions);
-    partitions.any(|one| one.leader.is_none() || one.isr.len() < one.replicas.len())
+    views
+        .iter()
+        .flat_map(|(_, view)| &view.topics)
+        .filter(|topic| own.iter().any(|own| *own.name == *topic.name))
+        .flat_map(|topic| &topic.partitions)
+        .any(|one| one.leader.is_none() || one.isr.len() < one.replicas.len())
 }
 
 /// Returns a node whose brokers or topics differ from those of the first node, if there is one.
@@ -382,14 +399,16 @@ fn differing(views: &[(NodeId, ClusterView)]) -> Option<NodeId> {
             || view.topics.len() != first.topics.len()
             || topics.any(|(one, other)| check_same_topic(one, other).is_err())
     };
-    let found = views.iter().find(|(_, view)| differs(view));
-    found.map(|(node, _)| *node)
+    views
+        .iter()
+        .find(|(_, view)| differs(view))
+        .map(|(node, _)| *node)
 }
 
 impl ScenarioRun {
     /// Starts background clients that keep searching `topic`, one for each node. Fails if search is disabled in the
     /// cluster.
-    pub fn start_searchers(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) fn start_searchers(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         let searchers = self.searchers(topic)?.into_iter();
         self.searchers = searchers.map(Searcher::run).collect();
         Ok(())
@@ -397,7 +416,7 @@ impl ScenarioRun {
 
     /// Searches for the newest records of every partition on one node, and records the hits for the checker.
     /// Fails if search is off.
-    pub async fn search_newest(
+    pub(crate) async fn search_newest(
         &self,
         topic: &LoadTopic,
         node: NodeId,
@@ -411,7 +430,7 @@ impl ScenarioRun {
 
     /// Searches every node for all records of `topic`, and adds the hits to the history for the checker. Fails if
     /// search is disabled, or if looking up a partition's end offset times out.
-    pub async fn search_all(
+    pub(crate) async fn search_all(
         &mut self,
         topic: &LoadTopic,
         search_timeout: Duration,
@@ -435,8 +454,10 @@ impl ScenarioRun {
     }
 
     fn searchers(&self, topic: &LoadTopic) -> Result<Vec<Searcher>, ScenarioError> {
-        let nodes = self.cluster.search.iter();
-        let searchers: Vec<Searcher> = nodes
+        let searchers: Vec<Searcher> = self
+            .cluster
+            .search
+            .iter()
             .map(|(node, addr)| Searcher {
                 recorder: self.context.recorder.clone(),
                 node: *node,

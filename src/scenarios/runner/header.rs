@@ -10,7 +10,10 @@ use crate::report;
 use crate::workload::{HistorySink, Recorder};
 
 /// Fails if the scenario cannot run on the cluster, or the history cannot be written.
-pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorder, ScenarioError> {
+pub(super) async fn begin_history(
+    plan: &RunPlan,
+    scenario: Scenario,
+) -> Result<Recorder, ScenarioError> {
     let nodes = target::nodes(plan).await?;
     plan.check_stored_settings()?;
     scenario.check(&RunPlan {
@@ -29,11 +32,13 @@ pub async fn begin_history(plan: &RunPlan, scenario: Scenario) -> Result<Recorde
         .chain(rate)
         .chain(broker_settings(plan))
         .chain(acks)
-        .chain(machine(plan));
-    let settings = settings.map(|(key, value)| (key.to_owned(), value));
+        .chain(machine(plan))
+        .map(|(key, value)| (key.to_owned(), value));
     let whole = with_settings(plan, scenario);
-    let set = whole.settings.iter();
-    let set = set.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let set = whole
+        .settings
+        .iter()
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
     let header = Header {
         version: VERSION,
         scenario: scenario.name.to_owned(),
@@ -71,8 +76,9 @@ fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
     let sync = plan.sync_p50;
     let sync = sync.map(|sync| ("sync_p50_ms", format!("{:.3}", millis(sync))));
     let load = chronik_platform::load_average().map(|load| ("load_average", format!("{load:.2}")));
-    let round_trip = Some(plan.round_trip).filter(|time| !time.is_zero());
-    let round_trip = round_trip.map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));
+    let round_trip = Some(plan.round_trip)
+        .filter(|time| !time.is_zero())
+        .map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));
     sync.into_iter().chain(load).chain(round_trip)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_client::Connection;
 use chronik_client::transactions::TransactionProtocol;
 use chronik_supervisor::wait::TimedOut;
-use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
+use chronik_supervisor::wait::{Unmet, poll_until, poll_until_sync, unmet};
 use kafka_protocol::messages::EndTxnRequest;
 use tokio::time::Instant;
 
@@ -58,20 +58,19 @@ impl ScenarioRun {
     }
 
     /// Starts clients that poll the latest offset of each partition of `topic` with ListOffsets.
-    pub fn start_offset_polling(&mut self, topic: &LoadTopic) {
-        let load = self
-            .workloads
+    pub(crate) fn start_offset_polling(&mut self, topic: &LoadTopic) {
+        self.workloads
             .iter_mut()
-            .find(|load| load.topic == topic.number);
-        load.expect("the topic is under load")
+            .find(|load| load.topic == topic.number)
+            .expect("the topic is under load")
             .add_list_offsets(&self.context, topic);
     }
 
     /// Waits until the pollers started by [`Self::start_offset_polling`] have received a new ListOffsets response for each
     /// partition of `topic`. Fails on a timeout.
-    pub async fn wait_for_offsets(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_for_offsets(&self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         let since = self.now();
-        until_sync(
+        poll_until_sync(
             "each leader answers ListOffsets",
             self.progress_timeout(),
             || {
@@ -103,19 +102,22 @@ impl ScenarioRun {
 
     /// Adds a member to the group of `topic` when that is stable, and waits until the others have handed partitions over
     /// to it. A timeout is recorded as a failed check.
-    pub async fn add_member_and_settle(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) async fn add_member_and_settle(
+        &mut self,
+        topic: &LoadTopic,
+    ) -> Result<(), ScenarioError> {
         let index = self
             .workloads
             .iter()
-            .position(|load| load.topic == topic.number);
-        let index = index.expect("the topic is under load");
+            .position(|load| load.topic == topic.number)
+            .expect("the topic is under load");
         self.expect_stable_group(&self.workloads[index]).await?;
         self.workloads[index].rebalance(&self.context, topic);
         self.expect_stable_group(&self.workloads[index]).await
     }
 
     async fn expect_stable_group(&self, load: &Workload) -> Result<(), ScenarioError> {
-        let settled = until_sync(
+        let settled = poll_until_sync(
             "a new member gets its partitions",
             self.progress_timeout(),
             || {
@@ -133,7 +135,7 @@ impl ScenarioRun {
     ///
     /// If a new client times out, records a failed check in the history. Returns an error if the producers cannot start
     /// for another reason.
-    pub async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
+    pub(crate) async fn add_new_clients(&mut self) -> Result<(), ScenarioError> {
         self.rebalance();
         self.check_new_clients().await?;
         self.add_new_producers().await
@@ -153,7 +155,7 @@ impl ScenarioRun {
     /// Waits until the load needs no further reduction. Fails on a timeout.
     pub(super) async fn wait_until_load_is_carried(&self) -> Result<(), ScenarioError> {
         let control = LoadControl::new(&self.plan);
-        until_sync(
+        poll_until_sync(
             "the cluster carries the load",
             self.progress_timeout(),
             || match control.decide_now(&self.context.recorder) {
@@ -188,7 +190,7 @@ impl ScenarioRun {
 
     /// The transaction protocols that all brokers offer, the oldest first. Fails if one does not respond in time, or with
     /// [`ScenarioError::Unsupported`] if one has no transactions.
-    pub async fn transaction_protocols(
+    pub(crate) async fn transaction_protocols(
         &self,
     ) -> Result<&'static [TransactionProtocol], ScenarioError> {
         let connect = async || {
@@ -218,7 +220,7 @@ impl ScenarioRun {
 
     /// Starts clients that process the records of `input` in transactions and write to `output`. Their sessions use the
     /// `protocols` in turn. `input` must be under load.
-    pub fn start_processors(
+    pub(crate) fn start_processors(
         &mut self,
         input: &LoadTopic,
         output: &LoadTopic,
@@ -238,13 +240,13 @@ impl ScenarioRun {
 
     /// Stops the test producers of `topic`, waits until its consumers have read the last acked record, and stops them,
     /// too. A timeout is recorded as a failed check in the history, and the result is still `Ok`.
-    pub async fn end_load(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) async fn end_load(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
         self.end_loads(|number| number == topic.number).await
     }
 
     /// Stops the producers of all topics, waits until the consumers have read the last acked record, and then stops the
     /// remaining test clients. A timeout is not returned as an error, but recorded as a failed check in the history.
-    pub async fn end_all_load(&mut self) -> Result<(), ScenarioError> {
+    pub(crate) async fn end_all_load(&mut self) -> Result<(), ScenarioError> {
         self.step("finishing the load");
         self.end_loads(|_| true).await
     }
@@ -268,7 +270,8 @@ impl ScenarioRun {
 
     /// Stops the producers, and waits until every pending record is acked or rejected.
     async fn drain(&mut self, is_ending: impl Fn(u32) -> bool) -> Result<(), ScenarioError> {
-        let (limit, recorder) = (self.progress_timeout(), &self.context.recorder);
+        let limit = self.progress_timeout();
+        let recorder = &self.context.recorder;
         // One after the other, because a processor ends only after the producers of its input.
         for workload in self
             .workloads
@@ -295,16 +298,20 @@ impl ScenarioRun {
     /// the fault.
     ///
     /// A timeout is recorded as a failed check instead of being returned, so that the scenario continues.
-    pub async fn wait_for_consumers(&self, since: Micros) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_for_consumers(&self, since: Micros) -> Result<(), ScenarioError> {
         let first = |acked: &[OffsetAtTime]| acked.iter().find(|ack| ack.at >= since).copied();
         let mut goals = self.consumer_goals(|_| true, first);
         let is_excepted = |goal: &Goal| {
-            let mut exceptions = self.blocked.iter();
-            exceptions.any(|exception| exception.covers(goal.client, goal.partition))
+            self.blocked
+                .iter()
+                .any(|exception| exception.covers(goal.client, goal.partition))
         };
         self.context.recorder.with_history(|history| {
-            let mut results = history.expectations.iter().map(|one| &one.found);
-            let has_failed = results.any(|found| matches!(found, ExpectationResult::Broken { .. }));
+            let has_failed = history
+                .expectations
+                .iter()
+                .map(|one| &one.found)
+                .any(|found| matches!(found, ExpectationResult::Broken { .. }));
             goals.retain(|goal| {
                 !has_failed && !is_excepted(goal) && !is_source_down(history, goal.client)
             });
@@ -318,8 +325,10 @@ impl ScenarioRun {
         is_selected: impl Fn(u32) -> bool,
         choose: impl Fn(&[OffsetAtTime]) -> Option<OffsetAtTime>,
     ) -> Vec<Goal> {
-        let workloads = self.workloads.iter().filter(|load| is_selected(load.topic));
-        let goals = workloads
+        let goals = self
+            .workloads
+            .iter()
+            .filter(|load| is_selected(load.topic))
             .flat_map(Workload::consumers)
             .map(|&(client, partition)| {
                 let recorder = &self.context.recorder;
@@ -339,8 +348,7 @@ impl ScenarioRun {
         let what = format!("consumers and groups get to {what}");
         let missed = || {
             self.context.recorder.with_history(|history| {
-                let mut goals = goals.iter().enumerate();
-                goals.find_map(|(place, goal)| {
+                goals.iter().enumerate().find_map(|(place, goal)| {
                     let at = goal.position(history);
                     (at < goal.end).then(|| ((place, at), goal.describe(history, at)))
                 })
@@ -362,7 +370,8 @@ async fn while_advancing<P: PartialEq>(
     fixed_rate: Option<u32>,
     mut missing: impl FnMut() -> Option<(P, String)>,
 ) -> Result<(), ScenarioError> {
-    let (began, within) = (Instant::now(), limit * LIMITS_FOR_BACKLOG);
+    let began = Instant::now();
+    let within = limit * LIMITS_FOR_BACKLOG;
     while let Some((position, last)) = missing() {
         if began.elapsed() > within {
             return Err(match fixed_rate {

@@ -14,7 +14,7 @@ const STEPS: [LoadStep; 4] = [
     LoadStep::new(Duration::from_millis(100), 2),
     LoadStep::new(Duration::from_millis(200), MAX_DIVISOR),
 ];
-pub const MAX_DIVISOR: u8 = 4;
+pub(super) const MAX_DIVISOR: u8 = 4;
 /// Responses in this time decide.
 const WINDOW: Duration = Duration::from_secs(1);
 /// A load is observed at least this long, so that the start of its clients does not decide.
@@ -35,7 +35,7 @@ impl LoadStep {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct LoadControl {
+pub(super) struct LoadControl {
     /// The highest median time from a produce request to its ack. A group needs about twenty requests in a row after a
     /// fault, and the recovery needs CPU time, too.
     max_latency: Duration,
@@ -43,14 +43,14 @@ pub struct LoadControl {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LoadDecision {
+pub(super) enum LoadDecision {
     Keep,
     Observe,
     Reduce(LoadReduction),
 }
 
 impl LoadControl {
-    pub fn new(plan: &RunPlan) -> Self {
+    pub(super) fn new(plan: &RunPlan) -> Self {
         let unavoidable = plan.round_trip + plan.sync_p50.unwrap_or_default();
         Self {
             max_latency: plan.engine.request_timeout(ATTEMPT_TIMEOUT) / 10 + 3 * unavoidable,
@@ -59,7 +59,7 @@ impl LoadControl {
     }
 
     /// Records each reduction, until the task is aborted.
-    pub async fn run(self, recorder: Recorder) {
+    pub(super) async fn run(self, recorder: Recorder) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             if let LoadDecision::Reduce(reduction) = self.decide_now(&recorder) {
@@ -68,7 +68,7 @@ impl LoadControl {
         }
     }
 
-    pub fn decide_now(self, recorder: &Recorder) -> LoadDecision {
+    pub(super) fn decide_now(self, recorder: &Recorder) -> LoadDecision {
         let decision = recorder.with_history(|history| Some(self.decide(history, recorder.now())));
         decision.unwrap_or(LoadDecision::Keep)
     }
@@ -100,21 +100,21 @@ impl LoadControl {
 
 /// The median latency of the produce requests that ended after `since`, without rejected ones, which take no time.
 fn median_latency(history: &History, since: Micros) -> Option<Duration> {
-    let recent = history
+    let accepted = history
         .attempts
         .iter()
         .rev()
-        .take_while(|attempt| attempt.answered >= since);
-    let accepted = recent.filter(|attempt| {
-        attempt.is_acked()
-            || matches!(
-                attempt.outcome,
-                ProduceOutcome::Unknown {
-                    code: None | Some(REQUEST_TIMED_OUT),
-                    ..
-                }
-            )
-    });
+        .take_while(|attempt| attempt.answered >= since)
+        .filter(|attempt| {
+            attempt.is_acked()
+                || matches!(
+                    attempt.outcome,
+                    ProduceOutcome::Unknown {
+                        code: None | Some(REQUEST_TIMED_OUT),
+                        ..
+                    }
+                )
+        });
     chronik_platform::sync_time::median(
         accepted
             .map(|attempt| attempt.answered.since(attempt.sent))

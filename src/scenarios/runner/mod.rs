@@ -137,7 +137,7 @@ impl RunPlan {
 
     /// The extra time that clients may go without progress because of network latency: twenty round trips. A consumer
     /// group needs about that many after a fault, to find its coordinator, rebalance, fetch and commit.
-    pub fn latency_allowance(&self) -> Duration {
+    pub(crate) fn latency_allowance(&self) -> Duration {
         20 * self.round_trip
     }
 
@@ -153,12 +153,11 @@ impl RunPlan {
     pub fn allowed_loss(&self) -> Option<String> {
         let may_lose = &self.engine.file()?.may_lose;
         let acks = (self.acks == Acks::One).then_some(("acks", "1"));
-        let mut settings = self
-            .settings
+        self.settings
             .iter()
             .chain(acks)
-            .map(|(key, value)| format!("{key}={value}"));
-        settings.find_map(|setting| Some(format!("with {setting}, {}", may_lose.get(&setting)?)))
+            .map(|(key, value)| format!("{key}={value}"))
+            .find_map(|setting| Some(format!("with {setting}, {}", may_lose.get(&setting)?)))
     }
 
     fn promises(&self) -> Option<EnginePromises> {
@@ -462,13 +461,20 @@ fn last_start_or_fault(history: &History) -> Micros {
         .nodes
         .iter()
         .rfind(|event| matches!(event.change, NodeChange::Spawned { .. }));
-    let fault = history.faults.last().map(|fault| fault.began.at);
-    fault.max(start.map(|start| start.at)).unwrap_or_default()
+    history
+        .faults
+        .last()
+        .map(|fault| fault.began.at)
+        .max(start.map(|start| start.at))
+        .unwrap_or_default()
 }
 
 fn in_one_line(error: &ControlError) -> String {
-    let lines = std::iter::once(&error.message).chain(&error.facts);
-    lines.map(|line| line.trim()).collect::<Vec<_>>().join("; ")
+    std::iter::once(&error.message)
+        .chain(&error.facts)
+        .map(|line| line.trim())
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 /// Closes the history, checks it and computes the metrics.
@@ -480,7 +486,8 @@ fn conclude(
     let at = recorder.now();
     recorder.record(Event::End(ScenarioEnd { at, how }));
     let history = recorder.finish()?;
-    let (check, metrics) = (check_history(&history), measure(&history));
+    let check = check_history(&history);
+    let metrics = measure(&history);
     Ok(RunResult {
         report: RunReport::new(&history, check, metrics, began.elapsed()),
         warnings: Vec::new(),

@@ -35,8 +35,8 @@ impl Placement {
     fn check(&self, node: NodeId, view: &ClusterView) -> Result<(), Unmet> {
         let seen = view
             .topic(&self.topic)
-            .and_then(|topic| topic.partition(self.partition));
-        let seen = seen.ok_or_else(|| unmet!("{node} does not list {}", self.topic))?;
+            .and_then(|topic| topic.partition(self.partition))
+            .ok_or_else(|| unmet!("{node} does not list {}", self.topic))?;
         let is_in_sync = self
             .replicas
             .iter()
@@ -89,14 +89,15 @@ impl Mover {
     /// Returns whether any poll showed the reassignment in progress.
     ///
     /// If the reassignment overlapped an injected fault, records that in the scenario's history.
-    pub async fn wait_for_reassignment(
+    pub(crate) async fn wait_for_reassignment(
         &self,
         broker: NodeId,
         partition: &Placement,
         timeout: Duration,
     ) -> bool {
         let name = format!("{}/{}", partition.topic, partition.partition);
-        let (began, mut was_listed) = (self.recorder.now(), false);
+        let began = self.recorder.now();
+        let mut was_listed = false;
         let ended = async {
             let admin = self.connect(broker).await.ok()?;
             let mut polls = tokio::time::interval(POLL_EVERY);
@@ -120,7 +121,7 @@ impl Mover {
 
 impl ScenarioRun {
     /// Returns an admin client that starts, cancels and watches partition reassignments.
-    pub fn reassignment_client(&self) -> Mover {
+    pub(crate) fn reassignment_client(&self) -> Mover {
         Mover {
             brokers: self.context.brokers.clone(),
             recorder: self.context.recorder.clone(),
@@ -130,7 +131,10 @@ impl ScenarioRun {
 
     /// The current replicas of each partition of these topics. Fails if a node does not return its metadata
     /// within [`Self::progress_timeout`].
-    pub async fn placements(&self, topics: &[&str]) -> Result<Vec<Placement>, ScenarioError> {
+    pub(crate) async fn placements(
+        &self,
+        topics: &[&str],
+    ) -> Result<Vec<Placement>, ScenarioError> {
         let views = poll_until(
             "every node reports its metadata",
             self.progress_timeout(),
@@ -152,13 +156,13 @@ impl ScenarioRun {
     /// Asks `node` for the Raft voters of the partition that `placement` names. Fails if the node does not respond, or
     /// has no replica of the partition.
     pub async fn voters(&self, node: NodeId, placement: &Placement) -> Result<Vec<NodeId>, Unmet> {
-        let mut replicas = node_status(node, self.cluster.metrics[&node])
+        let replica = node_status(node, self.cluster.metrics[&node])
             .await?
             .partitions
-            .into_iter();
-        let replica = replicas.find(|replica| {
-            replica.topic == placement.topic && replica.partition == placement.partition
-        });
+            .into_iter()
+            .find(|replica| {
+                replica.topic == placement.topic && replica.partition == placement.partition
+            });
         Ok(replica
             .ok_or_else(|| unmet!("{node} has no replica of {}", placement.topic))?
             .voters)
@@ -166,7 +170,7 @@ impl ScenarioRun {
 
     /// Asks `broker` to reassign partitions to `targets`, and does not wait for the replicas to move. Fails
     /// if a request is not accepted within [`Self::progress_timeout`].
-    pub async fn start_moves(
+    pub(crate) async fn start_moves(
         &self,
         broker: NodeId,
         targets: &[Placement],
@@ -185,7 +189,7 @@ impl ScenarioRun {
 
     /// Waits until `broker` reports that all reassignments have finished, and that each partition in `targets` has its
     /// target replicas, all in sync. Fails after the timeout [`Self::progress_timeout`].
-    pub async fn wait_for_reassignments(
+    pub(crate) async fn wait_for_reassignments(
         &self,
         broker: NodeId,
         targets: &[Placement],

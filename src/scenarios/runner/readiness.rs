@@ -35,7 +35,7 @@ impl ScenarioRun {
     ///
     /// If one of these waits times out, records a failed check in the history and continues. Fails on any other error,
     /// for example if the topic cannot be created.
-    pub async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
         self.step("trying the new cluster");
         self.check_new_cluster(StartCondition::Brokers, self.wait_for_brokers())
             .await?;
@@ -97,9 +97,11 @@ impl ScenarioRun {
     }
 
     async fn serves(&self, topic: &str) -> Result<(), ScenarioError> {
-        let view = self.wait_until_synced(topic, 1).await?;
-        let partition = view.topic(topic).and_then(|topic| topic.partition(0));
-        let partition = partition.expect("it was just seen to be in sync");
+        let view = self.wait_poll_until_synced(topic, 1).await?;
+        let partition = view
+            .topic(topic)
+            .and_then(|topic| topic.partition(0))
+            .expect("it was just seen to be in sync");
         poll_until(
             "a write with acks=all is acked",
             self.progress_timeout(),
@@ -134,8 +136,9 @@ impl ScenarioRun {
                         partition: NOT_RECORDED,
                     };
                     let read = replica.read(0..1, self.progress_timeout()).await;
-                    let unread = read.unread.map(|why| unmet!("{node}: {why}"));
-                    unread.map_or(Ok(()), Err)?;
+                    read.unread
+                        .map(|why| unmet!("{node}: {why}"))
+                        .map_or(Ok(()), Err)?;
                 }
                 Ok(())
             },
@@ -145,7 +148,7 @@ impl ScenarioRun {
     }
 
     /// Waits until all nodes report the same cluster id and advertise reachable broker addresses. Fails on a timeout.
-    pub async fn wait_for_addresses(&self) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_for_addresses(&self) -> Result<(), ScenarioError> {
         poll_until(
             "every node lists the right addresses",
             self.progress_timeout(),
@@ -187,7 +190,7 @@ impl ScenarioRun {
     /// Waits until all nodes report the same leader of the metadata Raft group. Fails on a timeout.
     ///
     /// Reads each node's status, because the controller id in a Kafka Metadata response may name any broker (KIP-590).
-    pub async fn await_metadata_leader(&self) -> Result<(), ScenarioError> {
+    pub(crate) async fn await_metadata_leader(&self) -> Result<(), ScenarioError> {
         poll_until(
             "the metadata has one leader",
             self.progress_timeout(),
@@ -205,8 +208,10 @@ impl ScenarioRun {
             self.progress_timeout(),
             async || {
                 let nodes = self.node_statuses().await?;
-                let leader = nodes.first().and_then(|node| node.metadata.leader);
-                leader.ok_or_else(|| unmet!("the first node reports none"))
+                nodes
+                    .first()
+                    .and_then(|node| node.metadata.leader)
+                    .ok_or_else(|| unmet!("the first node reports none"))
             },
         )
         .await
@@ -215,8 +220,10 @@ impl ScenarioRun {
 
     async fn same_leader(&self) -> Result<(), Unmet> {
         let nodes = self.node_statuses().await?;
-        let leaders = nodes.iter().map(|node| (node.node, node.metadata.leader));
-        let leaders: Vec<_> = leaders.collect();
+        let leaders: Vec<_> = nodes
+            .iter()
+            .map(|node| (node.node, node.metadata.leader))
+            .collect();
         let first = leaders.first().map(|(_, leader)| *leader);
         let agree = leaders
             .iter()
@@ -228,7 +235,7 @@ impl ScenarioRun {
     }
 
     /// Waits until every node serves `/metrics`. Fails on a timeout.
-    pub async fn wait_for_metrics(&self) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_for_metrics(&self) -> Result<(), ScenarioError> {
         poll_until(
             "every metrics port answers",
             self.progress_timeout(),

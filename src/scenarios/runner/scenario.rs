@@ -96,7 +96,7 @@ impl Scenario {
 
     /// The form of this scenario that runs on `engine`.
     #[must_use]
-    pub fn for_engine(self, engine: &Engine) -> Self {
+    pub(crate) fn for_engine(self, engine: &Engine) -> Self {
         self.on_other_engines
             .filter(|_| !engine.is_built_in())
             .map_or(self, |other| *other)
@@ -149,7 +149,7 @@ impl Scenario {
 
     /// Returns the evidence that a run on `nodes` nodes needs in order to pass, such as the kinds of clients and the
     /// number of injected faults. This keeps a run that tested nothing from passing.
-    pub fn minimum_evidence(&self, nodes: usize, plan: &RunPlan) -> MinimumEvidence {
+    pub(crate) fn minimum_evidence(&self, nodes: usize, plan: &RunPlan) -> MinimumEvidence {
         let own = (self.evidence)(plan, nodes);
         let producer = match plan.acks {
             Acks::All => ClientKind::IdempotentProducer,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_client::admin::{self, ClusterView};
 use chronik_model::NodeId;
-use chronik_supervisor::wait::{Unmet, poll_until, unmet, until_sync};
+use chronik_supervisor::wait::{Unmet, poll_until_sync, unmet};
 use tokio::task::JoinSet;
 
 use super::RunPlan;
@@ -19,7 +19,6 @@ use crate::history::{
     Event, FaultNumber, Healed, History, LEAST_ACKS, LogEnd, Micros, Milestone, Phase, PhaseMark,
     TopicPartition,
 };
-use crate::metrics::REJOINED;
 use crate::nemesis::{Injector, Nemesis, RemoteNodes};
 use crate::workload::{LoadTopic, Replica, RunContext, Workload, abort, start_metadata_observers};
 
@@ -95,7 +94,7 @@ impl ScenarioRun {
     }
 
     /// The time within which the cluster must make progress whenever a quorum can communicate.
-    pub fn progress_timeout(&self) -> Duration {
+    pub(crate) fn progress_timeout(&self) -> Duration {
         self.plan.engine.max_stall() + 2 * self.plan.latency_allowance()
     }
 
@@ -110,7 +109,7 @@ impl ScenarioRun {
     }
 
     /// The nodes except those in `excluded_nodes`.
-    pub fn nodes_except(&self, excluded_nodes: &[NodeId]) -> Vec<NodeId> {
+    pub(crate) fn nodes_except(&self, excluded_nodes: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.retain(|node| !excluded_nodes.contains(node));
         nodes
@@ -118,14 +117,18 @@ impl ScenarioRun {
 
     /// Picks a node that has a replica of `partition`, excluding the nodes in `leaders`. The scenario's random seed
     /// determines the choice. Fails if all replicas are excluded.
-    pub fn pick_follower(
+    pub(crate) fn pick_follower(
         &self,
         partition: TopicPartition,
         leaders: &[NodeId],
     ) -> Result<NodeId, ScenarioError> {
         let followers: Vec<NodeId> = self.context.recorder.with_history(|history| {
-            let replicas = history.replicas_of(partition).iter().copied();
-            replicas.filter(|node| !leaders.contains(node)).collect()
+            history
+                .replicas_of(partition)
+                .iter()
+                .copied()
+                .filter(|node| !leaders.contains(node))
+                .collect()
         });
         let none = || ScenarioError::Unsupported(String::from("every replica leads a partition"));
         let chosen = self.plan.seed as usize % followers.len().max(1);
@@ -133,7 +136,7 @@ impl ScenarioRun {
     }
 
     /// The largest possible minority of the nodes that includes `node`.
-    pub fn minority_with(&self, node: NodeId) -> Vec<NodeId> {
+    pub(crate) fn minority_with(&self, node: NodeId) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|other| *other != node);
         nodes.truncate(nodes.len().div_ceil(2) - 1);
@@ -142,7 +145,7 @@ impl ScenarioRun {
 
     /// Picks the largest possible minority of the cluster's nodes, such as 2 of 5, and prefers nodes that lead a
     /// partition. `leaders` lists the leader of each partition.
-    pub fn pick_minority(&self, leaders: &[NodeId]) -> Vec<NodeId> {
+    pub(crate) fn pick_minority(&self, leaders: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = self.nodes();
         nodes.sort_by_key(|node| (!leaders.contains(node), leaders.first() == Some(node)));
         nodes.truncate(nodes.len().div_ceil(2) - 1);
@@ -150,7 +153,7 @@ impl ScenarioRun {
     }
 
     /// Makes producers that are started after this call send record values of at least `size` bytes.
-    pub fn enlarge_records(&mut self, size: usize) {
+    pub(crate) fn enlarge_records(&mut self, size: usize) {
         self.plan.size = self.plan.size.max(size);
     }
 
@@ -185,13 +188,14 @@ impl ScenarioRun {
 
     /// Asks every node for the metadata of `topics`, or of all topics if it is `None`. Fails if a node does not
     /// respond.
-    pub async fn views_of(
+    pub(crate) async fn views_of(
         &self,
         topics: Option<&[&str]>,
     ) -> Result<Vec<(NodeId, ClusterView)>, Unmet> {
         let views = self.context.brokers.iter().map(async |(node, addr)| {
-            let view = admin::metadata(addr, topics, self.timeout()).await;
-            let mut view = view.map_err(|error| unmet!("{node}: {error}"))?;
+            let mut view = admin::metadata(addr, topics, self.timeout())
+                .await
+                .map_err(|error| unmet!("{node}: {error}"))?;
             // The ISR is a set, so nodes may list it in any order.
             for partition in view
                 .topics
@@ -207,7 +211,7 @@ impl ScenarioRun {
 
     /// Records that the scenario enters `phase`. `has_quorum` is true if, during this phase, a majority of every
     /// partition's voters can reach each other.
-    pub fn enter_phase(&self, phase: Phase, has_quorum: bool) {
+    pub(crate) fn enter_phase(&self, phase: Phase, has_quorum: bool) {
         let at = self.now();
         self.record(Event::Phase(PhaseMark {
             at,
@@ -218,7 +222,7 @@ impl ScenarioRun {
 
     /// Begins the scenario's initial, fault-free phase, and waits until records are acked and consumed. If the wait
     /// times out, records a scenario failure but returns `Ok`, so that the later phases still run.
-    pub async fn begin_initial_phase(&self) -> Result<(), ScenarioError> {
+    pub(crate) async fn begin_initial_phase(&self) -> Result<(), ScenarioError> {
         self.enter_phase(Phase::Before, true);
         self.expect_in_time(self.wait_for_acks("load before the fault").await)?;
         self.expect_in_time(self.wait_until_load_is_carried().await)
@@ -238,7 +242,7 @@ impl ScenarioRun {
 
     /// Records that all faults are healed. The checker only compares replicas and metadata that
     /// were read after this.
-    pub fn record_all_healed(&self) {
+    pub(crate) fn record_all_healed(&self) {
         let at = self.now();
         self.record(Event::Healed(Healed { at }));
     }
@@ -248,7 +252,7 @@ impl ScenarioRun {
     /// partition is noticed.
     ///
     /// Fails if the acks time out.
-    pub async fn wait_for_acks(&self, progress_text: &str) -> Result<(), ScenarioError> {
+    pub(crate) async fn wait_for_acks(&self, progress_text: &str) -> Result<(), ScenarioError> {
         self.step(progress_text);
         let wanted = self.plan.messages.max(LEAST_ACKS + LEAST_ACKS / 10);
         let since = self.now();
@@ -265,11 +269,11 @@ impl ScenarioRun {
             .iter()
             .map(|topic| 2 * u32::from(MAX_DIVISOR) * self.time_to_send(topic, share))
             .fold(self.progress_timeout(), Duration::max);
-        until_sync("records are acked", within, || {
-            let acked = partitions
+        poll_until_sync("records are acked", within, || {
+            let acked: Vec<u64> = partitions
                 .iter()
-                .map(|partition| self.acked(*partition, since));
-            let acked: Vec<u64> = acked.collect();
+                .map(|partition| self.acked(*partition, since))
+                .collect();
             let all = acked.iter().sum::<u64>();
             if all >= wanted && acked.iter().all(|acked| *acked >= each) {
                 return Ok(());
@@ -284,27 +288,31 @@ impl ScenarioRun {
 
     fn acked(&self, partition: TopicPartition, since: Micros) -> u64 {
         self.context.recorder.with_history(|history| {
-            let late = history.attempts.iter().rev();
-            let late = late.take_while(|attempt| attempt.answered >= since);
-            let acked = late.filter(|one| one.partition == partition && one.is_acked());
-            acked.map(|attempt| u64::from(attempt.values.1)).sum()
+            history
+                .attempts
+                .iter()
+                .rev()
+                .take_while(|attempt| attempt.answered >= since)
+                .filter(|one| one.partition == partition && one.is_acked())
+                .map(|attempt| u64::from(attempt.values.1))
+                .sum()
         })
     }
 
     /// The offset after the last acked record of a partition, or 0 if there is none.
-    pub fn acked_end(&self, partition: TopicPartition) -> i64 {
+    pub(crate) fn acked_end(&self, partition: TopicPartition) -> i64 {
         self.context.recorder.acked_end(partition)
     }
 
     /// Waits until the scenario's producers have received acks for `record_count` records in total. Fails on a timeout,
     /// which is [`Self::progress_timeout`] plus the time in which one partition of `topic` would get them.
-    pub async fn wait_for_ack_count(
+    pub(crate) async fn wait_for_ack_count(
         &self,
         topic: &LoadTopic,
         record_count: u64,
     ) -> Result<(), ScenarioError> {
         let within = self.progress_timeout() + self.time_to_send(topic, record_count);
-        until_sync("every record is acked", within, || {
+        poll_until_sync("every record is acked", within, || {
             match self.context.recorder.acked_count() {
                 acked if acked >= record_count => Ok(()),
                 acked => Err(unmet!("{acked} of {record_count} records are acked")),
@@ -316,11 +324,11 @@ impl ScenarioRun {
 
     /// Waits until a node's metadata names a leader of the partition, and returns the leader. Fails if that
     /// takes longer than [`Self::progress_timeout`].
-    pub async fn wait_for_leader(
+    pub(crate) async fn wait_for_leader(
         &self,
         partition: TopicPartition,
     ) -> Result<NodeId, ScenarioError> {
-        until_sync("a partition has a leader", self.progress_timeout(), || {
+        poll_until_sync("a partition has a leader", self.progress_timeout(), || {
             let leader = self.context.leaders.leader_of(partition);
             leader.ok_or_else(|| unmet!("no node reports one"))
         })
@@ -333,13 +341,13 @@ impl ScenarioRun {
     ///
     /// A cluster that chronik-dev does not supervise may quickly move leadership back to a node in `old_leaders`. There
     /// it is enough that the partition had a new leader at some time since the last fault.
-    pub async fn await_new_leaders(
+    pub(crate) async fn await_new_leaders(
         &self,
         topic: &LoadTopic,
         old_leaders: &[NodeId],
     ) -> Result<(), ScenarioError> {
         self.step("waiting for new leaders");
-        until_sync("new leaders are elected", self.progress_timeout(), || {
+        poll_until_sync("new leaders are elected", self.progress_timeout(), || {
             for partition in topic.all_partitions() {
                 let has_changed =
                     |history: &History| had_new_leader(history, partition, old_leaders);
@@ -371,51 +379,6 @@ impl ScenarioRun {
         self.nemesis()?.end(fault).await
     }
 
-    /// Waits until a restarted node has caught up with every leader and is in every ISR again. Fails if a
-    /// partition takes longer than [`Self::progress_timeout`].
-    pub async fn wait_for_rejoin(&self, node: NodeId) -> Result<(), ScenarioError> {
-        self.step("waiting for the node to catch up");
-        for topic in &self.topics {
-            for partition in topic.all_partitions() {
-                let caught_up = poll_until(
-                    "a restarted node catches up",
-                    self.progress_timeout(),
-                    async || self.caught_up(node, &topic.name, partition).await,
-                );
-                for end in caught_up.await? {
-                    self.record(Event::LogEnd(end));
-                }
-            }
-        }
-        self.record_milestone(REJOINED, Some(node));
-        Ok(())
-    }
-
-    async fn caught_up(
-        &self,
-        node: NodeId,
-        topic: &str,
-        partition: TopicPartition,
-    ) -> Result<[LogEnd; 2], Unmet> {
-        let leader = self.context.leaders.leader_of(partition);
-        let leader = leader.ok_or("no leader is known")?;
-        let addr = self.context.brokers[&leader].clone();
-        let view = admin::metadata(&addr, Some(&[topic]), self.timeout()).await?;
-        let found = view.topic(topic);
-        let found = found.and_then(|topic| topic.partition(partition.1));
-        let isr = found.map_or(&[][..], |partition| &partition.isr);
-        if !isr.contains(&node) {
-            return Err(unmet!("the ISR of partition {} is {isr:?}", partition.1));
-        }
-        // Read the leader's log end first: the node must have all records below that offset.
-        let led = self.high_watermark(leader, topic, partition).await?;
-        let own = self.high_watermark(node, topic, partition).await?;
-        if own.end < led.end {
-            return Err(unmet!("{node} is at {}, {leader} at {}", own.end, led.end));
-        }
-        Ok([led, own])
-    }
-
     /// Asks `node` for the high watermark of its replica of `partition`. `topic` is the name of the partition's topic.
     /// Fails if the node returns an error or does not respond.
     pub async fn high_watermark(
@@ -436,7 +399,7 @@ impl ScenarioRun {
 
     /// Records in the run's history that the event `name`, such as [`REJOINED`], happened now. `node` is the node that
     /// it concerns, if any. Timing metrics use these events as their end points.
-    pub fn record_milestone(&self, name: &str, node: Option<NodeId>) {
+    pub(crate) fn record_milestone(&self, name: &str, node: Option<NodeId>) {
         self.record(Event::Milestone(Milestone {
             at: self.now(),
             what: name.to_owned(),
@@ -446,12 +409,12 @@ impl ScenarioRun {
 
     /// Waits until `duration` has passed since `started_at`, which is measured from the start of the scenario. Fails
     /// only on a timeout, which is longer than `duration`.
-    pub async fn wait_until_elapsed(
+    pub(crate) async fn wait_until_elapsed(
         &self,
         started_at: Micros,
         duration: Duration,
     ) -> Result<(), ScenarioError> {
-        until_sync(
+        poll_until_sync(
             "time passes",
             duration + self.progress_timeout(),
             || match self.now().since(started_at) {
@@ -465,7 +428,7 @@ impl ScenarioRun {
 
     /// Stops the scenario's test clients and the tasks that monitor the cluster, so that they add no more events to the
     /// history.
-    pub async fn stop_recording(&mut self) {
+    pub(crate) async fn stop_recording(&mut self) {
         abort(&mut self.observers).await;
         abort(&mut self.searchers).await;
         for workload in self.workloads.drain(..) {
@@ -483,10 +446,11 @@ fn had_new_leader(history: &History, partition: TopicPartition, old: &[NodeId]) 
         .faults
         .last()
         .map_or(Micros::MAX, |fault| fault.began.at);
-    let earlier = history
+    let epoch = history
         .metadata_of(partition)
-        .filter(|(response, _)| response.at < fault);
-    let epoch = earlier.map(|(_, seen)| seen.epoch).max();
+        .filter(|(response, _)| response.at < fault)
+        .map(|(_, seen)| seen.epoch)
+        .max();
     let mut all = history.metadata_of(partition);
     all.any(|(_, seen)| {
         Some(seen.epoch) > epoch && seen.leader.is_some_and(|leader| !old.contains(&leader))

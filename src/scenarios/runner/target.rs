@@ -42,7 +42,7 @@ pub enum Target {
 impl Target {
     /// Returns whether the cluster under test runs under this tool's supervisor, which controls the node processes and
     /// the network links between them.
-    pub fn is_supervised(&self) -> bool {
+    pub(crate) fn is_supervised(&self) -> bool {
         !matches!(self, Self::Foreign(..))
     }
 }
@@ -76,7 +76,7 @@ pub struct TargetCluster {
 
 /// Returns the node ids of the cluster that `plan` targets, without starting that cluster. Fails if the plan names a
 /// cluster that does not exist, or lists bootstrap brokers of which none responds.
-pub async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
+pub(super) async fn nodes(plan: &RunPlan) -> Result<Vec<NodeId>, ScenarioError> {
     match &plan.target {
         Target::Fresh(nodes) => Ok((1..=u64::from(*nodes)).map(NodeId).collect()),
         Target::Named(name) => Ok(load_spec(&plan.user_dirs, name)?.node_ids().collect()),
@@ -136,8 +136,11 @@ impl RunPlan {
         };
         self.nodes = Some(brokers.len());
         let times = futures::future::join_all(brokers.iter().map(round_trip)).await;
-        let slowest = times.into_iter().flatten().max();
-        let slowest = slowest.filter(|time| time >= ADAPTED_ROUND_TRIPS.start());
+        let slowest = times
+            .into_iter()
+            .flatten()
+            .max()
+            .filter(|time| time >= ADAPTED_ROUND_TRIPS.start());
         self.round_trip = slowest.unwrap_or_default().min(*ADAPTED_ROUND_TRIPS.end());
         Ok(())
     }
@@ -192,8 +195,10 @@ impl TargetCluster {
             engine: Some(plan.engine.clone()),
             ..LaunchRequest::ephemeral(name.clone())
         };
-        let log = plan.user_dirs.open_supervisor_log(&name);
-        let log = log.map_err(|error| ControlError::unusable_directory(&error))?;
+        let log = plan
+            .user_dirs
+            .open_supervisor_log(&name)
+            .map_err(|error| ControlError::unusable_directory(&error))?;
         let refused = |error: std::io::Error| {
             ControlError::from_error(ControlErrorCode::Precondition, &error)
         };
@@ -254,8 +259,10 @@ impl TargetCluster {
         let (admin, view) = bootstrap::connect_any(addrs, ANSWER_TIMEOUT).await?;
         let mut profile = admin.broker().profile().clone();
         profile.observer = Some(protocol_check(recorder));
-        let known = view.brokers.into_iter();
-        let known = known.filter_map(|broker| Some((broker.id, profile.at(broker.addr?.socket))));
+        let known = view
+            .brokers
+            .into_iter()
+            .filter_map(|broker| Some((broker.id, profile.at(broker.addr?.socket))));
         Ok(Self {
             brokers: brokers(known),
             metrics: BTreeMap::new(),
@@ -268,7 +275,7 @@ impl TargetCluster {
     }
 
     /// Stops recording node events.
-    pub async fn stop_events(&mut self) {
+    pub(crate) async fn stop_events(&mut self) {
         self.events.shutdown().await;
     }
 

@@ -14,7 +14,7 @@ use crate::history::{DelaySource, LostTime};
 use crate::workload::ProcessRole;
 
 /// The counters of the kernel at one time.
-pub struct WaitCounters {
+pub(super) struct WaitCounters {
     at: Instant,
     threads: HashMap<u32, ThreadTimes>,
     /// By process id: the CPU time of a node.
@@ -32,7 +32,7 @@ fn without_background(mut threads: Vec<ThreadTimes>) -> Vec<ThreadTimes> {
 
 impl WaitCounters {
     /// Blocks.
-    pub fn read(processes: &HashMap<u32, ProcessRole>) -> Self {
+    pub(super) fn read(processes: &HashMap<u32, ProcessRole>) -> Self {
         // The process of another engine's node may be a script, whose children format the storage and run the broker.
         let nodes: Vec<u32> = processes
             .iter()
@@ -55,7 +55,7 @@ impl WaitCounters {
     }
 
     /// The longest wait of each kind since `before`. Threads wait at the same time, so their waits are not added up.
-    pub fn waits_since(&self, before: &Self, cores: u32) -> [LostTime; 4] {
+    pub(super) fn waits_since(&self, before: &Self, cores: u32) -> [LostTime; 4] {
         let elapsed = self.at - before.at;
         let mut pairs = self
             .threads
@@ -96,8 +96,8 @@ impl WaitCounters {
     }
 
     fn node_time_since(&self, before: &Self) -> Duration {
-        let nodes = self.nodes.iter();
-        nodes
+        self.nodes
+            .iter()
             .filter_map(|(pid, now)| now.checked_sub(*before.nodes.get(pid)?))
             .sum()
     }

@@ -35,7 +35,7 @@ impl ScenarioRun {
 
     /// Creates a topic whose name ends in `suffix`, and waits until all replicas are in sync. The scenario may reassign
     /// its replicas later. Fails if the creation fails or the wait times out.
-    pub async fn create_movable_topic(
+    pub(crate) async fn create_movable_topic(
         &mut self,
         suffix: &str,
         partitions: u32,
@@ -47,7 +47,7 @@ impl ScenarioRun {
 
     /// Creates a topic of one partition with this many replicas, and waits until they are in sync. Fails if the creation
     /// fails or the wait times out.
-    pub async fn create_topic_with_replicas(
+    pub(crate) async fn create_topic_with_replicas(
         &mut self,
         suffix: &str,
         replicas: u16,
@@ -70,7 +70,7 @@ impl ScenarioRun {
         partitions: u32,
         plan: Replicas,
     ) -> Result<LoadTopic, ScenarioError> {
-        let view = self.wait_until_synced(&name, partitions).await?;
+        let view = self.wait_poll_until_synced(&name, partitions).await?;
         let seen = view.topic(&name).expect("it was just seen to be in sync");
         let replicas = seen.partitions.iter();
         self.record(Event::Topic(Topic {
@@ -128,7 +128,7 @@ impl ScenarioRun {
 
     /// Lengthens the metadata log by creating and deleting `topic_count` temporary topics. Fails if one cannot be
     /// created or deleted.
-    pub async fn grow_metadata_log(&self, topic_count: usize) -> Result<(), ScenarioError> {
+    pub(crate) async fn grow_metadata_log(&self, topic_count: usize) -> Result<(), ScenarioError> {
         self.step("creating and deleting topics");
         for number in 0..topic_count {
             let name = self.create(&format!("older-{number}"), 1, &[]).await?;
@@ -139,14 +139,18 @@ impl ScenarioRun {
 
     /// Deletes a topic, waits until no node lists it, and records that in the history. Fails if the deletion
     /// fails or the wait times out.
-    pub async fn delete_and_record(&mut self, topic: &LoadTopic) -> Result<(), ScenarioError> {
+    pub(crate) async fn delete_and_record(
+        &mut self,
+        topic: &LoadTopic,
+    ) -> Result<(), ScenarioError> {
         self.delete_topic(&topic.name).await?;
         self.note_deleted(topic);
         Ok(())
     }
 
     fn note_deleted(&self, topic: &LoadTopic) {
-        let (at, topic) = (self.now(), topic.number);
+        let at = self.now();
+        let topic = topic.number;
         self.record(Event::TopicDeleted(TopicDeleted { at, topic }));
     }
 
@@ -155,7 +159,7 @@ impl ScenarioRun {
     /// saves its records in the history.
     ///
     /// Returns the new topic. Fails if a step is rejected or times out.
-    pub async fn recreate_topic(
+    pub(crate) async fn recreate_topic(
         &mut self,
         topic: &LoadTopic,
         node: NodeId,
@@ -203,8 +207,10 @@ impl ScenarioRun {
             self.progress_timeout(),
             async || {
                 let views = self.fetch_metadata().await?;
-                let found = views.iter().find(|(_, view)| view.topic(name).is_some());
-                found.map_or(Ok(()), |(node, _)| Err(unmet!("{node} lists {name}")))
+                views
+                    .iter()
+                    .find(|(_, view)| view.topic(name).is_some())
+                    .map_or(Ok(()), |(node, _)| Err(unmet!("{node} lists {name}")))
             },
         )
         .await

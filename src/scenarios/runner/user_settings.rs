@@ -136,8 +136,11 @@ impl RunPlan {
     }
 
     fn leaves_segments_open(&self, scenario: Scenario) -> bool {
-        let mut own = scenario.settings.iter();
-        own.all(|(key, _)| *key != SEGMENT_BYTES_KEY) && self.records_to_seal_segments().is_none()
+        scenario
+            .settings
+            .iter()
+            .all(|(key, _)| *key != SEGMENT_BYTES_KEY)
+            && self.records_to_seal_segments().is_none()
     }
 
     fn why_left_out(&self, key: &str, value: &str) -> Option<&'static str> {

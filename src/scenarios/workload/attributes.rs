@@ -12,7 +12,11 @@ const SENT_MS: &[u8] = b"sent-ms";
 
 /// Builds a batch of `record_count` test records with consecutive ids. Each value is `value_bytes` long and starts with
 /// a header that holds the record's id. The first record gets `first_header`.
-pub fn batch(first_header: ValueHeader, record_count: u32, value_bytes: usize) -> BatchBuilder {
+pub(super) fn batch(
+    first_header: ValueHeader,
+    record_count: u32,
+    value_bytes: usize,
+) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for number in 0..u64::from(record_count) {
         let value_header = ValueHeader {
@@ -20,7 +24,8 @@ pub fn batch(first_header: ValueHeader, record_count: u32, value_bytes: usize) -
             ..first_header
         };
         let value = encode_value(&value_header, value_bytes);
-        let (key, now) = (record_key(value_header.value), now_ms());
+        let key = record_key(value_header.value);
+        let now = now_ms();
         builder.push(now, Some(key.as_bytes()), Some(&value), &[header(now)]);
     }
     builder
@@ -28,13 +33,13 @@ pub fn batch(first_header: ValueHeader, record_count: u32, value_bytes: usize) -
 
 /// Formats `value_id`, the unique id of a test record, as the record's Kafka key, such as `v3.17`. Scenarios use the
 /// key to recognize the record in search hits.
-pub fn record_key(value_id: ValueId) -> String {
+pub(super) fn record_key(value_id: ValueId) -> String {
     value_id.to_string()
 }
 
 /// Builds the header of a test record: a copy of its `timestamp` (in ms) as decimal text. Readers compare the two to
 /// detect a changed timestamp.
-pub fn header(timestamp: i64) -> Header {
+pub(super) fn header(timestamp: i64) -> Header {
     let text = Bytes::from(timestamp.to_string());
     (Bytes::from_static(SENT_MS), Some(text))
 }
@@ -43,7 +48,11 @@ pub fn header(timestamp: i64) -> Header {
 /// record's unique id. The header must hold a copy of the record's timestamp.
 ///
 /// If `timestamp_type` is `LogAppendTime`, the broker has replaced the timestamp, so the copy is not compared.
-pub fn are_intact(record: &Record, value_id: ValueId, timestamp_type: TimestampType) -> bool {
+pub(super) fn are_intact(
+    record: &Record,
+    value_id: ValueId,
+    timestamp_type: TimestampType,
+) -> bool {
     let headers_fit = match (&record.headers[..], timestamp_type) {
         ([only], TimestampType::CreateTime) => *only == header(record.timestamp),
         ([only], TimestampType::LogAppendTime) => only.0 == SENT_MS,

@@ -41,14 +41,14 @@ const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// The client that reads, and how the partition was assigned to it.
 #[derive(Debug, Clone)]
-pub struct ReaderIdentity {
+pub(super) struct ReaderIdentity {
     pub client: ClientId,
     pub assignment: AssignmentId,
 }
 
 /// A client's position in one partition.
 #[derive(Debug)]
-pub struct Cursor {
+pub(super) struct Cursor {
     context: RunContext,
     topic: Arc<str>,
     pub partition: TopicPartition,
@@ -58,7 +58,7 @@ pub struct Cursor {
 
 impl Cursor {
     /// Creates a reader of one partition that begins at `start_offset`.
-    pub fn new(
+    pub(super) fn new(
         context: &RunContext,
         topic: &LoadTopic,
         partition: TopicPartition,
@@ -77,7 +77,7 @@ impl Cursor {
     /// Consumes the partition without a consumer group, starting at [`Self::position`]. Retries failed fetches, and
     /// runs until the task is aborted. The fetches are recorded in the history, where `client` identifies this
     /// consumer.
-    pub async fn consume_forever(mut self, client: ClientId) {
+    pub(super) async fn consume_forever(mut self, client: ClientId) {
         let assignment = AssignmentId::Own(0);
         let reader = ReaderIdentity { client, assignment };
         loop {
@@ -91,7 +91,11 @@ impl Cursor {
     ///
     /// Always fetches from offset 0, because a fetch at the previous high watermark would fail if the high watermark
     /// had decreased (KIP-392).
-    pub async fn poll_high_watermark(mut self, client: ClientId, mut stop: watch::Receiver<bool>) {
+    pub(super) async fn poll_high_watermark(
+        mut self,
+        client: ClientId,
+        mut stop: watch::Receiver<bool>,
+    ) {
         let mut ticks = tokio::time::interval(POLL_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         for number in 0.. {
@@ -114,14 +118,15 @@ impl Cursor {
     /// Fetches once from the partition's leader, and moves the cursor past the returned records. Adds the fetch to the
     /// scenario's history as a read by `reader`. Backs off before returning if no leader is known, the fetch fails, or
     /// the broker throttles the client.
-    pub async fn fetch_once(&mut self, reader: &ReaderIdentity, options: FetchOptions) {
+    pub(super) async fn fetch_once(&mut self, reader: &ReaderIdentity, options: FetchOptions) {
         match self.context.leaders.leader_of(self.partition) {
             Some(leader) => self.route.switch_to(leader),
             // Wait until a leader is known. Other replicas could return an older high watermark
             // than this client has seen.
             None => return tokio::time::sleep(self.context.recorder.retry_pause()).await,
         }
-        let (offset, broker) = (self.position, self.route.broker());
+        let offset = self.position;
+        let broker = self.route.broker();
         let position = Position {
             partition: self.partition.1,
             offset,
@@ -170,7 +175,8 @@ impl Cursor {
                     return ReadAnswer::Lost { why };
                 }
             };
-        let (high_watermark, log_start) = (data.high_watermark, data.log_start_offset);
+        let high_watermark = data.high_watermark;
+        let log_start = data.log_start_offset;
         let last_stable_lag = last_stable_lag(&data);
         let bounds = Bounds {
             from: self.position,

@@ -12,7 +12,7 @@ use crate::history::{ParsedValue, Records, UnexpectedKind, UnexpectedRecord, par
 
 /// The records of a fetch response within some [`Bounds`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FetchedRecords {
+pub(super) struct FetchedRecords {
     pub records: Records,
     /// The offset to continue from.
     pub next: i64,
@@ -23,13 +23,13 @@ pub struct FetchedRecords {
 
 /// The offsets to read: from `from` up to but not including `to`.
 #[derive(Debug, Clone, Copy)]
-pub struct Bounds {
+pub(super) struct Bounds {
     pub from: i64,
     pub to: i64,
 }
 
 /// The high watermark of a response minus its last stable offset.
-pub fn last_stable_lag(data: &PartitionData) -> i64 {
+pub(super) fn last_stable_lag(data: &PartitionData) -> i64 {
     data.high_watermark.saturating_sub(data.last_stable_offset)
 }
 
@@ -39,7 +39,7 @@ pub fn last_stable_lag(data: &PartitionData) -> i64 {
 /// Skips aborted transactions, records past the end of `bounds`, and the first batch's records before `bounds.from`. In
 /// later batches, such low offsets are a broker bug, so they are kept for the checker. A corrupt batch is returned as
 /// one corrupt record.
-pub fn decode_records(
+pub(super) fn decode_records(
     data: PartitionData,
     mut bounds: Bounds,
     run_id: u64,
@@ -198,10 +198,8 @@ mod tests {
                 producer: ClientId(1),
                 value: ValueId(value),
             };
-            let (key, header) = (
-                attributes::record_key(value_header.value),
-                attributes::header(1),
-            );
+            let key = attributes::record_key(value_header.value);
+            let header = attributes::header(1);
             let value = encode_value(&value_header, 64);
             builder.push(1, Some(key.as_bytes()), Some(&value), &[header]);
         }
@@ -228,7 +226,8 @@ mod tests {
 
     #[test]
     fn record_batches_have_the_same_hash_whether_fetched_together_or_separately() {
-        let (one, two) = (batch(0, 0..4), batch(4, 4..8));
+        let one = batch(0, 0..4);
+        let two = batch(4, 4..8);
         let mut both = one.clone();
         both.extend_from_slice(&two);
         let first = look(&one, 0, 8);
@@ -275,8 +274,11 @@ mod tests {
         let values = |data| {
             let fetched = decode_records(data, Bounds { from: 0, to: 9 }, RUN, 0);
             assert_eq!(fetched.next, 6);
-            let runs = fetched.records.values.iter();
-            runs.flat_map(|run| run.pairs())
+            fetched
+                .records
+                .values
+                .iter()
+                .flat_map(|run| run.pairs())
                 .map(|(_, value)| value.0)
                 .collect::<Vec<_>>()
         };
@@ -309,8 +311,12 @@ mod tests {
             bytes.extend_from_slice(&again);
         }
         let fetched = look(&bytes, 11, 14);
-        let runs = fetched.records.values.iter();
-        let offsets: Vec<i64> = runs.flat_map(|run| run.0..run.end()).collect();
+        let offsets: Vec<i64> = fetched
+            .records
+            .values
+            .iter()
+            .flat_map(|run| run.0..run.end())
+            .collect();
         assert_eq!((offsets, fetched.next), (vec![11, 12, 13, 10, 11], 14));
     }
 

@@ -16,7 +16,7 @@ const WAITS: [i16; 2] = [
 ];
 
 #[derive(Debug)]
-pub struct CoordinatorClient {
+pub(super) struct CoordinatorClient {
     context: RunContext,
     of: CoordinatorOf,
     key: Arc<str>,
@@ -26,7 +26,7 @@ pub struct CoordinatorClient {
 
 /// The final answer to a request.
 #[derive(Debug)]
-pub struct FinalAnswer<A> {
+pub(super) struct FinalAnswer<A> {
     pub answer: A,
     /// The error code in the answer; 0 for none.
     pub code: i16,
@@ -38,7 +38,7 @@ pub struct FinalAnswer<A> {
 impl CoordinatorClient {
     /// Creates a client for the coordinator of `key`. `key_type` says whether `key` is a consumer group id or a
     /// transactional id. The client connects on first use.
-    pub fn new(context: &RunContext, key_type: CoordinatorOf, key: Arc<str>) -> Self {
+    pub(super) fn new(context: &RunContext, key_type: CoordinatorOf, key: Arc<str>) -> Self {
         Self {
             context: context.clone(),
             of: key_type,
@@ -51,7 +51,7 @@ impl CoordinatorClient {
     /// Sends `request` to the coordinator, and returns the first response that is a success or a non-retriable error.
     /// Retries without limit after connection failures, timeouts and retriable errors. `error_code_of` extracts the
     /// Kafka error code from a response.
-    pub async fn call<R: Api + Clone>(
+    pub(super) async fn call<R: Api + Clone>(
         &mut self,
         request: R,
         error_code_of: impl Fn(&R::Answer) -> i16,
@@ -83,7 +83,7 @@ impl CoordinatorClient {
 
     /// Sends `request` to the coordinator until the response has no error, without a time limit. `error_code_of`
     /// extracts the error code from a response.
-    pub async fn call_until_ok<R: Api + Clone>(
+    pub(super) async fn call_until_ok<R: Api + Clone>(
         &mut self,
         request: R,
         error_code_of: impl Fn(&R::Answer) -> i16,

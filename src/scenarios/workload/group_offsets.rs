@@ -34,7 +34,8 @@ pub async fn committed_offsets(
     // The markers of a committed transaction follow later. Until then, its offsets are not returned.
     let request =
         offsets::fetch_request(&group, &topic.name, &partitions).with_require_stable(true);
-    let (client, sent) = (recorder.next_client(), recorder.now());
+    let client = recorder.next_client();
+    let sent = recorder.now();
     let answer = coordinator.call(request, timeout).await?;
     let answered = recorder.now();
     let offsets = offsets::committed_offsets(&answer, &topic.name)

@@ -14,7 +14,7 @@ use crate::error::ScenarioError;
 ///
 /// Tries `brokers` in rotation, and fails if none returns an id in time. Retries are needed because an Apache Kafka
 /// broker rejects its first request while it fetches a block of ids.
-pub async fn new_producer_id(
+pub(super) async fn new_producer_id(
     context: &RunContext,
     brokers: impl IntoIterator<Item = &BrokerAddress>,
 ) -> Result<Option<ProducerIdentity>, ScenarioError> {

@@ -18,13 +18,19 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 ///
 /// Starts once `node` leads the partition, and runs until the task is aborted. It keeps asking after a leader change,
 /// like a client with stale metadata.
-pub async fn poll(context: RunContext, node: NodeId, topic: Arc<str>, partition: TopicPartition) {
+pub(super) async fn poll(
+    context: RunContext,
+    node: NodeId,
+    topic: Arc<str>,
+    partition: TopicPartition,
+) {
     let mut ticks = interval(POLL_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while context.leaders.leader_of(partition) != Some(node) {
         ticks.tick().await;
     }
-    let (recorder, mut connected) = (&context.recorder, None);
+    let recorder = &context.recorder;
+    let mut connected = None;
     loop {
         ticks.tick().await;
         recorder.pause_for_load().await;

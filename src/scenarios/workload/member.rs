@@ -78,7 +78,7 @@ impl GroupKind {
 }
 
 #[derive(Debug)]
-pub struct Member {
+pub(super) struct Member {
     client: ClientId,
     group: Arc<str>,
     context: RunContext,
@@ -134,7 +134,7 @@ impl Member {
     /// Creates a test consumer for the consumer group that reads `topic`. It does not join yet. `kind` selects eager
     /// rebalancing, static membership (KIP-345) or cooperative rebalancing (KIP-429). It leaves the group when `stop`
     /// becomes true.
-    pub fn new(
+    pub(super) fn new(
         context: &RunContext,
         topic: &LoadTopic,
         kind: GroupKind,
@@ -169,7 +169,7 @@ impl Member {
 
     /// Joins the consumer group, reads until the workload ends, and then leaves. If leaving fails, the session timeout
     /// removes the member.
-    pub async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         while !*self.stop.borrow() {
             let Some(mut member) = self.find().await else {
                 continue;
@@ -351,8 +351,10 @@ impl Member {
     /// coordinator was lost, or else the committed offset.
     fn position(&self, member: &group::Member, partition: u32, committed: Option<i64>) -> i64 {
         let (generation, positions) = &self.last;
-        let last = positions.get(&partition).copied();
-        let last = last.filter(|_| *generation == member.membership().generation);
+        let last = positions
+            .get(&partition)
+            .copied()
+            .filter(|_| *generation == member.membership().generation);
         last.or(committed).unwrap_or(0)
     }
 
@@ -424,8 +426,8 @@ impl Member {
 }
 
 fn positions(cursors: &[Cursor]) -> BTreeMap<u32, i64> {
-    let places = cursors.iter();
-    places
+    cursors
+        .iter()
         .map(|cursor| (cursor.partition.1, cursor.position))
         .collect()
 }

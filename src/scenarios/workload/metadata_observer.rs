@@ -20,7 +20,7 @@ const ASK_EVERY: Duration = Duration::from_millis(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
-pub struct MetadataObserver {
+pub(super) struct MetadataObserver {
     pub context: RunContext,
     pub node: NodeId,
     pub addr: BrokerAddress,
@@ -29,10 +29,11 @@ pub struct MetadataObserver {
 impl MetadataObserver {
     /// Polls the observed node with Metadata requests, and records each change of its brokers or topics in the run's
     /// history. After a failed request, the next poll reconnects. Runs until the task is aborted.
-    pub async fn run(self) {
+    pub(super) async fn run(self) {
         let mut ticks = tokio::time::interval(ASK_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let (mut admin, mut last) = (None, None);
+        let mut admin = None;
+        let mut last = None;
         let mut answered_at = Micros(0);
         loop {
             ticks.tick().await;
@@ -91,8 +92,11 @@ impl MetadataObserver {
 
     fn note_leaders(&self, view: &ClusterView) {
         let names: Vec<String> = self.context.recorder.with_history(|history| {
-            let names = history.topics.iter().map(|topic| topic.name.clone());
-            names.collect()
+            history
+                .topics
+                .iter()
+                .map(|topic| topic.name.clone())
+                .collect()
         });
         for (number, name) in (0..).zip(names) {
             let topic = view.topic(&name).into_iter();
@@ -113,8 +117,9 @@ impl MetadataObserver {
     /// Whether a response lists a node with its port, and with a host that can be resolved. A real client cannot
     /// reach the node otherwise, so the clients of a scenario must not learn from that response that it leads.
     fn has_address(&self, view: &ClusterView, node: NodeId) -> bool {
-        let addresses = view.addr(node).zip(self.context.brokers.get(&node));
-        addresses.is_some_and(|(listed, known)| listed.socket.port() == known.socket.port())
+        view.addr(node)
+            .zip(self.context.brokers.get(&node))
+            .is_some_and(|(listed, known)| listed.socket.port() == known.socket.port())
     }
 }
 
@@ -177,7 +182,7 @@ impl Leaders {
     }
 
     /// Records that the process of `node` has exited: the partitions that it led now have no known leader.
-    pub fn record_exit(&self, node: NodeId) {
+    pub(crate) fn record_exit(&self, node: NodeId) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for (_, leader) in table.values_mut() {
             if *leader == Some(node) {
@@ -193,7 +198,8 @@ mod tests {
 
     #[test]
     fn the_metadata_observer_ignores_a_partition_leader_with_a_stale_epoch() {
-        let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
+        let leaders = Leaders::default();
+        let partition = TopicPartition(0, 1);
         assert_eq!(leaders.leader_of(partition), None);
         for (epoch, leader) in [(2, 1), (3, 2), (2, 1), (3, 3)] {
             leaders.record_leader(partition, epoch, NodeId(leader));
@@ -203,7 +209,8 @@ mod tests {
 
     #[test]
     fn the_workload_ignores_stale_metadata_that_names_an_exited_node_as_leader() {
-        let (leaders, partition) = (Leaders::default(), TopicPartition(0, 1));
+        let leaders = Leaders::default();
+        let partition = TopicPartition(0, 1);
         leaders.record_leader(partition, 2, NodeId(1));
         leaders.record_exit(NodeId(2));
         assert_eq!(leaders.leader_of(partition), Some(NodeId(1)));

@@ -135,7 +135,7 @@ impl Workload {
     /// Starts a transactional consume-transform-produce workload from `input` to `output`, with one client per input
     /// partition. Also starts a `read_committed` consumer for each replica of `output`. `value_bytes` is the size of an
     /// output value in bytes.
-    pub fn start_transactional(
+    pub(crate) fn start_transactional(
         context: &RunContext,
         [input, output]: [&LoadTopic; 2],
         value_bytes: usize,
@@ -152,7 +152,8 @@ impl Workload {
                 size: value_bytes,
                 protocols,
             };
-            let (load, keep_open) = (workload.load.subscribe(), workload.keep_open.clone());
+            let load = workload.load.subscribe();
+            let keep_open = workload.keep_open.clone();
             let processor = Processor::new(config, load, keep_open);
             workload.producers.spawn(processor.run());
         }
@@ -161,7 +162,8 @@ impl Workload {
                 workload
                     .spans
                     .add_consumer(LoadClient::ReadCommitted(node), partition);
-                let (context, topic) = (context.clone(), Arc::clone(&output.name));
+                let context = context.clone();
+                let topic = Arc::clone(&output.name);
                 workload.consumers.spawn(async move {
                     let replica = Replica {
                         context: &context,
@@ -335,10 +337,8 @@ impl Workload {
     }
 
     fn add_consumers(&mut self, context: &RunContext, topic: &LoadTopic) {
-        let (reader, poller) = (
-            context.recorder.next_client(),
-            context.recorder.next_client(),
-        );
+        let reader = context.recorder.next_client();
+        let poller = context.recorder.next_client();
         for partition in topic.all_partitions() {
             let cursor = || Cursor::new(context, topic, partition, 0);
             self.spans
@@ -351,7 +351,7 @@ impl Workload {
     }
 
     /// Adds clients that ask the present and former leaders for the ends of their logs.
-    pub fn add_list_offsets(&mut self, context: &RunContext, topic: &LoadTopic) {
+    pub(crate) fn add_list_offsets(&mut self, context: &RunContext, topic: &LoadTopic) {
         for partition in topic.all_partitions() {
             for node in context.brokers.keys() {
                 let name = Arc::clone(&topic.name);
@@ -369,7 +369,7 @@ impl Workload {
 
     /// Asks the workload's transactional client to postpone its next planned abort. That transaction then stays open
     /// until [`Self::abort_open_transaction`] is called.
-    pub fn keep_transaction_open(&self) {
+    pub(crate) fn keep_transaction_open(&self) {
         self.keep_open.send_replace(KeepOpen::Requested);
     }
 
@@ -382,20 +382,20 @@ impl Workload {
     }
 
     /// Whether a heartbeat of every member has succeeded in the same generation.
-    pub fn is_group_settled(&self) -> bool {
+    pub(crate) fn is_group_settled(&self) -> bool {
         let first = self.generations.first().and_then(|first| *first.borrow());
         let is_same = |other: &watch::Receiver<_>| first.is_some() && *other.borrow() == first;
         self.generations.iter().all(is_same)
     }
 
     /// Whether a transaction is being kept open after [`Self::keep_transaction_open`].
-    pub fn has_open_transaction(&self) -> bool {
+    pub(crate) fn has_open_transaction(&self) -> bool {
         *self.keep_open.borrow() == KeepOpen::Open
     }
 
     /// Undoes [`Self::keep_transaction_open`]: signals the workload's transactional client to abort its open
     /// transaction. Does not wait for the abort.
-    pub fn abort_open_transaction(&self) {
+    pub(crate) fn abort_open_transaction(&self) {
         self.keep_open.send_replace(KeepOpen::No);
     }
 
@@ -439,7 +439,7 @@ impl Workload {
 }
 
 /// Starts one background task per node that polls the node's Kafka metadata.
-pub fn start_metadata_observers(context: &RunContext) -> JoinSet<()> {
+pub(crate) fn start_metadata_observers(context: &RunContext) -> JoinSet<()> {
     let observers = context.brokers.iter().map(|(node, addr)| MetadataObserver {
         context: context.clone(),
         node: *node,

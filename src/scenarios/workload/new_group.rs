@@ -43,7 +43,7 @@ impl NewGroup {
     ///
     /// Returns an error if the member cannot join or commit; the caller may then retry. An incorrect response from the
     /// coordinator is recorded as a scenario failure.
-    pub async fn run_once(&mut self, broker: &BrokerAddress) -> Result<Micros, Unmet> {
+    pub(crate) async fn run_once(&mut self, broker: &BrokerAddress) -> Result<Micros, Unmet> {
         let timeouts = MemberTimeouts {
             // No fault is active, so another attempt would get no faster answer.
             answer: self.recorder.extend_timeout(ANSWER_TIMEOUT),

@@ -32,7 +32,7 @@ const NOT_APPENDED: [i16; 19] = [
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AttemptDecision {
+pub(super) enum AttemptDecision {
     /// The batch is in the log.
     Appended,
     /// Send the batch again.
@@ -47,7 +47,7 @@ pub enum AttemptDecision {
 
 /// The error code and the base offset of the requested partition in a produce response. `None` if the
 /// response lacks the partition.
-pub fn partition_result(
+pub(super) fn partition_result(
     response: &ProduceResponse,
     topic: &str,
     partition: u32,
@@ -56,14 +56,16 @@ pub fn partition_result(
         .responses
         .iter()
         .find(|one| one.name.as_str() == topic)?;
-    let mut partitions = topic.partition_responses.iter();
-    let partition = partitions.find(|result| u32::try_from(result.index) == Ok(partition))?;
+    let partition = topic
+        .partition_responses
+        .iter()
+        .find(|result| u32::try_from(result.index) == Ok(partition))?;
     Some((partition.error_code, partition.base_offset))
 }
 
 /// Classifies the result of a produce request for one partition. Returns the outcome to record in the run's history,
 /// and what the producer should do next.
-pub fn classify(
+pub(super) fn classify(
     result: &Result<ProduceResponse, ClientError>,
     topic: &str,
     partition: u32,

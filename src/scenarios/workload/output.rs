@@ -22,7 +22,7 @@ use crate::history::{
 };
 
 #[derive(Debug)]
-pub struct Output {
+pub(super) struct Output {
     config: Arc<ProcessorConfig>,
     producer: Arc<Producer>,
     partition: TopicPartition,
@@ -36,7 +36,7 @@ pub struct Output {
 
 impl Output {
     /// Creates a writer that sends the records of `producer`'s transactions to `partition`.
-    pub fn new(
+    pub(super) fn new(
         config: &Arc<ProcessorConfig>,
         producer: &Arc<Producer>,
         partition: TopicPartition,
@@ -54,7 +54,7 @@ impl Output {
 
     /// Allocates unique ids for the test records that a transaction will write to this partition. The transaction's
     /// `total_records` are spread evenly over the topic's partitions. Returns `None` if this partition gets none.
-    pub fn allocate_ids(&mut self, total_records: u32) -> Option<ValueRange> {
+    pub(super) fn allocate_ids(&mut self, total_records: u32) -> Option<ValueRange> {
         let records = (total_records + self.partition.1) / self.config.output.partitions;
         let first = ValueId::of(self.lane, self.sent);
         self.sent += u64::from(records);
@@ -64,7 +64,11 @@ impl Output {
     /// Writes the test records with the ids in `values` to this output's partition, as one batch in the producer's
     /// transaction. Retries until a broker accepts the batch or returns a non-retriable error. Returns the Kafka error
     /// code, or 0 on success.
-    pub async fn write(&mut self, producer: &TransactionalProducer, values: ValueRange) -> i16 {
+    pub(super) async fn write(
+        &mut self,
+        producer: &TransactionalProducer,
+        values: ValueRange,
+    ) -> i16 {
         let first = ValueHeader {
             run: self.config.context.run,
             topic: topic_hash(&self.config.output.name),
@@ -91,8 +95,10 @@ impl Output {
 
     /// Sequence numbers begin at 0 in each epoch.
     fn identify(&mut self, producer: ProducerIdentity, records: u32) -> BatchIdentity {
-        let last = self.sequence.filter(|(last, _)| *last == producer);
-        let sequence = last.map_or(0, |(_, next)| next);
+        let sequence = self
+            .sequence
+            .filter(|(last, _)| *last == producer)
+            .map_or(0, |(_, next)| next);
         self.sequence = Some((producer, sequence + records as i32));
         BatchIdentity {
             producer: producer.id,
@@ -148,7 +154,8 @@ impl Output {
             .await;
         let (outcome, decision) =
             outcome::classify(&answer, &self.config.output.name, self.partition.1);
-        (pending.entry.answered, pending.entry.outcome) = (context.recorder.now(), outcome);
+        pending.entry.answered = context.recorder.now();
+        pending.entry.outcome = outcome;
         if let Err(error) = &answer {
             self.route.record_failure(error);
         }

@@ -11,13 +11,13 @@ const MAX_BYTES: f64 = 2_097_152.0;
 
 /// Returns the workload's maximum produce rate for one partition, in records per second, for values of `value_size`
 /// bytes.
-pub fn max_produce_rate(value_size: usize) -> f64 {
+pub(super) fn max_produce_rate(value_size: usize) -> f64 {
     PER_SECOND.min(MAX_BYTES / value_size as f64)
 }
 
 /// Whether records become due; shared by all producers of a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum LoadState {
+pub(super) enum LoadState {
     #[default]
     Off,
     /// Records become due from this time on.
@@ -29,7 +29,7 @@ pub enum LoadState {
 
 /// The load of one producer for one partition.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct LoadRate {
+pub(super) struct LoadRate {
     pub per_second: f64,
     /// The load ends after this many records.
     pub most: u64,
@@ -38,7 +38,7 @@ pub struct LoadRate {
 impl LoadRate {
     /// Returns how many records a producer at this rate should have sent between the start of `load` and `now`. Returns
     /// 0 if `load` is not running.
-    pub fn records_due(self, load: LoadState, now: Instant) -> u64 {
+    pub(super) fn records_due(self, load: LoadState, now: Instant) -> u64 {
         let LoadState::On(since) = load else {
             return 0;
         };
@@ -49,7 +49,7 @@ impl LoadRate {
 
     /// Returns when record `number`, counted from 0, must be sent to keep this rate. `load` supplies the workload's
     /// start time. `None` if the workload has not started.
-    pub fn send_time(self, load: LoadState, number: u64) -> Option<Instant> {
+    pub(super) fn send_time(self, load: LoadState, number: u64) -> Option<Instant> {
         let (LoadState::On(since) | LoadState::Stopped(since)) = load else {
             return None;
         };
@@ -59,7 +59,7 @@ impl LoadRate {
 
     /// Whether a test producer that has created `record_count` records should stop, because `load` was stopped or the
     /// record limit is reached.
-    pub fn should_stop(self, load: LoadState, record_count: u64) -> bool {
+    pub(super) fn should_stop(self, load: LoadState, record_count: u64) -> bool {
         match load {
             LoadState::Off => false,
             LoadState::On(_) => record_count >= self.most,

@@ -50,7 +50,7 @@ pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// Which broker a producer sends to after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BrokerChoice {
+pub(super) enum BrokerChoice {
     /// Sends the batch to a new leader that Metadata names, or else to the next broker, until one accepts it.
     Next,
     /// Sends to this broker while the load lasts, whether it leads or not. After that, pending
@@ -60,14 +60,14 @@ pub enum BrokerChoice {
 
 /// The client id and the attempt counter of a producer, which are the same for all its partitions.
 #[derive(Debug)]
-pub struct Producer {
+pub(super) struct Producer {
     pub client: ClientId,
     pub attempts: AtomicU64,
 }
 
 /// The settings of a producer, which are the same for all its partitions.
 #[derive(Debug, Clone, Copy)]
-pub struct ProducerOptions {
+pub(super) struct ProducerOptions {
     /// The producer id that each partition starts with; `None` without idempotence. After repeated
     /// sequence errors, a partition gets a new producer id.
     pub identity: Option<ProducerIdentity>,
@@ -81,7 +81,7 @@ pub struct ProducerOptions {
 
 /// What a [`PartitionProducer`] sends, and to which partition.
 #[derive(Debug, Clone)]
-pub struct LoadConfig {
+pub(super) struct LoadConfig {
     pub recorder: Recorder,
     pub leaders: Leaders,
     pub producer: Arc<Producer>,
@@ -110,7 +110,7 @@ struct DueRecord {
     schedule_position: u64,
 }
 
-pub struct PartitionProducer {
+pub(super) struct PartitionProducer {
     config: LoadConfig,
     identity: Option<ProducerIdentity>,
     route: BrokerRotation,
@@ -132,7 +132,7 @@ pub struct PartitionProducer {
 
 impl PartitionProducer {
     /// Creates a test producer for one partition. `route` tracks which broker it sends to.
-    pub fn new(config: LoadConfig, route: BrokerRotation) -> Self {
+    pub(super) fn new(config: LoadConfig, route: BrokerRotation) -> Self {
         let identity = config.options.identity;
         let in_flight = identity.map_or(PLAIN_IN_FLIGHT, |_id| IDEMPOTENT_IN_FLIGHT);
         Self {
@@ -154,7 +154,7 @@ impl PartitionProducer {
 
     /// Produces the workload's records to this producer's partition, and records each attempt in the history, including
     /// failed ones. Returns when there are no more records to produce and every batch is acked or abandoned.
-    pub async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
@@ -329,7 +329,8 @@ impl PartitionProducer {
         batch: &Batch,
     ) -> Option<(PendingResponse<ProduceRequest>, u32, Micros)> {
         let batches = [(self.config.partition.1, batch.bytes.clone())];
-        let (acks, timeout) = (self.config.options.acks, self.timeout());
+        let acks = self.config.options.acks;
+        let timeout = self.timeout();
         let request = produce_request(&self.config.topic, batches, acks, timeout);
         let line = self.route.get_or_connect().await.ok()?;
         let sent = self.config.recorder.now();
@@ -418,7 +419,8 @@ impl PartitionProducer {
                 .await
         };
         if let Ok(identity) = asked.await {
-            (self.identity, self.sequence) = (Some(identity), 0);
+            self.identity = Some(identity);
+            self.sequence = 0;
         }
     }
 }

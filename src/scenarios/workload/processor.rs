@@ -35,7 +35,7 @@ enum Plan {
 
 /// Whether the processor of partition 0 keeps a transaction open that it will abort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KeepOpen {
+pub(super) enum KeepOpen {
     No,
     /// The next transaction that will be aborted stays open.
     Requested,
@@ -44,7 +44,7 @@ pub enum KeepOpen {
 }
 
 #[derive(Debug)]
-pub struct Processor {
+pub(super) struct Processor {
     config: Arc<ProcessorConfig>,
     load: watch::Receiver<LoadState>,
     keep_open: watch::Sender<KeepOpen>,
@@ -55,7 +55,7 @@ pub struct Processor {
 impl Processor {
     /// Creates a client that processes input records in transactions. `load` says whether the test load is running.
     /// Through `keep_open`, a scenario can ask the client to leave a transaction open.
-    pub fn new(
+    pub(super) fn new(
         config: ProcessorConfig,
         load: watch::Receiver<LoadState>,
         keep_open: watch::Sender<KeepOpen>,
@@ -71,7 +71,7 @@ impl Processor {
 
     /// Runs the transactional consume-transform-produce loop. Returns when the workload has been stopped and every
     /// acked input record is processed.
-    pub async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let mut session = self.begin_session().await;
         let mut zombie: Option<(Session, OpenTransaction)> = None;
         let mut plans = PLAN.into_iter().cycle();

@@ -154,7 +154,8 @@ fn check(request: &RequestKind, response: &ResponseKind) -> Result<(), String> {
 fn check_topics(request: &MetadataRequest, response: &MetadataResponse) -> Result<(), String> {
     let asked = request.topics.iter().flatten().map(|topic| &topic.name);
     let listed = response.topics.iter().map(|topic| &topic.name);
-    let (asked, listed) = (sorted_names(asked), sorted_names(listed));
+    let asked = sorted_names(asked);
+    let listed = sorted_names(listed);
     if asked.is_empty() || asked == listed {
         return Ok(());
     }

@@ -88,13 +88,13 @@ impl Recorder {
     }
 
     /// Converts `moment` to microseconds since the start of the scenario. An earlier moment becomes 0.
-    pub fn scenario_time(&self, moment: Instant) -> Micros {
+    pub(crate) fn scenario_time(&self, moment: Instant) -> Micros {
         Micros::of(moment.saturating_duration_since(self.0.began))
     }
 
     /// Extends `base_timeout` to allow for a slow or remote cluster and for an overloaded local machine. Otherwise
     /// clients would time out on responses that are merely slow.
-    pub fn extend_timeout(&self, base_timeout: Duration) -> Duration {
+    pub(crate) fn extend_timeout(&self, base_timeout: Duration) -> Duration {
         let state = self.state();
         base_timeout + state.extra_timeout + state.slowdown
     }
@@ -105,12 +105,12 @@ impl Recorder {
     }
 
     /// What a client adds to the time between two of its requests; zero while the cluster carries the full load.
-    pub fn load_pause(&self) -> Duration {
+    pub(crate) fn load_pause(&self) -> Duration {
         self.load().pause.duration()
     }
 
     /// Waits for [`Self::load_pause`].
-    pub async fn pause_for_load(&self) {
+    pub(crate) async fn pause_for_load(&self) {
         let pause = self.load_pause();
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
@@ -123,7 +123,7 @@ impl Recorder {
     }
 
     /// Adds a process to those whose waits are measured.
-    pub fn add_process(&self, pid: u32, role: ProcessRole) {
+    pub(crate) fn add_process(&self, pid: u32, role: ProcessRole) {
         self.state().processes.insert(pid, role);
     }
 
@@ -134,13 +134,13 @@ impl Recorder {
 
     /// Records a failed check in the run's history. `expectation` is the condition that the scenario expected, and
     /// `reason` explains how it was violated.
-    pub fn record_failed_check(&self, expectation: &str, reason: String) {
+    pub(crate) fn record_failed_check(&self, expectation: &str, reason: String) {
         self.record(Expectation::broken(self.now(), expectation, reason).into());
     }
 
     /// Adds an event to the history if an admin operation overlapped an injected fault, so that the metrics can count
     /// such operations. Call this when the operation finishes. `started_at` is its start time, from [`Self::now`].
-    pub fn record_operation(&self, started_at: Micros) {
+    pub(crate) fn record_operation(&self, started_at: Micros) {
         let at = self.now();
         if self.with_history(|history| {
             history
@@ -158,7 +158,7 @@ impl Recorder {
     }
 
     /// Records a producer id that a broker has assigned. Returns false if the same id was assigned before.
-    pub fn record_producer_id(&self, id: i64) -> bool {
+    pub(crate) fn record_producer_id(&self, id: i64) -> bool {
         self.state().producer_ids.insert(id)
     }
 
@@ -166,7 +166,7 @@ impl Recorder {
     /// the client is not throttled.
     ///
     /// Also records a scenario failure if the pause is longer than the scenario allows a consumer to stall.
-    pub fn throttle_pause(&self, throttle_time_ms: i32) -> Option<Duration> {
+    pub(crate) fn throttle_pause(&self, throttle_time_ms: i32) -> Option<Duration> {
         let millis = u64::try_from(throttle_time_ms)
             .ok()
             .filter(|millis| *millis > 0)?;
@@ -184,12 +184,12 @@ impl Recorder {
 
     /// Sets the extra time that [`Self::extend_timeout`] adds to each client timeout. Use it to allow for a slow cluster or
     /// high network latency.
-    pub fn set_extra_timeout(&self, extra_timeout: Duration) {
+    pub(crate) fn set_extra_timeout(&self, extra_timeout: Duration) {
         self.state().extra_timeout = extra_timeout;
     }
 
     /// Sets the extra time that [`Self::extend_timeout`] adds to each client timeout, to compensate for a slow test machine.
-    pub fn set_slowdown(&self, slowdown: Duration) {
+    pub(crate) fn set_slowdown(&self, slowdown: Duration) {
         self.state().slowdown = slowdown;
     }
 
@@ -230,11 +230,14 @@ impl Recorder {
     }
 
     /// The offset after the last acked record of a partition, or 0 if there is none.
-    pub fn acked_end(&self, partition: TopicPartition) -> i64 {
+    pub(crate) fn acked_end(&self, partition: TopicPartition) -> i64 {
         self.with_history(|history| {
-            let own = history.attempts.iter();
-            let own = own.filter(|attempt| attempt.partition == partition);
-            let last = own.filter_map(ProduceAttempt::last_offset).max();
+            let last = history
+                .attempts
+                .iter()
+                .filter(|attempt| attempt.partition == partition)
+                .filter_map(ProduceAttempt::last_offset)
+                .max();
             last.map_or(0, |last| last + 1)
         })
     }
@@ -245,7 +248,7 @@ impl Recorder {
     }
 
     /// Sets the current step for the progress display.
-    pub fn set_step(&self, step: impl Into<String>) {
+    pub(crate) fn set_step(&self, step: impl Into<String>) {
         self.state().step = step.into();
     }
 
@@ -259,17 +262,17 @@ impl Recorder {
     }
 
     /// Allocates a client id that is unique in this run.
-    pub fn next_client(&self) -> ClientId {
+    pub(crate) fn next_client(&self) -> ClientId {
         ClientId(self.0.clients.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Allocates a unique lane number. A lane is the sequence of test records that one producer sends to one partition.
-    pub fn next_lane(&self) -> u32 {
+    pub(crate) fn next_lane(&self) -> u32 {
         self.0.lanes.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Allocates a fault number that is unique in this run.
-    pub fn next_fault(&self) -> FaultNumber {
+    pub(crate) fn next_fault(&self) -> FaultNumber {
         FaultNumber(self.0.faults.fetch_add(1, Ordering::Relaxed))
     }
 
@@ -297,7 +300,7 @@ impl Recorder {
 /// A request that is recorded when this is dropped. So the history also has the requests of clients
 /// that are aborted before the response.
 #[derive(Debug)]
-pub struct PendingEntry<E: Clone + Into<Event>> {
+pub(super) struct PendingEntry<E: Clone + Into<Event>> {
     recorder: Recorder,
     pub entry: E,
 }
@@ -305,7 +308,7 @@ pub struct PendingEntry<E: Clone + Into<Event>> {
 impl<E: Clone + Into<Event>> PendingEntry<E> {
     /// Creates a guard that adds `entry` to the history when dropped. This records a request even if its client is
     /// aborted before the response arrives.
-    pub fn new(recorder: &Recorder, entry: E) -> Self {
+    pub(super) fn new(recorder: &Recorder, entry: E) -> Self {
         Self {
             recorder: recorder.clone(),
             entry,

@@ -65,7 +65,7 @@ impl Replica<'_> {
     ///
     /// Stops early if no more records arrive within `idle_timeout`, or if retention deletes records before they are
     /// read. The result's `unread` field then gives the reason.
-    pub async fn read_stable(self, end_offset: i64, idle_timeout: Duration) -> StableRead {
+    pub(crate) async fn read_stable(self, end_offset: i64, idle_timeout: Duration) -> StableRead {
         let reading = ReplicaReadState::new(self, 0..end_offset, READ_COMMITTED);
         let read = reading.run(self, idle_timeout).await;
         StableRead {
@@ -83,7 +83,7 @@ impl Replica<'_> {
 
     /// Polls this replica with `read_committed` fetches, starting at offset 0, until the task is aborted. Records each
     /// successful response in the run's history, and retries failed fetches.
-    pub async fn poll_read_committed(self) {
+    pub(crate) async fn poll_read_committed(self) {
         let mut reading = ReplicaReadState::new(self, 0..i64::MAX, READ_COMMITTED);
         loop {
             if let Ok(end) = reading.step(self).await {
@@ -125,12 +125,15 @@ impl Replica<'_> {
     fn check_fetch_error(self, offset: i64, served_end: i64, code: ErrorCode) -> Unmet {
         let recorder = &self.context.recorder;
         let may_lack_records = recorder.with_history(|history| {
-            let (header, engine) = (&history.header, history.header.engine.as_ref());
+            let header = &history.header;
+            let engine = history.header.engine.as_ref();
             header.minimum.keeps.is_some()
                 || engine.is_some_and(|engine| engine.allowed_loss.is_some())
         });
         if code == ErrorCode::OFFSET_OUT_OF_RANGE && offset <= served_end && !may_lack_records {
-            let (node, topic, index) = (self.node, self.topic, self.partition.1);
+            let node = self.node;
+            let topic = self.topic;
+            let index = self.partition.1;
             let why = format!("{node} rejected offset {offset} of {topic}-{index} as out of range");
             recorder.record_failed_check("each replica accepts the offsets of its log", why);
         }
@@ -230,7 +233,8 @@ impl ReplicaReadState {
             Some(connection) => connection,
             None => dial(replica.context, replica.node).await?,
         };
-        let (from, to) = (self.found.end, self.found.goal);
+        let from = self.found.end;
+        let to = self.found.goal;
         let request = replica.request(from, FETCH);
         let request = request.with_isolation_level(self.isolation_level);
         let sent = replica.context.recorder.now();
@@ -274,8 +278,11 @@ fn append(all: &mut Records, more: &Records) {
 }
 
 async fn dial(context: &RunContext, node: NodeId) -> Result<Connection, Unmet> {
-    let addr = context.brokers.get(&node).cloned();
-    let addr = addr.ok_or_else(|| unmet!("{node} is not a known broker"))?;
+    let addr = context
+        .brokers
+        .get(&node)
+        .cloned()
+        .ok_or_else(|| unmet!("{node} is not a known broker"))?;
     let dialed = Connection::open(&addr, context.recorder.extend_timeout(ANSWER_TIMEOUT)).await;
     dialed.map_err(Unmet::from)
 }
@@ -306,12 +313,13 @@ pub async fn write_probe(context: &RunContext, topic: &str, leader: NodeId) -> R
         Acks::All,
         context.recorder.extend_timeout(ANSWER_TIMEOUT),
     );
-    let connection = dial(context, leader).await;
-    let connection = connection.map_err(|error| unmet!("{leader}: {error}"))?;
+    let connection = dial(context, leader)
+        .await
+        .map_err(|error| unmet!("{leader}: {error}"))?;
     let answer = connection
         .call(request, context.recorder.extend_timeout(ANSWER_TIMEOUT))
-        .await;
-    let answer = answer.map_err(|error| unmet!("{leader}: {error}"))?;
+        .await
+        .map_err(|error| unmet!("{leader}: {error}"))?;
     match partition_result(&answer, topic, 0) {
         Some((0, _)) => Ok(()),
         Some((code, _)) => Err(unmet!("{leader}: {}", ErrorCode(code))),

@@ -8,7 +8,7 @@ use chronik_client::{BrokerAddress, ClientError, Connection};
 use chronik_model::NodeId;
 
 /// Pause between a failure and the next attempt.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(5);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Timeout of an attempt. It is a little longer than the 250 ms after which the other replicas
 /// replace a leader that does not respond.
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
@@ -49,14 +49,14 @@ impl SilentBrokers {
 }
 
 #[derive(Debug)]
-pub struct NumberedConnection {
+pub(super) struct NumberedConnection {
     pub connection: Connection,
     pub number: u32,
 }
 
 /// A client's current broker and its connections.
 #[derive(Debug)]
-pub struct BrokerRotation {
+pub(super) struct BrokerRotation {
     brokers: Brokers,
     at: NodeId,
     /// The last broker that has acked a request, or that was tried because Metadata named it.
@@ -74,7 +74,7 @@ impl BrokerRotation {
     /// Creates the state with which a client tries `brokers` in turn. It starts at `first_broker` if that is one of
     /// them, and otherwise at the lowest broker id. `silent_brokers` tracks those that recently timed out. Connection
     /// ids start at `connection_id_base + 1`.
-    pub fn new(
+    pub(super) fn new(
         brokers: Brokers,
         silent_brokers: SilentBrokers,
         first_broker: Option<NodeId>,
@@ -95,13 +95,13 @@ impl BrokerRotation {
     }
 
     /// The broker that gets the next request.
-    pub fn broker(&self) -> NodeId {
+    pub(super) fn broker(&self) -> NodeId {
         self.at
     }
 
     /// The connection to the current broker; connects if there is none or it is broken. Fails if connecting
     /// fails or times out, in which case no request was sent.
-    pub async fn get_or_connect(&mut self) -> Result<&NumberedConnection, ClientError> {
+    pub(super) async fn get_or_connect(&mut self) -> Result<&NumberedConnection, ClientError> {
         let at = self.at;
         if self
             .lines
@@ -123,23 +123,24 @@ impl BrokerRotation {
 
     /// Drops the connection to the current broker after a request got no response. If `error` is a timeout, the
     /// rotation skips that broker for up to one second.
-    pub fn record_failure(&mut self, error: &ClientError) {
+    pub(super) fn record_failure(&mut self, error: &ClientError) {
         self.lines.remove(&self.at);
         self.silent.note_failure(self.at, error);
     }
 
     /// Switches to the next broker, skipping those that did not respond recently.
-    pub fn advance(&mut self) {
+    pub(super) fn advance(&mut self) {
         let after = self.brokers.range(self.at..).skip(1);
-        let ring = after.chain(self.brokers.range(..self.at));
-        let mut nodes = ring.map(|(node, _)| *node);
+        let mut nodes = after
+            .chain(self.brokers.range(..self.at))
+            .map(|(node, _)| *node);
         let first = nodes.clone().next();
         let awake = nodes.find(|node| !self.silent.contains(*node));
         self.at = awake.or(first).unwrap_or(self.at);
     }
 
     /// Records that the broker now selected by this rotation has acked a batch, which makes it the last known leader.
-    pub fn note_ack(&mut self) {
+    pub(super) fn note_ack(&mut self) {
         self.last_leader = Some(self.at);
     }
 
@@ -148,7 +149,7 @@ impl BrokerRotation {
     ///
     /// Moves on to the next broker in the rotation if `leader` is `None` or has recently timed out. Also moves on if
     /// that leader was already tried and has not changed since, because the metadata may be stale.
-    pub fn choose_broker(&mut self, leader: Option<NodeId>) {
+    pub(super) fn choose_broker(&mut self, leader: Option<NodeId>) {
         match leader.filter(|node| leader != self.last_leader && !self.silent.contains(*node)) {
             Some(node) => {
                 self.last_leader = leader;
@@ -159,7 +160,7 @@ impl BrokerRotation {
     }
 
     /// Makes `node` the broker that gets the next request. Does nothing if `node` is not in the rotation.
-    pub fn switch_to(&mut self, node: NodeId) {
+    pub(super) fn switch_to(&mut self, node: NodeId) {
         if self.brokers.contains_key(&node) {
             self.at = node;
         }

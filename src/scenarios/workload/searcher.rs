@@ -28,15 +28,14 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_millis(200);
 const NEWEST_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long [`Searcher::read_newest`] repeats a search that is not complete.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(12);
-/// The client waits for a response this much longer than the time limit of the search. A node may
-/// wait for unreachable nodes until that limit, and only then respond without them.
-const WAITS_FOR_OTHERS: Duration = Duration::from_millis(400);
+/// The client waits this much longer than the time limit of a search, because the node then still reads the hits.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(400);
 /// Timeout of one request when all records are read.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of offsets in one request.
 const PAGE: usize = 5_000;
 /// Pause before a search that was not complete is repeated.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Clone)]
 pub struct Searcher {
@@ -63,11 +62,19 @@ enum SearchError {
     Invalid(#[from] serde_json::Error),
     #[error("the search timed out")]
     TimedOut,
+    #[error("the search counts {total} matches, but returns {hits}")]
+    WrongTotal { total: usize, hits: usize },
 }
 
 #[derive(Debug, Deserialize)]
 struct Hits {
+    total: Total,
     hits: Vec<Hit>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Total {
+    value: usize,
 }
 
 #[derive(Debug, Deserialize)]
@@ -95,7 +102,7 @@ impl Searcher {
             for (partition, first_offset) in &mut first_offsets {
                 ticks.tick().await;
                 if let Some(read) = self.sample(*partition, *first_offset, SAMPLE_TIMEOUT).await {
-                    // A search reads all offsets that its query allows, so it leaves out those before the last hit.
+                    // The next search starts at the last hit, so that it does not read the whole partition again.
                     let hits = read.hits.values.iter().flat_map(|run| run.pairs());
                     *first_offset = hits.last().map_or(*first_offset, |(offset, _)| offset);
                     self.recorder.record(Event::Search(read));
@@ -106,7 +113,7 @@ impl Searcher {
 
     /// Queries this searcher's node for the newest records of each partition of its topic, and adds the hits to the
     /// history. Repeats each search until it is complete, but gives up silently after [`COMPLETION_TIMEOUT`].
-    pub async fn read_newest(&self) {
+    pub(crate) async fn read_newest(&self) {
         let deadline = Instant::now() + COMPLETION_TIMEOUT;
         let read = async |partition| {
             while Instant::now() < deadline {
@@ -117,14 +124,14 @@ impl Searcher {
                         return;
                     }
                 }
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_PAUSE).await;
             }
         };
         join_all(self.topic.all_partitions().map(read)).await;
     }
 
-    /// Searches for the newest records of a partition, from `first_offset` on. `None` after an error, which needs no
-    /// record, because every record is searched for at the end.
+    /// Searches for the newest records of a partition, from `first_offset` on. `None` after an error. The history
+    /// leaves errors out, because the final search covers every record.
     async fn sample(
         &self,
         partition: TopicPartition,
@@ -141,7 +148,7 @@ impl Searcher {
             within.as_millis()
         );
         let response = self
-            .ask(&query, &page, within + WAITS_FOR_OTHERS)
+            .ask(&query, &page, within + RESPONSE_MARGIN)
             .await
             .ok()?;
         Some(SearchRead {
@@ -166,7 +173,8 @@ impl Searcher {
         deadline: Instant,
     ) -> SearchRead {
         let sent = self.recorder.now();
-        let (mut hits, mut unread) = (Vec::new(), None);
+        let mut hits = Vec::new();
+        let mut unread = None;
         for from in (0..end_offset).step_by(PAGE) {
             match self.page(partition, from, deadline).await {
                 Ok(found) => hits.extend(found),
@@ -200,18 +208,23 @@ impl Searcher {
             "_partition:{}+AND+_offset:%5B{start}+TO+{last}%5D",
             partition.1
         );
-        // Ask for one hit more than there are offsets, to detect records that are found twice.
-        let page = format!("sort=_offset:asc&size={}", PAGE + 1);
+        let page = format!("sort=_offset:asc&size={PAGE}");
         loop {
             let error = match self.ask(&query, &page, ANSWER_TIMEOUT).await {
                 Ok(response) if response.timed_out => SearchError::TimedOut,
+                Ok(SearchResponse { hits, .. }) if hits.total.value != hits.hits.len() => {
+                    return Err(SearchError::WrongTotal {
+                        total: hits.total.value,
+                        hits: hits.hits.len(),
+                    });
+                }
                 Ok(response) => return Ok(response.hits.hits),
                 Err(error) => error,
             };
             if Instant::now() > deadline {
                 return Err(error);
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 

@@ -36,7 +36,7 @@ pub const TRANSACTION_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// What all sessions of a processor have in common.
 #[derive(Debug)]
-pub struct ProcessorConfig {
+pub(super) struct ProcessorConfig {
     pub context: RunContext,
     /// The topic and the partition to process.
     pub input_topic: LoadTopic,
@@ -66,7 +66,7 @@ impl ProcessorConfig {
 
 /// How a session ends a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub(super) enum Ending {
     /// Commits if every step has succeeded, or else aborts.
     Commit,
     Abort,
@@ -75,7 +75,7 @@ pub enum Ending {
 }
 
 #[derive(Debug)]
-pub struct Session {
+pub(super) struct Session {
     config: Arc<ProcessorConfig>,
     client: ClientId,
     began: Micros,
@@ -92,7 +92,7 @@ pub struct Session {
 
 /// A transaction that has written some of its records.
 #[derive(Debug)]
-pub struct OpenTransaction {
+pub(super) struct OpenTransaction {
     pending: PendingEntry<Transaction>,
     /// The first step that a broker has rejected.
     failure: Option<String>,
@@ -100,7 +100,7 @@ pub struct OpenTransaction {
 
 impl OpenTransaction {
     /// Whether the transaction has written any records so far.
-    pub fn has_written(&self) -> bool {
+    pub(super) fn has_written(&self) -> bool {
         !self.pending.entry.values.is_empty()
     }
 
@@ -117,9 +117,13 @@ impl Session {
     /// fence earlier producers with the same transactional id. Reading resumes at the committed input offset.
     ///
     /// Retries failed requests until they succeed, without a time limit.
-    pub async fn begin(config: &Arc<ProcessorConfig>, protocol: TransactionProtocol) -> Self {
+    pub(super) async fn begin(
+        config: &Arc<ProcessorConfig>,
+        protocol: TransactionProtocol,
+    ) -> Self {
         let context = &config.context;
-        let (id, group) = (config.transactional_id(), group_of(&config.input_topic));
+        let id = config.transactional_id();
+        let group = group_of(&config.input_topic);
         let id_on_wire = TransactionalId(StrBytes::from_string(id.to_string()));
         let mut transactions = CoordinatorClient::new(context, CoordinatorOf::TransactionalId, id);
         let code = |answer: &InitProducerIdResponse| answer.error_code;
@@ -140,8 +144,10 @@ impl Session {
         let position = committed(config, client, &mut offsets).await;
         let attempts = AtomicU64::new(0);
         let sender = Arc::new(Producer { client, attempts });
-        let outputs = config.output.all_partitions();
-        let outputs = outputs.map(|partition| Output::new(config, &sender, partition));
+        let outputs = config
+            .output
+            .all_partitions()
+            .map(|partition| Output::new(config, &sender, partition));
         Self {
             client,
             began,
@@ -158,7 +164,7 @@ impl Session {
 
     /// Fetches input records for the session's next transaction. Returns whether any are ready to process. A failed
     /// fetch adds no records, and the caller can try again.
-    pub async fn fetch_input(&mut self) -> bool {
+    pub(super) async fn fetch_input(&mut self) -> bool {
         let assignment = AssignmentId::Group {
             group: Arc::from(group_of(&self.config.input_topic)),
             generation: self.generation,
@@ -170,7 +176,7 @@ impl Session {
     }
 
     /// Whether every record acked so far in the input partition was processed in a committed transaction.
-    pub fn has_processed_all(&self) -> bool {
+    pub(super) fn has_processed_all(&self) -> bool {
         let recorder = &self.config.context.recorder;
         self.position >= recorder.acked_end(self.config.input)
     }
@@ -178,7 +184,7 @@ impl Session {
     /// Begins a consume-transform-produce transaction for the input records read so far, and leaves it partly written:
     /// only the first output partition gets its records. Pass the result to [`Self::end_transaction`] to write the
     /// rest. A broker error is kept in the result until then.
-    pub async fn begin_transaction(&mut self) -> OpenTransaction {
+    pub(super) async fn begin_transaction(&mut self) -> OpenTransaction {
         let recorder = &self.config.context.recorder;
         let now = recorder.now();
         let transaction = Transaction {
@@ -210,10 +216,13 @@ impl Session {
             .producer
             .add_partitions(&output.name, output.partitions);
         let added = self.transactions.call(request, |answer| {
-            let topics = answer.results_by_topic_v3_and_below.iter();
-            let partitions = topics.flat_map(|topic| &topic.results_by_partition);
-            let mut codes = partitions.map(|partition| partition.partition_error_code);
-            codes.find(|code| *code != 0).unwrap_or(0)
+            answer
+                .results_by_topic_v3_and_below
+                .iter()
+                .flat_map(|topic| &topic.results_by_partition)
+                .map(|partition| partition.partition_error_code)
+                .find(|code| *code != 0)
+                .unwrap_or(0)
         });
         open.note("AddPartitionsToTxn", added.await.code);
         let request = self
@@ -226,16 +235,14 @@ impl Session {
     /// Finishes a consume-transform-produce transaction: writes its remaining output records, adds the consumed offset
     /// to it, and commits or aborts as `ending` specifies. Fails if a broker rejected any request of the transaction.
     /// Do not use this session again after a failure.
-    pub async fn end_transaction(
+    pub(super) async fn end_transaction(
         &mut self,
         mut open_transaction: OpenTransaction,
         ending: Ending,
     ) -> Result<(), Unmet> {
         let position = (self.config.input.1, open_transaction.pending.entry.end);
-        let (group, topic) = (
-            group_of(&self.config.input_topic),
-            &self.config.input_topic.name,
-        );
+        let group = group_of(&self.config.input_topic);
+        let topic = &self.config.input_topic.name;
         let request = self.producer.offset_commit_request(&group, topic, position);
         let ((), offset) = tokio::join!(
             write(
@@ -283,7 +290,8 @@ impl Session {
         transaction.answered = Some(answered);
         if let Some(commit) = &mut commit {
             let commit = &mut commit.entry;
-            (commit.answered, commit.broker) = (answered, ended.broker);
+            commit.answered = answered;
+            commit.broker = ended.broker;
             (transaction.outcome, commit.outcome) = outcomes(&ended);
         }
         if ended.code == 0 && self.producer.protocol == TransactionProtocol::NewEpochs {
@@ -319,23 +327,28 @@ async fn write(
 ) {
     let transaction = &mut open.pending.entry;
     let processed = (transaction.end - transaction.from) as u32;
-    let writes = outputs.iter_mut().filter_map(|output| {
-        let values = output.allocate_ids(processed)?;
-        transaction.values.push(values);
-        Some(output.write(producer, values))
-    });
-    let writes: Vec<_> = writes.collect();
+    let writes: Vec<_> = outputs
+        .iter_mut()
+        .filter_map(|output| {
+            let values = output.allocate_ids(processed)?;
+            transaction.values.push(values);
+            Some(output.write(producer, values))
+        })
+        .collect();
     for code in join_all(writes).await {
         open.note("Produce", code);
     }
 }
 
 fn offset_code(answer: &TxnOffsetCommitResponse) -> i16 {
-    let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let only = partitions.next();
-    only.map_or(ErrorCode::UNKNOWN_SERVER_ERROR.0, |result| {
-        result.error_code
-    })
+    answer
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .next()
+        .map_or(ErrorCode::UNKNOWN_SERVER_ERROR.0, |result| {
+            result.error_code
+        })
 }
 
 /// The outcome of a commit, for the transaction and for its offset.

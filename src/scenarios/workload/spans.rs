@@ -8,7 +8,7 @@ use super::{LoadTopic, Recorder};
 use crate::history::{ClientSpan, Event, LoadClient, Micros, TopicPartition};
 
 #[derive(Debug)]
-pub struct ClientSpans {
+pub(super) struct ClientSpans {
     recorder: Recorder,
     /// Each producer with the time from its first record to its last one, if their number is limited.
     producers: Vec<(LoadClient, TopicPartition, Option<Duration>)>,
@@ -20,7 +20,7 @@ pub struct ClientSpans {
 impl ClientSpans {
     /// Creates a tracker for the periods in which the workload's producers and consumers are active. It writes these
     /// periods to `recorder`.
-    pub fn new(recorder: &Recorder) -> Self {
+    pub(super) fn new(recorder: &Recorder) -> Self {
         Self {
             recorder: recorder.clone(),
             producers: Vec::new(),
@@ -34,8 +34,9 @@ impl ClientSpans {
     ///
     /// Ignores a producer that could stall through no fault of the cluster: one that sends nothing, never switches
     /// brokers, or has a non-default timeout.
-    pub fn add_producer(&mut self, config: &LoadConfig) {
-        let (options, pace) = (config.options, config.pace);
+    pub(super) fn add_producer(&mut self, config: &LoadConfig) {
+        let options = config.options;
+        let pace = config.pace;
         let finds_leader =
             options.broker_choice == BrokerChoice::Next && options.timeout == ATTEMPT_TIMEOUT;
         if !finds_leader || pace.most == 0 {
@@ -52,13 +53,13 @@ impl ClientSpans {
     }
 
     /// Registers a consumer of `partition`, so that the time during which it runs is recorded for the checker.
-    pub fn add_consumer(&mut self, client: LoadClient, partition: TopicPartition) {
+    pub(super) fn add_consumer(&mut self, client: LoadClient, partition: TopicPartition) {
         self.consumers.push((client, partition));
     }
 
     /// Registers the consumer group of `topic` as a client that is expected to read and commit on every partition while
     /// the workload runs.
-    pub fn add_group(&mut self, topic: &LoadTopic) {
+    pub(super) fn add_group(&mut self, topic: &LoadTopic) {
         for partition in topic.all_partitions() {
             self.add_consumer(LoadClient::GroupReads, partition);
             self.add_consumer(LoadClient::GroupCommits, partition);
@@ -66,23 +67,23 @@ impl ClientSpans {
     }
 
     /// The tracked consumers, each with the partition that it reads.
-    pub fn consumers(&self) -> &[(LoadClient, TopicPartition)] {
+    pub(super) fn consumers(&self) -> &[(LoadClient, TopicPartition)] {
         &self.consumers
     }
 
     /// Records that all clients of the workload start running now.
-    pub fn record_start(&mut self) {
+    pub(super) fn record_start(&mut self) {
         self.began = Some(self.recorder.now());
     }
 
     /// Records when the load stopped. Only the first call counts.
-    pub fn record_load_stop(&mut self) {
+    pub(super) fn record_load_stop(&mut self) {
         self.load_stopped.get_or_insert(self.recorder.now());
     }
 
     /// Records in the history when each test client was active: consumers from [`Self::record_start`] until now, and producers
     /// from [`Self::record_start`] until they stopped producing. Does nothing if [`Self::record_start`] was not called.
-    pub fn record(&self) {
+    pub(super) fn record(&self) {
         let Some(began) = self.began else { return };
         let now = self.recorder.now();
         let load = self.load_stopped.unwrap_or(now).since(began);
@@ -90,8 +91,10 @@ impl ClientSpans {
             let lasted = lasts.unwrap_or(load).min(load);
             (*client, *partition, Micros::of(began.duration() + lasted))
         });
-        let consumers = self.consumers.iter();
-        let consumers = consumers.map(|(client, partition)| (*client, *partition, now));
+        let consumers = self
+            .consumers
+            .iter()
+            .map(|(client, partition)| (*client, *partition, now));
         for (client, partition, ended) in producers.chain(consumers) {
             self.recorder.record(Event::ClientSpan(ClientSpan {
                 client,

@@ -3,7 +3,7 @@
 use tokio::task::{JoinError, JoinSet};
 
 /// Waits until all client tasks have ended. If a task panicked, the panic continues in the caller.
-pub async fn join(clients: &mut JoinSet<()>) {
+pub(super) async fn join(clients: &mut JoinSet<()>) {
     while let Some(ended) = clients.join_next().await {
         resume_panic(ended);
     }
@@ -11,7 +11,7 @@ pub async fn join(clients: &mut JoinSet<()>) {
 
 /// Propagates the panic of a finished client task, if it panicked. Such a panic is a bug in this program, so it must
 /// end the scenario.
-pub fn resume_panic(result: Result<(), JoinError>) {
+pub(super) fn resume_panic(result: Result<(), JoinError>) {
     if let Err(error) = result
         && error.is_panic()
     {

@@ -12,7 +12,7 @@ use super::outcome::AttemptDecision;
 
 /// An encoded batch; every attempt sends the same bytes.
 #[derive(Debug, Clone)]
-pub struct Batch {
+pub(super) struct Batch {
     pub bytes: Bytes,
     /// Position of the batch's first record among the producer's records for this partition.
     pub first: u64,
@@ -30,7 +30,12 @@ enum State {
 impl Batch {
     /// Creates an unsent batch from its encoded `bytes`. `first_record` is the zero-based position of its first record
     /// among all that the producer generated for the partition.
-    pub fn new(bytes: Bytes, first_record: u64, record_count: u32, base_sequence: i32) -> Self {
+    pub(super) fn new(
+        bytes: Bytes,
+        first_record: u64,
+        record_count: u32,
+        base_sequence: i32,
+    ) -> Self {
         Self {
             bytes,
             first: first_record,
@@ -43,7 +48,7 @@ impl Batch {
 
 /// What the producer must do after an attempt, besides sending the next batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NextStep {
+pub(super) enum NextStep {
     None,
     /// No batch is in flight and some attempt failed: pause, then try another broker.
     Elsewhere,
@@ -52,7 +57,7 @@ pub enum NextStep {
 }
 
 #[derive(Debug)]
-pub struct Window {
+pub(super) struct Window {
     batches: VecDeque<Batch>,
     most: usize,
     probing: bool,
@@ -67,7 +72,7 @@ const MAX_SEQUENCE_ERRORS: u32 = 40;
 
 impl Window {
     /// Creates an empty queue for a producer's unacked batches. Up to `max_in_flight` of them may be in flight at once.
-    pub fn new(max_in_flight: usize) -> Self {
+    pub(super) fn new(max_in_flight: usize) -> Self {
         Self {
             batches: VecDeque::new(),
             most: max_in_flight,
@@ -78,12 +83,12 @@ impl Window {
     }
 
     /// Whether the producer has no pending batches.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
     /// Whether the oldest pending batch is the one that begins at record number `first_record`.
-    pub fn is_oldest(&self, first_record: u64) -> bool {
+    pub(super) fn is_oldest(&self, first_record: u64) -> bool {
         self.batches
             .front()
             .is_some_and(|batch| batch.first == first_record)
@@ -96,18 +101,18 @@ impl Window {
 
     /// Whether the producer may create and send a new batch. False while the maximum number of batches is pending, and
     /// while the producer recovers from a failed request.
-    pub fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         !self.probing && !self.failed && self.batches.len() < self.most
     }
 
     /// Queues a batch for sending. The caller checks [`Self::has_room`] first.
-    pub fn push(&mut self, batch: Batch) {
+    pub(super) fn push(&mut self, batch: Batch) {
         self.batches.push_back(batch);
     }
 
     /// Returns the next batch to send and marks it as in flight. Returns `None` if no batch is queued. After a failed
     /// request, also returns `None` until the outstanding responses have arrived.
-    pub fn next_to_send(&mut self) -> Option<Batch> {
+    pub(super) fn next_to_send(&mut self) -> Option<Batch> {
         if self.failed || (self.probing && self.flying() > 0) {
             return None;
         }
@@ -119,7 +124,7 @@ impl Window {
 
     /// Queues a batch for a retry after it could not be sent. `first_record` is the number of the batch's first record.
     /// Returns what the producer should do next.
-    pub fn requeue_unsent(&mut self, first_record: u64) -> NextStep {
+    pub(super) fn requeue_unsent(&mut self, first_record: u64) -> NextStep {
         self.finish_attempt(first_record, AttemptDecision::Retry)
     }
 
@@ -127,7 +132,11 @@ impl Window {
     /// batch by the number of its first record. `decision` says whether to remove the batch or keep it for a retry.
     ///
     /// Returns the producer's next step: switch brokers, get a new producer id, or continue.
-    pub fn finish_attempt(&mut self, first_record: u64, decision: AttemptDecision) -> NextStep {
+    pub(super) fn finish_attempt(
+        &mut self,
+        first_record: u64,
+        decision: AttemptDecision,
+    ) -> NextStep {
         let Some(place) = self
             .batches
             .iter()
@@ -138,7 +147,8 @@ impl Window {
         match decision {
             AttemptDecision::Appended => {
                 self.batches.remove(place);
-                (self.probing, self.sequence_errors) = (false, 0);
+                self.probing = false;
+                self.sequence_errors = 0;
             }
             AttemptDecision::GiveUp => {
                 self.batches.remove(place);
@@ -158,12 +168,14 @@ impl Window {
         if !self.failed || self.flying() > 0 {
             return NextStep::None;
         }
-        (self.failed, self.probing) = (false, !self.batches.is_empty());
+        self.failed = false;
+        self.probing = !self.batches.is_empty();
         if self.sequence_errors < MAX_SEQUENCE_ERRORS {
             return NextStep::Elsewhere;
         }
         self.batches.clear();
-        (self.probing, self.sequence_errors) = (false, 0);
+        self.probing = false;
+        self.sequence_errors = 0;
         NextStep::NewProducerId
     }
 }

@@ -16,7 +16,7 @@ const UNSERVED: &str = "_id, _index, _score, _doc, _source, _type, _routing, _ig
 
 /// Resolves a field name. Fails if it is empty, too long, a pattern other than `*`, an unsupported metadata field, or
 /// has a weight such as `title^2`.
-pub fn field(name: &str) -> Parsed<Field> {
+pub(super) fn field(name: &str) -> Parsed<Field> {
     if name.is_empty() || name.len() > MAX_NAME {
         return invalid(format!("a field name must have 1 to {MAX_NAME} bytes"));
     }
@@ -33,7 +33,9 @@ pub fn field(name: &str) -> Parsed<Field> {
                 shorten_and_escape(name)
             ));
         }
-        _ if let Some(header) = name.strip_prefix("_headers.") => Field::Header(header.to_owned()),
+        _ if let Some(header) = name.strip_prefix("_headers.") => {
+            Field::Header(header.trim_end_matches(".keyword").to_owned())
+        }
         _ if let Some(path) = name.strip_suffix(".keyword") => Field::Keyword(path.to_owned()),
         _ => Field::Path(name.to_owned()),
     })
@@ -41,7 +43,7 @@ pub fn field(name: &str) -> Parsed<Field> {
 
 /// Reads a string, a number or a boolean of a query. As a date, a JSON number counts ms since the epoch. Fails if the
 /// field holds only numbers or only dates, and the value is none.
-pub fn operand(field: &Field, value: &Value, context: &ParseContext) -> Parsed<Operand> {
+pub(super) fn operand(field: &Field, value: &Value, context: &ParseContext) -> Parsed<Operand> {
     let text = plain_text("value", value)?;
     let operand = Operand {
         number: Number::parse(&text),

@@ -12,7 +12,7 @@ const MAX_FIELDS: usize = 64;
 const MAX_TAG: usize = 256;
 
 /// Fails if an option is unknown or has a wrong value, or if there are no or too many fields.
-pub fn highlight(value: &Value) -> Parsed<Highlight> {
+pub(super) fn highlight(value: &Value) -> Parsed<Highlight> {
     let object = RequestObject::new(
         "highlight",
         value,

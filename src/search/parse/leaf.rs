@@ -23,14 +23,14 @@ const MAX_REGEX_CACHE_BYTES: usize = 100 << 10;
 
 /// How the words of a text must occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WordRule {
+pub(super) enum WordRule {
     Any,
     Every,
     Phrase { slop: usize },
 }
 
 /// The lower and the upper end of a range, as written.
-pub type Ends = [Bound<Value>; 2];
+pub(super) type Ends = [Bound<Value>; 2];
 
 /// `{"FIELD": VALUE}`, or `{"FIELD": {"query": VALUE, ...}}` with options.
 struct FieldClause<'a> {
@@ -61,13 +61,13 @@ impl<'a> FieldClause<'a> {
     }
 }
 
-pub fn match_query(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
+pub(super) fn match_query(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
     let clause = FieldClause::read("match", body, "query, operator")?;
     let rule = parse_operator(clause.options.text("operator")?)?;
     text_query(&clause.field, clause.value, rule, context)
 }
 
-pub fn match_phrase(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
+pub(super) fn match_phrase(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
     let clause = FieldClause::read("match_phrase", body, "query, slop")?;
     let slop = clause.options.count("slop")?.unwrap_or(0);
     text_query(
@@ -78,7 +78,7 @@ pub fn match_phrase(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
     )
 }
 
-pub fn multi_match(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
+pub(super) fn multi_match(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
     let object = RequestObject::new("multi_match", body, "query, fields, type, operator, slop")?;
     let rule = match object.text("type")? {
         None | Some("best_fields" | "most_fields") => parse_operator(object.text("operator")?)?,
@@ -99,7 +99,7 @@ pub fn multi_match(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
 }
 
 /// The option `fields`. Without it, all fields are searched.
-pub fn field_list(object: RequestObject) -> Parsed<Vec<Field>> {
+pub(super) fn field_list(object: RequestObject) -> Parsed<Vec<Field>> {
     match object.get("fields") {
         None => Ok(vec![Field::Everything]),
         Some(names) => string_list("fields", names)?
@@ -110,7 +110,7 @@ pub fn field_list(object: RequestObject) -> Parsed<Vec<Field>> {
 }
 
 /// Builds one query for each field. Each further field counts as a clause.
-pub fn in_any_field(
+pub(super) fn in_any_field(
     fields: &[Field],
     context: &mut ParseContext,
     build: impl Fn(&Field, &mut ParseContext) -> Parsed<Query>,
@@ -124,7 +124,7 @@ pub fn in_any_field(
 }
 
 /// Parses `operator` or `default_operator`: `and` or `or` (the default), ignoring case.
-pub fn parse_operator(operator: Option<&str>) -> Parsed<WordRule> {
+pub(super) fn parse_operator(operator: Option<&str>) -> Parsed<WordRule> {
     match operator.map(str::to_lowercase).as_deref() {
         None | Some("or") => Ok(WordRule::Any),
         Some("and") => Ok(WordRule::Every),
@@ -137,7 +137,7 @@ pub fn parse_operator(operator: Option<&str>) -> Parsed<WordRule> {
 
 /// Matches the words of a text, or its value as a whole: `404` finds that number, and `2026-03` each date in that month.
 /// Each further word counts as a clause.
-pub fn text_query(
+pub(super) fn text_query(
     field: &Field,
     value: &Value,
     rule: WordRule,
@@ -171,12 +171,12 @@ pub fn text_query(
     Ok(Query::any_of([whole, by_words]))
 }
 
-pub fn term(body: &Value, context: &ParseContext) -> Parsed<Query> {
+pub(super) fn term(body: &Value, context: &ParseContext) -> Parsed<Query> {
     let clause = FieldClause::read("term", body, "value")?;
     exact_query(&clause.field, std::slice::from_ref(clause.value), context)
 }
 
-pub fn terms(body: &Value, context: &ParseContext) -> Parsed<Query> {
+pub(super) fn terms(body: &Value, context: &ParseContext) -> Parsed<Query> {
     let (name, values) = RequestObject::with_any_keys("terms", body)?.single()?;
     let values = values
         .as_array()
@@ -207,7 +207,7 @@ fn exact_query(field: &Field, values: &[Value], context: &ParseContext) -> Parse
     ))
 }
 
-pub fn range(body: &Value, context: &ParseContext) -> Parsed<Query> {
+pub(super) fn range(body: &Value, context: &ParseContext) -> Parsed<Query> {
     const FORMATS: &str =
         "strict_date_optional_time, date_optional_time, epoch_millis, yyyy-MM-dd, strict_date_time";
     let (name, value) = RequestObject::with_any_keys("range", body)?.single()?;
@@ -236,7 +236,11 @@ pub fn range(body: &Value, context: &ParseContext) -> Parsed<Query> {
 }
 
 /// If an end is a whole day, `gte` and `lte` include all of it, and `gt` and `lt` none of it.
-pub fn range_query(field: &Field, [lower, upper]: &Ends, context: &ParseContext) -> Parsed<Query> {
+pub(super) fn range_query(
+    field: &Field,
+    [lower, upper]: &Ends,
+    context: &ParseContext,
+) -> Parsed<Query> {
     if *field == Field::Everything {
         return invalid("a range needs a field, as in amount:>100");
     }
@@ -255,7 +259,7 @@ pub fn range_query(field: &Field, [lower, upper]: &Ends, context: &ParseContext)
 }
 
 /// Parses `prefix`, `wildcard` or `regexp`, as `kind` says. `to_regex` converts the pattern.
-pub fn pattern(
+pub(super) fn pattern(
     kind: &str,
     body: &Value,
     to_regex: fn(&str) -> String,
@@ -272,7 +276,7 @@ pub fn pattern(
 }
 
 /// A pattern as it is written in a query.
-pub struct Pattern<'a> {
+pub(super) struct Pattern<'a> {
     /// The name of the query, for errors.
     pub kind: &'a str,
     pub text: &'a str,
@@ -283,7 +287,7 @@ pub struct Pattern<'a> {
 
 impl Pattern<'_> {
     /// Fails if the pattern is too long, or its regular expression is invalid or too large.
-    pub fn query(&self, field: &Field, context: &mut ParseContext) -> Parsed<Query> {
+    pub(super) fn query(&self, field: &Field, context: &mut ParseContext) -> Parsed<Query> {
         context.count_pattern()?;
         let Self { kind, text, .. } = self;
         if text.chars().nth(MAX_PATTERN).is_some() {
@@ -309,12 +313,12 @@ impl Pattern<'_> {
     }
 }
 
-pub fn prefix_to_regex(prefix: &str) -> String {
+pub(super) fn prefix_to_regex(prefix: &str) -> String {
     regex::escape(prefix) + ".*"
 }
 
 /// `*` stands for any characters, `?` for one, and a backslash escapes the next character.
-pub fn wildcard_to_regex(pattern: &str) -> String {
+pub(super) fn wildcard_to_regex(pattern: &str) -> String {
     let mut regex = String::new();
     let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
@@ -328,12 +332,12 @@ pub fn wildcard_to_regex(pattern: &str) -> String {
     regex
 }
 
-pub fn exists(body: &Value) -> Parsed<Query> {
+pub(super) fn exists(body: &Value) -> Parsed<Query> {
     let object = RequestObject::new("exists", body, "field")?;
     Ok(exists_query(&field(object.required_text("field")?)?))
 }
 
-pub fn exists_query(field: &Field) -> Query {
+pub(super) fn exists_query(field: &Field) -> Query {
     match field {
         Field::Everything => Query::all_of([]),
         field => Query::on(field, Predicate::Exists),
@@ -341,7 +345,7 @@ pub fn exists_query(field: &Field) -> Query {
 }
 
 /// Selects records by ids of the form `PARTITION-OFFSET`. An id of any other form matches no record.
-pub fn ids(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
+pub(super) fn ids(body: &Value, context: &mut ParseContext) -> Parsed<Query> {
     let object = RequestObject::new("ids", body, "values")?;
     let ids = string_list("ids.values", object.required("values")?)?;
     context.count_clauses(ids.len())?;

@@ -14,12 +14,12 @@ mod request;
 mod sort;
 mod source;
 
-pub use object::{invalid, shorten_and_escape};
-pub use params::{Params, TOPICS, parse_timeout, wrong_value};
-pub use request::{
-    SearchRequest, TotalFormat, count_params, count_request, search_params, search_request,
+pub(crate) use object::{invalid, shorten_and_escape};
+pub(crate) use params::{Params, TOPICS, parse_timeout, wrong_value};
+pub(crate) use request::{
+    SearchRequest, count_params, count_request, search_params, search_request,
 };
-pub use source::matches_wildcard;
+pub(crate) use source::matches_wildcard;
 
 use crate::error::ErrorResponse;
 
@@ -36,7 +36,7 @@ const MAX_TEXT_BYTES: usize = 1 << 20;
 
 /// The state of parsing one request: the current time, and the size of the query so far.
 #[derive(Debug)]
-pub struct ParseContext {
+pub(crate) struct ParseContext {
     /// The value of `now` in dates, in ms since the epoch.
     now_ms: i64,
     clauses: usize,

@@ -14,7 +14,7 @@ static NO_FIELDS: LazyLock<Map<String, Value>> = LazyLock::new(Map::new);
 
 /// An object, with its place in the request for error messages.
 #[derive(Debug, Clone, Copy)]
-pub struct RequestObject<'a> {
+pub(super) struct RequestObject<'a> {
     place: &'a str,
     fields: &'a Map<String, Value>,
 }
@@ -22,7 +22,7 @@ pub struct RequestObject<'a> {
 impl<'a> RequestObject<'a> {
     /// Wraps a JSON object of a request. `name` identifies it in error messages. Null counts as an empty object. Fails
     /// if `value` is no object, or has a key that is not in the comma-separated list `allowed_keys`.
-    pub fn new(name: &'a str, value: &'a Value, allowed_keys: &str) -> Parsed<Self> {
+    pub(super) fn new(name: &'a str, value: &'a Value, allowed_keys: &str) -> Parsed<Self> {
         if value.is_null() {
             return Ok(Self {
                 place: name,
@@ -46,7 +46,7 @@ impl<'a> RequestObject<'a> {
 
     /// Wraps a JSON object without checking its keys. `name` identifies the object in error messages. Fails if `value`
     /// is not an object.
-    pub fn with_any_keys(name: &'a str, value: &'a Value) -> Parsed<Self> {
+    pub(super) fn with_any_keys(name: &'a str, value: &'a Value) -> Parsed<Self> {
         match value {
             Value::Object(fields) => Ok(Self {
                 place: name,
@@ -56,12 +56,12 @@ impl<'a> RequestObject<'a> {
         }
     }
 
-    pub fn entries(&self) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
         self.fields.iter().map(|(key, value)| (key.as_str(), value))
     }
 
     /// The object's only key and its value. Fails if there are no or several keys.
-    pub fn single(&self) -> Parsed<(&'a str, &'a Value)> {
+    pub(super) fn single(&self) -> Parsed<(&'a str, &'a Value)> {
         let place = self.place;
         if self.fields.len() > 1 && self.fields.contains_key("boost") {
             return Err(no_ranking("boost"));
@@ -78,35 +78,35 @@ impl<'a> RequestObject<'a> {
     }
 
     /// A value of any type; `None` if it is missing or null.
-    pub fn get(&self, key: &str) -> Option<&'a Value> {
+    pub(super) fn get(&self, key: &str) -> Option<&'a Value> {
         self.fields.get(key).filter(|value| !value.is_null())
     }
 
     /// The value of `key`. Fails if it is missing or null.
-    pub fn required(&self, key: &str) -> Parsed<&'a Value> {
+    pub(super) fn required(&self, key: &str) -> Parsed<&'a Value> {
         let missing = || ErrorResponse::parsing(format!("[{}] needs [{key}]", self.place));
         self.get(key).ok_or_else(missing)
     }
 
     /// The string at `key`. `None` if it is missing or null. Fails on any other type.
-    pub fn text(&self, key: &str) -> Parsed<Option<&'a str>> {
+    pub(super) fn text(&self, key: &str) -> Parsed<Option<&'a str>> {
         self.as_kind(key, "a string", Value::as_str)
     }
 
     /// The string at `key`. Fails if it is missing or not a string.
-    pub fn required_text(&self, key: &str) -> Parsed<&'a str> {
+    pub(super) fn required_text(&self, key: &str) -> Parsed<&'a str> {
         self.required(key)?;
         Ok(self.text(key)?.unwrap_or_default())
     }
 
     /// The non-negative integer at `key`. `None` if it is missing or null. Fails on any other value.
-    pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
+    pub(super) fn count(&self, key: &str) -> Parsed<Option<usize>> {
         let count = |value: &Value| parse_integer(value)?.try_into().ok();
         self.as_kind(key, "a whole number from 0", count)
     }
 
     /// The boolean at `key`, with or without quotes. `None` if it is missing or null. Fails on any other value.
-    pub fn flag(&self, key: &str) -> Parsed<Option<bool>> {
+    pub(super) fn flag(&self, key: &str) -> Parsed<Option<bool>> {
         let flag = |value: &Value| match value {
             Value::Bool(flag) => Some(*flag),
             Value::String(text) => text.parse().ok(),
@@ -130,7 +130,7 @@ impl<'a> RequestObject<'a> {
 }
 
 /// The error for a key, a parameter or a query of a feature that needs an index. `None` for any other name.
-pub fn absent_feature(name: &str) -> Option<ErrorResponse> {
+pub(super) fn absent_feature(name: &str) -> Option<ErrorResponse> {
     match name {
         "aggs" | "aggregations" => Some(ErrorResponse::illegal_argument(format!(
             "[{name}] is not supported: search has no aggregations; _count counts the matches of a query"
@@ -139,7 +139,7 @@ pub fn absent_feature(name: &str) -> Option<ErrorResponse> {
     }
 }
 
-pub fn no_ranking(what: &str) -> ErrorResponse {
+pub(super) fn no_ranking(what: &str) -> ErrorResponse {
     ErrorResponse::illegal_argument(format!(
         "[{}] is not supported: search has no ranking; the newest hits come first, unless you sort by a field",
         shorten_and_escape(what)
@@ -147,7 +147,7 @@ pub fn no_ranking(what: &str) -> ErrorResponse {
 }
 
 /// Whether `name` is an item of `names`, a list with a comma and a space between items, such as `"query, slop"`.
-pub fn list_contains(names: &str, name: &str) -> bool {
+pub(super) fn list_contains(names: &str, name: &str) -> bool {
     names.split(", ").any(|listed| listed == name)
 }
 
@@ -161,13 +161,13 @@ fn parse_integer(value: &Value) -> Option<i64> {
 }
 
 /// Rejects a search request: returns `Err` with Elasticsearch's `parsing_exception` and the message `reason`.
-pub fn invalid<T>(reason: impl Into<String>) -> Parsed<T> {
+pub(crate) fn invalid<T>(reason: impl Into<String>) -> Parsed<T> {
     Err(ErrorResponse::parsing(reason))
 }
 
 /// Builds the error for a JSON value of the wrong type, such as `[ids.values] must be an array of strings, not a
 /// number`. `place` is the path of `value` in the request.
-pub fn wrong_type(place: &str, expected: &str, value: &Value) -> ErrorResponse {
+pub(super) fn wrong_type(place: &str, expected: &str, value: &Value) -> ErrorResponse {
     let kind = match value {
         Value::Null => "null",
         Value::Bool(_) => "a boolean",
@@ -180,7 +180,7 @@ pub fn wrong_type(place: &str, expected: &str, value: &Value) -> ErrorResponse {
 }
 
 /// Shortens text from a request for an error message, and escapes control characters.
-pub fn shorten_and_escape(text: &str) -> String {
+pub(crate) fn shorten_and_escape(text: &str) -> String {
     const MOST: usize = 100;
     let mut shown = String::new();
     for c in text.chars().take(MOST) {
@@ -197,7 +197,7 @@ pub fn shorten_and_escape(text: &str) -> String {
 }
 
 /// The elements of an array, or any other value as a list of one.
-pub fn as_list(value: &Value) -> &[Value] {
+pub(super) fn as_list(value: &Value) -> &[Value] {
     match value {
         Value::Array(values) => values,
         single => std::slice::from_ref(single),
@@ -206,7 +206,7 @@ pub fn as_list(value: &Value) -> &[Value] {
 
 /// Reads a JSON string or an array of strings as a list. Fails on any other value. `place` names the value's location
 /// in the request, for the error message.
-pub fn string_list(place: &str, value: &Value) -> Parsed<Vec<String>> {
+pub(super) fn string_list(place: &str, value: &Value) -> Parsed<Vec<String>> {
     let text = |value: &Value| match value {
         Value::String(text) => Ok(text.clone()),
         other => Err(wrong_type(place, "a string or an array of strings", other)),
@@ -216,7 +216,7 @@ pub fn string_list(place: &str, value: &Value) -> Parsed<Vec<String>> {
 
 /// Converts a JSON string, number or boolean to text. Fails on any other type; the error names `place` as the value's
 /// location in the request.
-pub fn plain_text(place: &str, value: &Value) -> Parsed<String> {
+pub(super) fn plain_text(place: &str, value: &Value) -> Parsed<String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),

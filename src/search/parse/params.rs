@@ -8,16 +8,16 @@ use super::object::{absent_feature, list_contains, shorten_and_escape};
 use crate::error::ErrorResponse;
 
 /// Accepted by every endpoint: output formats, and hints that do not change the result.
-const EVERYWHERE: &str = "pretty, human, error_trace, format";
+const EVERYWHERE: &str = "pretty, human, error_trace";
 /// Accepted by every endpoint that takes topic names.
-pub const TOPICS: &str = "ignore_unavailable, allow_no_indices, expand_wildcards";
+pub(crate) const TOPICS: &str = "ignore_unavailable";
 /// Maximum bytes of all parameters.
 const MAX_BYTES: usize = 64 << 10;
 /// A longer timeout is cut to this.
 const MAX_TIMEOUT: Duration = Duration::from_mins(5);
 
 #[derive(Debug, Default)]
-pub struct Params {
+pub(crate) struct Params {
     values: BTreeMap<String, String>,
 }
 
@@ -25,7 +25,7 @@ impl Params {
     /// Parses the query string of a URL. `name_lists` holds comma-separated lists of the parameters that this endpoint
     /// accepts, such as `"from, size"`. The parameters common to all endpoints are always accepted. Fails on any other
     /// parameter, or if `query_string` is longer than `MAX_BYTES`.
-    pub fn parse(query_string: &str, name_lists: &[&str]) -> Parsed<Self> {
+    pub(crate) fn parse(query_string: &str, name_lists: &[&str]) -> Parsed<Self> {
         if query_string.len() > MAX_BYTES {
             let reason = format!("the parameters are longer than {MAX_BYTES} bytes");
             return Err(ErrorResponse::illegal_argument(reason));
@@ -33,9 +33,7 @@ impl Params {
         let mut params = Self::default();
         for (key, value) in form_urlencoded::parse(query_string.as_bytes()) {
             if !list_contains(EVERYWHERE, &key)
-                && !name_lists
-                    .iter()
-                    .any(|name_lists| list_contains(name_lists, &key))
+                && !name_lists.iter().any(|names| list_contains(names, &key))
             {
                 let reason = format!(
                     "request contains unrecognized parameter: [{}]",
@@ -51,23 +49,23 @@ impl Params {
     }
 
     /// The decoded value of the URL parameter `key`. `None` if it is missing.
-    pub fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str)
     }
 
-    /// The parameter `key` as a boolean: true if it has no value, and `default` if it is missing. Fails on values
-    /// other than `true` and `false`.
-    pub fn flag(&self, key: &str, default: bool) -> Parsed<bool> {
+    /// The parameter `key` as a boolean, which is true if it has no value. `None` if it is missing. Fails on values other
+    /// than `true` and `false`.
+    pub(crate) fn flag(&self, key: &str) -> Parsed<Option<bool>> {
         match self.get(key) {
-            None => Ok(default),
-            Some("" | "true") => Ok(true),
-            Some("false") => Ok(false),
+            None => Ok(None),
+            Some("" | "true") => Ok(Some(true)),
+            Some("false") => Ok(Some(false)),
             Some(other) => Err(wrong_value(key, "true or false", other)),
         }
     }
 
     /// The parameter `key` as a non-negative integer. `None` if it is missing. Fails on any other value.
-    pub fn count(&self, key: &str) -> Parsed<Option<usize>> {
+    pub(crate) fn count(&self, key: &str) -> Parsed<Option<usize>> {
         let count = |text: &str| {
             let wrong = |_| wrong_value(key, "a whole number from 0", text);
             text.parse().map_err(wrong)
@@ -76,21 +74,24 @@ impl Params {
     }
 
     /// The value of the parameter `key`, split at commas. Empty if it is missing.
-    pub fn list(&self, key: &str) -> Vec<String> {
-        let list = self.get(key).into_iter().flat_map(|list| list.split(','));
-        list.map(str::to_owned).collect()
+    pub(crate) fn list(&self, key: &str) -> Vec<String> {
+        self.get(key)
+            .into_iter()
+            .flat_map(|list| list.split(','))
+            .map(str::to_owned)
+            .collect()
     }
 }
 
 /// The error for a parameter with an invalid value.
-pub fn wrong_value(key: &str, expected: &str, value: &str) -> ErrorResponse {
+pub(crate) fn wrong_value(key: &str, expected: &str, value: &str) -> ErrorResponse {
     let value = shorten_and_escape(value);
     ErrorResponse::illegal_argument(format!("[{key}] must be {expected}, not [{value}]"))
 }
 
 /// Parses a timeout such as `500ms`, `2s` or `1m`. `-1` means the longest one. Fails if the number or the unit is missing
 /// or invalid.
-pub fn parse_timeout(text: Option<&str>, default: Duration) -> Parsed<Duration> {
+pub(crate) fn parse_timeout(text: Option<&str>, default: Duration) -> Parsed<Duration> {
     let text = match text {
         None => return Ok(default),
         Some("-1") => return Ok(MAX_TIMEOUT),

@@ -14,7 +14,7 @@ const SERVED: &str = "match, match_phrase, multi_match, term, terms, range, pref
 
 /// Parses a query that is nested `depth` deep, counted from 1. Fails if a clause is malformed or unsupported, or if the
 /// query is too deep or has too many clauses.
-pub fn query(value: &Value, context: &mut ParseContext, depth: usize) -> Parsed<Query> {
+pub(super) fn query(value: &Value, context: &mut ParseContext, depth: usize) -> Parsed<Query> {
     context.enter(depth)?;
     let (kind, body) = RequestObject::with_any_keys("query", value)?.single()?;
     match kind {
@@ -67,9 +67,9 @@ fn boolean(body: &Value, context: &mut ParseContext, depth: usize) -> Parsed<Que
     combine(must, should, must_not, object.get("minimum_should_match"))
 }
 
-/// Builds a `bool` query. As in Elasticsearch, one of `should` must match if there is no `must`, and else none, unless
-/// `minimum` says more.
-pub fn combine(
+/// Builds a `bool` query. As in Elasticsearch, the `should` clauses are optional if there is a `must` clause. Otherwise
+/// one of them must match. `minimum` can demand more.
+pub(super) fn combine(
     must: Vec<Query>,
     should: Vec<Query>,
     must_not: Vec<Query>,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::object::{RequestObject, wrong_type};
+use super::object::RequestObject;
 use super::params::{Params, TOPICS, parse_timeout};
 use super::query::query;
 use super::source::SourceFilter;
@@ -19,19 +19,16 @@ const MAX_WINDOW: usize = 10_000;
 const DEFAULT_SIZE: usize = 10;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The accepted keys of a search body.
+/// The accepted keys of a search body. `track_total_hits` changes nothing, because a search always counts all hits.
 const BODY: &str = "query, from, size, sort, _source, highlight, track_total_hits, timeout";
 /// The parameters that `_search` and `_count` share. `preference` and `lenient` change nothing here.
 const QUERY: &str = "q, df, default_operator, timeout, preference, lenient";
 /// The other parameters of `_search`.
 const OPTIONS: &str = "from, size, sort, _source, _source_includes, _source_excludes, track_total_hits, \
-                       rest_total_hits_as_int, allow_partial_search_results";
-/// Accepted parameters that do not change the result.
-const HINTS: &str = "request_cache, batched_reduce_size, ccs_minimize_roundtrips, \
-                     max_concurrent_shard_requests, pre_filter_shard_size";
+                       allow_partial_search_results";
 
 #[derive(Debug)]
-pub struct SearchRequest {
+pub(crate) struct SearchRequest {
     pub query: Query,
     pub sort: Vec<SortKey>,
     /// Number of hits before the page.
@@ -43,26 +40,17 @@ pub struct SearchRequest {
     pub timeout: Duration,
     /// Whether a search that has not reached the end returns its hits, instead of an error.
     pub allows_partial_results: bool,
-    pub total_format: TotalFormat,
-}
-
-/// How a response has the number of all hits. A search always counts all of them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TotalFormat {
-    Object,
-    Number,
-    Omitted,
 }
 
 /// Parses the URL query string of a `_search` request. Fails if a parameter is unknown or the string is too long.
-pub fn search_params(query_string: &str) -> Parsed<Params> {
-    Params::parse(query_string, &[QUERY, OPTIONS, HINTS, TOPICS])
+pub(crate) fn search_params(query_string: &str) -> Parsed<Params> {
+    Params::parse(query_string, &[QUERY, OPTIONS, TOPICS])
 }
 
 /// Parses a `_search` request. URL parameters override the keys of `body`, which is null if the request has no body.
 /// `now_ms` is the Unix time that `now` stands for in dates. Fails if a key is unknown, a value is malformed, or the
 /// request is too large, for example with too many query clauses.
-pub fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchRequest> {
+pub(crate) fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchRequest> {
     let object = RequestObject::new("search", body, BODY)?;
     let from = params.count("from")?.or(object.count("from")?).unwrap_or(0);
     let size = params
@@ -88,8 +76,7 @@ pub fn search_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<Sear
             params.get("timeout").or(object.text("timeout")?),
             DEFAULT_TIMEOUT,
         )?,
-        allows_partial_results: params.flag("allow_partial_search_results", true)?,
-        total_format: total_format(object, params)?,
+        allows_partial_results: params.flag("allow_partial_search_results")?.unwrap_or(true),
     })
 }
 
@@ -119,46 +106,27 @@ fn query_of(object: RequestObject, params: &Params, now_ms: i64) -> Parsed<Query
     }
 }
 
-fn total_format(object: RequestObject, params: &Params) -> Parsed<TotalFormat> {
-    let wanted = match params.get("track_total_hits") {
-        Some("") => None,
-        Some(text) => Some(serde_json::from_str(text).unwrap_or(Value::Null)),
-        None => object.get("track_total_hits").cloned(),
-    };
-    match wanted {
-        Some(Value::Bool(false)) => Ok(TotalFormat::Omitted),
-        Some(other) if !other.is_boolean() && !other.is_u64() => Err(wrong_type(
-            "track_total_hits",
-            "a boolean or a number",
-            &other,
-        )),
-        _ if params.flag("rest_total_hits_as_int", false)? => Ok(TotalFormat::Number),
-        _ => Ok(TotalFormat::Object),
-    }
-}
-
 fn source(object: RequestObject, params: &Params) -> Parsed<SourceFilter> {
     let includes = params.list("_source_includes");
     let excludes = params.list("_source_excludes");
     match params.get("_source") {
-        Some("true") => Ok(SourceFilter::All),
         Some("false") => Ok(SourceFilter::Nothing),
-        Some(_) => SourceFilter::from_patterns(params.list("_source"), excludes),
         None if includes.is_empty() && excludes.is_empty() => object
             .get("_source")
             .map_or(Ok(SourceFilter::All), SourceFilter::parse),
-        None => SourceFilter::from_patterns(includes, excludes),
+        None | Some("true") => SourceFilter::from_patterns(includes, excludes),
+        Some(_) => SourceFilter::from_patterns(params.list("_source"), excludes),
     }
 }
 
 /// Parses the URL query string of a `_count` request. Fails if it is too long or has an unknown parameter.
-pub fn count_params(query_string: &str) -> Parsed<Params> {
+pub(crate) fn count_params(query_string: &str) -> Parsed<Params> {
     Params::parse(query_string, &[QUERY, TOPICS])
 }
 
 /// Parses a `_count` request. `body` is null if the request has no body. `now_ms` is the value of `now` in date
 /// expressions. Fails if the query cannot be parsed, or the body has a key other than `query`.
-pub fn count_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchRequest> {
+pub(crate) fn count_request(body: &Value, params: &Params, now_ms: i64) -> Parsed<SearchRequest> {
     RequestObject::new("count", body, "query")?;
     Ok(SearchRequest {
         size: 0,

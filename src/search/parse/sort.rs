@@ -12,7 +12,7 @@ const MAX_KEYS: usize = 8;
 
 /// Parses `sort` of the body: a name, `{"name": "desc"}`, `{"name": {"order": "desc"}}`, or a list of these.
 /// Fails on an invalid field or order, or on too many keys.
-pub fn sort(value: &Value) -> Parsed<Vec<SortKey>> {
+pub(super) fn sort(value: &Value) -> Parsed<Vec<SortKey>> {
     limited(
         as_list(value)
             .iter()
@@ -22,7 +22,7 @@ pub fn sort(value: &Value) -> Parsed<Vec<SortKey>> {
 }
 
 /// Parses `?sort=name:desc,other`. Fails on an invalid field or order, or on too many keys.
-pub fn parse_sort_param(text: &str) -> Parsed<Vec<SortKey>> {
+pub(super) fn parse_sort_param(text: &str) -> Parsed<Vec<SortKey>> {
     limited(text.split(',').map(key_of_text).collect::<Parsed<_>>()?)
 }
 

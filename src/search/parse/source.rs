@@ -8,9 +8,11 @@ use super::Parsed;
 use super::object::{RequestObject, invalid, string_list, wrong_type};
 
 const MAX_PATTERNS: usize = 100;
+/// An object with a longer path is kept or left out as a whole, because the path is copied for each of its fields.
+const MAX_PATH_BYTES: usize = 512;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SourceFilter {
+pub(crate) enum SourceFilter {
     All,
     Nothing,
     /// The paths that match one of `includes` (all paths if `includes` is empty) and none of
@@ -24,7 +26,7 @@ pub enum SourceFilter {
 impl SourceFilter {
     /// Parses the `_source` option of a search request, which selects the document fields to return. Fails on a wrong
     /// JSON type, an unknown key or too many field patterns.
-    pub fn parse(value: &Value) -> Parsed<Self> {
+    pub(crate) fn parse(value: &Value) -> Parsed<Self> {
         match value {
             Value::Bool(true) => Ok(Self::All),
             Value::Bool(false) => Ok(Self::Nothing),
@@ -51,7 +53,7 @@ impl SourceFilter {
 
     /// Creates a filter that selects which fields of a hit's `_source` are returned. `includes` and `excludes` are
     /// patterns of field paths; if both are empty, all fields are kept. Fails on more than `MAX_PATTERNS` patterns.
-    pub fn from_patterns(includes: Vec<String>, excludes: Vec<String>) -> Parsed<Self> {
+    pub(crate) fn from_patterns(includes: Vec<String>, excludes: Vec<String>) -> Parsed<Self> {
         if includes.len() + excludes.len() > MAX_PATTERNS {
             return invalid(format!("[_source] takes at most {MAX_PATTERNS} patterns"));
         }
@@ -64,15 +66,16 @@ impl SourceFilter {
 
     /// Applies the `_source` filter to a document's JSON text. The kept fields stay in order, and numbers keep their
     /// exact digits. Returns `None` if `_source` is disabled or the text is not JSON.
-    pub fn apply(&self, source: String) -> Option<Box<RawValue>> {
+    pub(crate) fn apply(&self, source: String) -> Option<Box<RawValue>> {
         let source = RawValue::from_string(source).ok()?;
         match self {
             Self::All => Some(source),
             Self::Nothing => None,
             Self::Paths { includes, excludes } => {
                 let wanted = RequestedFields { includes, excludes };
-                let parts = wanted.parts("", &source, includes.is_empty());
-                let parts = parts.unwrap_or_else(|| String::from("{}"));
+                let parts = wanted
+                    .parts("", &source, includes.is_empty())
+                    .unwrap_or_else(|| String::from("{}"));
                 RawValue::from_string(parts).ok()
             }
         }
@@ -89,23 +92,24 @@ impl RequestedFields<'_> {
     /// wanted except for the parts that match `excludes`.
     fn parts(&self, path: &str, value: &RawValue, included: bool) -> Option<String> {
         let text = value.get();
-        if included && self.excludes.is_empty() {
-            return Some(text.to_owned());
+        if (included && self.excludes.is_empty()) || path.len() > MAX_PATH_BYTES {
+            return included.then(|| text.to_owned());
         }
         match text.as_bytes().first() {
             Some(b'{') => {
                 let fields: IndexMap<String, &RawValue> = serde_json::from_str(text).ok()?;
-                let fields = fields.iter();
-                let kept =
-                    fields.filter_map(|(name, value)| self.field(path, name, value, included));
-                let kept: Vec<String> = kept.collect();
+                let kept: Vec<String> = fields
+                    .iter()
+                    .filter_map(|(name, value)| self.field(path, name, value, included))
+                    .collect();
                 (included || !kept.is_empty()).then(|| format!("{{{}}}", kept.join(",")))
             }
             Some(b'[') => {
                 let values: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-                let values = values.into_iter();
-                let kept = values.filter_map(|value| self.parts(path, value, included));
-                let kept: Vec<String> = kept.collect();
+                let kept: Vec<String> = values
+                    .into_iter()
+                    .filter_map(|value| self.parts(path, value, included))
+                    .collect();
                 (included || !kept.is_empty()).then(|| format!("[{}]", kept.join(",")))
             }
             _ => included.then(|| text.to_owned()),
@@ -135,7 +139,7 @@ impl RequestedFields<'_> {
 }
 
 /// Whether `text` matches a pattern in which `*` stands for any characters.
-pub fn matches_wildcard(pattern: &str, text: &str) -> bool {
+pub(crate) fn matches_wildcard(pattern: &str, text: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else {
         return pattern == text;
     };

@@ -40,10 +40,9 @@ fn record(offset: usize, value: Option<&[u8]>) -> Record {
 
 /// The last record is a tombstone.
 fn records() -> Vec<Record> {
-    let values = VALUES
+    VALUES
         .into_iter()
-        .map(|value| (!value.is_empty()).then_some(value));
-    values
+        .map(|value| (!value.is_empty()).then_some(value))
         .enumerate()
         .map(|(offset, value)| record(offset, value))
         .collect()

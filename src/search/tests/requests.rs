@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{NOW, reason, request};
 use crate::order::{Direction, SortKey};
-use crate::parse::{TotalFormat, count_params, count_request};
+use crate::parse::{count_params, count_request};
 use crate::query::Field;
 
 const DOCUMENT: &str = r#"{"x":1,"z":2}"#;
@@ -15,7 +15,6 @@ const DOCUMENT: &str = r#"{"x":1,"z":2}"#;
 fn an_empty_request_asks_for_ten_whole_documents() {
     let request = request(&Value::Null, "");
     assert_eq!((request.from, request.size), (0, 10));
-    assert_eq!(request.total_format, TotalFormat::Object);
     assert_eq!(
         request.source.apply(DOCUMENT.into()).unwrap().get(),
         DOCUMENT
@@ -33,7 +32,6 @@ fn search_options_in_the_url_override_those_in_the_request_body() {
     assert_eq!((of_body.from, of_body.size), (2, 5));
     assert!(of_body.source.apply(DOCUMENT.into()).is_none());
     assert_eq!(of_body.timeout, Duration::from_mins(1));
-    assert_eq!(of_body.total_format, TotalFormat::Omitted);
 
     let of_url = request(
         &body,
@@ -53,7 +51,6 @@ fn search_options_in_the_url_override_those_in_the_request_body() {
         r#"{"x":1}"#
     );
     assert_eq!(of_url.timeout, Duration::from_millis(20));
-    assert_eq!(of_url.total_format, TotalFormat::Object);
 }
 
 const WRONG: &str = r#"
@@ -70,7 +67,6 @@ const WRONG: &str = r#"
 {"sort": ["a", "a", "a", "a", "a", "a", "a", "a", "a"]} =>  => at most 8
 {"_source": 1} =>  => [_source] must be
 {"_source": {"wat": []}} =>  => unknown key [wat]
-{"track_total_hits": "x"} =>  => track_total_hits
 {"timeout": "soon"} =>  => [timeout] [soon]
 {"highlight": {}} =>  => needs [fields]
 {"highlight": {"fields": {}}} =>  => 1 to 64
@@ -80,7 +76,7 @@ const WRONG: &str = r#"
 {"query": {"match_all": {}}} => q=x => [q] and [query]
 null => wat=1 => unrecognized parameter: [wat]
 null => size=x => [size]
-null => rest_total_hits_as_int=maybe => [rest_total_hits_as_int]
+null => allow_partial_search_results=maybe => [allow_partial_search_results]
 null => search_type=dfs_query_then_fetch => [search_type]
 {"aggs": {"a": {"max": {"field": "a"}}}} =>  => [aggs] is not supported: search has no aggregations
 {"aggregations": {}} =>  => [aggregations] is not supported

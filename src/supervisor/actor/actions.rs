@@ -13,7 +13,7 @@ impl Supervisor {
     /// Carries out a control command, such as killing a node, ending a fault or stopping the cluster. Returns without
     /// waiting for processes to start or exit. Fails if a node cannot be started or a fault cannot be ended. While the
     /// cluster is stopping, every command except `Command::Down` fails.
-    pub fn execute(&mut self, command: Command) -> Result<(), ControlError> {
+    pub(crate) fn execute(&mut self, command: Command) -> Result<(), ControlError> {
         if command != Command::Down {
             self.require_running()?;
         }
@@ -34,7 +34,7 @@ impl Supervisor {
     }
 
     /// Fails if the cluster is stopping.
-    pub fn require_running(&self) -> Result<(), ControlError> {
+    pub(crate) fn require_running(&self) -> Result<(), ControlError> {
         match self.stopping {
             None => Ok(()),
             Some(_) => Err(ControlError::new(
@@ -48,7 +48,11 @@ impl Supervisor {
     /// in the requested state. Fails if the signal number is unknown, or the node cannot be started.
     ///
     /// Panics on [`NodeAction::Restart`], which the caller must split into a stop and a start.
-    pub fn apply_action(&mut self, action: NodeAction, id: NodeId) -> Result<(), ControlError> {
+    pub(crate) fn apply_action(
+        &mut self,
+        action: NodeAction,
+        id: NodeId,
+    ) -> Result<(), ControlError> {
         let node = &mut self.nodes[id.position()];
         match action {
             NodeAction::Kill => node.kill(),
@@ -82,7 +86,7 @@ impl Supervisor {
     }
 
     /// Sends SIGCONT if the node is paused, and does nothing otherwise.
-    pub fn resume(&mut self, id: NodeId) {
+    pub(crate) fn resume(&mut self, id: NodeId) {
         let node = &self.nodes[id.position()];
         if node.state() == NodeState::Paused {
             node.signal(Signal::SIGCONT);

@@ -17,7 +17,7 @@ use crate::state_dir::ClusterDir;
 
 /// What a connection needs to serve a request.
 #[derive(Debug, Clone)]
-pub struct ControlContext {
+pub(crate) struct ControlContext {
     pub engine: Engine,
     pub profile: BrokerProfile,
     /// The program that a node starts with.
@@ -34,7 +34,7 @@ pub struct ControlContext {
 
 impl ControlContext {
     /// The last published cluster status, with the remaining time of each fault brought up to date.
-    pub fn current_status(&self) -> ClusterStatus {
+    pub(crate) fn current_status(&self) -> ClusterStatus {
         let mut status = ClusterStatus::clone(&self.status.borrow());
         status.update_remaining_times(Instant::now());
         status
@@ -42,13 +42,13 @@ impl ControlContext {
 
     /// Sends a command to the supervisor's event loop, and waits until it is handled. Fails if the command
     /// fails, or the loop has ended.
-    pub async fn command(&self, command: Command) -> Result<(), ControlError> {
+    pub(crate) async fn command(&self, command: Command) -> Result<(), ControlError> {
         self.ask(|answer| Event::Command { command, answer }).await
     }
 
     /// Sends a request to the supervisor's event loop and waits for the reply. `build_request` receives the reply
     /// channel and builds the request. Fails if the reply is an error, or the loop has ended.
-    pub async fn ask<T>(
+    pub(crate) async fn ask<T>(
         &self,
         build_request: impl FnOnce(oneshot::Sender<Result<T, ControlError>>) -> Event,
     ) -> Result<T, ControlError> {
@@ -59,7 +59,7 @@ impl ControlContext {
     }
 
     /// Builds the "supervisor is shutting down" error for a command that arrives after the event loop has ended.
-    pub fn shutdown_error() -> ControlError {
+    pub(crate) fn shutdown_error() -> ControlError {
         let message = "the supervisor is shutting down";
         ControlError::new(ControlErrorCode::NotRunning, message)
     }

@@ -24,7 +24,7 @@ impl Supervisor {
     ///
     /// Fails if the cluster is not running or a fault is impossible: for example, it names an unknown node, or would
     /// damage the disk of a running node.
-    pub fn inject(
+    pub(crate) fn inject(
         &mut self,
         faults: Vec<Fault>,
         duration: Option<Duration>,
@@ -152,7 +152,7 @@ impl Supervisor {
 
     /// Heals the injected network, client or disk fault `id`. Fails if a disk fault's space quota cannot be removed;
     /// that fault then stays active.
-    pub fn end_fault(&mut self, id: FaultId) -> Result<(), ControlError> {
+    pub(crate) fn end_fault(&mut self, id: FaultId) -> Result<(), ControlError> {
         if let Some(active) = self.faults.iter_mut().find(|active| active.id == id)
             && let Fault::Disk(node, DiskFault::Full | DiskFault::Slow(_)) = active.fault
         {
@@ -168,7 +168,7 @@ impl Supervisor {
 
     /// Makes a timed pause of `node` last at least another 50 ms. This lets the caller that requested a very short
     /// pause verify it before the node resumes.
-    pub fn extend_short_pause(&mut self, node: NodeId) {
+    pub(crate) fn extend_short_pause(&mut self, node: NodeId) {
         let pause = Fault::Process(node, ProcessFault::Pause);
         if let Some(active) = self.faults.iter_mut().find(|active| active.fault == pause) {
             active.ends_at = active.ends_at.map(|end| end.max(Instant::now() + RETRY));
@@ -177,23 +177,27 @@ impl Supervisor {
 
     /// Removes any kill, signal, stop or pause of `node` from the list of active faults. Does not start or resume the
     /// node.
-    pub fn remove_process_fault(&mut self, node: NodeId) {
+    pub(crate) fn remove_process_fault(&mut self, node: NodeId) {
         self.remove_faults(|active| matches!(active.fault, Fault::Process(hit, _) if hit == node));
     }
 
     /// Removes each fault on client requests that has already affected its configured number of requests.
-    pub fn remove_used_faults(&mut self) {
+    pub(crate) fn remove_used_faults(&mut self) {
         let Some(clients) = &self.clients else { return };
-        let used = self.faults.iter().filter(|active| {
-            matches!(active.fault, Fault::Client(_)) && !clients.has_fault(active.id)
-        });
-        let used: Vec<FaultId> = used.map(|active| active.id).collect();
+        let used: Vec<FaultId> = self
+            .faults
+            .iter()
+            .filter(|active| {
+                matches!(active.fault, Fault::Client(_)) && !clients.has_fault(active.id)
+            })
+            .map(|active| active.id)
+            .collect();
         self.remove_faults(|active| used.contains(&active.id));
     }
 
     /// Removes the active faults for which `has_ended` returns true. The relays stop applying them, and the traffic
     /// recording notes their end. Does not restart or resume nodes.
-    pub fn remove_faults(&mut self, has_ended: impl Fn(&ActiveFault) -> bool) {
+    pub(crate) fn remove_faults(&mut self, has_ended: impl Fn(&ActiveFault) -> bool) {
         let ended: Vec<_> = self
             .faults
             .extract_if(.., |active| has_ended(active))
@@ -229,21 +233,21 @@ impl Supervisor {
     }
 
     /// The node's active disk fault, if it has one.
-    pub fn disk_fault(&self, node: NodeId) -> Option<&ActiveFault> {
+    pub(crate) fn disk_fault(&self, node: NodeId) -> Option<&ActiveFault> {
         self.faults
             .iter()
             .find(|active| matches!(active.fault, Fault::Disk(hit, _) if hit == node))
     }
 
     /// Whether a disk fault is changing the files of a node, which must not start meanwhile.
-    pub fn is_disk_busy(&self, node: NodeId) -> bool {
+    pub(crate) fn is_disk_busy(&self, node: NodeId) -> bool {
         self.disk_fault(node)
             .is_some_and(|active| active.fault.is_instant())
     }
 
     /// Ends the injected faults whose duration has elapsed at `now`. If a fault cannot end yet, for example because a
     /// killed process has not exited, a later call tries again.
-    pub fn expire_faults(&mut self, now: Instant) {
+    pub(crate) fn expire_faults(&mut self, now: Instant) {
         while let Some(active) = self
             .faults
             .iter_mut()

@@ -7,7 +7,7 @@
 //! it publishes the cluster's status in a `watch`, so that other tasks can wait for a change.
 
 mod actions;
-pub mod context;
+pub(crate) mod context;
 mod faults;
 mod node_entry;
 mod nodes;
@@ -42,7 +42,7 @@ use super::state_dir::{ClaimedDir, DirectoryError};
 const MAX_EVENTS: usize = 1024;
 
 #[derive(Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// An event of a node's process.
     Node(NodeProcessId, NodeEvent),
     /// A command from the control socket.
@@ -84,7 +84,7 @@ pub enum SupervisorExit {
     Failed(ControlError),
 }
 
-pub struct Supervisor {
+pub(crate) struct Supervisor {
     spec: ClusterSpec,
     claimed: ClaimedDir,
     _lease: PortLease,
@@ -117,14 +117,15 @@ impl Supervisor {
     ///
     /// `relays` carry the traffic between nodes, and `client_relays` the traffic between Kafka clients and nodes. Each
     /// is `None` if those connections are direct.
-    pub fn new(
+    pub(crate) fn new(
         prepared: PreparedCluster,
         (relays, client_relays): (Option<Relays>, Option<ClientRelays>),
         spawner: Spawner,
         (request, started_at): (&LaunchRequest, Instant),
         cluster_events: broadcast::Sender<ClusterEvent>,
     ) -> Self {
-        let (spec, dir) = (prepared.spec, prepared.claimed.dir());
+        let spec = prepared.spec;
+        let dir = prepared.claimed.dir();
         let entry = |id| {
             NodeEntry::new(
                 id,
@@ -164,7 +165,7 @@ impl Supervisor {
     }
 
     /// Returns the channels and settings that the control socket needs to serve requests for this supervisor.
-    pub fn context(&self) -> ControlContext {
+    pub(crate) fn context(&self) -> ControlContext {
         ControlContext {
             profile: BrokerProfile::of(&self.spec),
             engine: self.spec.engine.clone(),
@@ -185,7 +186,7 @@ impl Supervisor {
 
     /// Starts the nodes and runs until the cluster has stopped. Returns why it stopped, and an error if the
     /// directory of an ephemeral cluster could not be removed.
-    pub async fn run(mut self) -> (SupervisorExit, Result<(), DirectoryError>) {
+    pub(crate) async fn run(mut self) -> (SupervisorExit, Result<(), DirectoryError>) {
         self.watch_faults();
         self.complete_phase(StartPhase::Prepared);
         self.start_all();

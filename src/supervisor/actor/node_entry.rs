@@ -14,7 +14,7 @@ use crate::process::task::ProcessCommand;
 use crate::startup::conditions::ObservedState;
 
 #[derive(Debug)]
-pub struct NodeEntry {
+pub(super) struct NodeEntry {
     pub id: NodeId,
     pub ports: NodePorts,
     data_dir: PathBuf,
@@ -50,7 +50,7 @@ struct RunningProcess {
 
 impl NodeEntry {
     /// Creates the supervisor's state for a node that has not been started yet.
-    pub fn new(id: NodeId, ports: NodePorts, data_dir: PathBuf, log_path: PathBuf) -> Self {
+    pub(super) fn new(id: NodeId, ports: NodePorts, data_dir: PathBuf, log_path: PathBuf) -> Self {
         Self {
             id,
             ports,
@@ -69,7 +69,12 @@ impl NodeEntry {
 
     /// Records that a new process was started for this node. `commands` is the channel to the async task that manages
     /// the process. `log_offset` is the byte offset in the node's log file at which the new output begins.
-    pub fn on_start(&mut self, pid: u32, commands: mpsc::Sender<ProcessCommand>, log_offset: u64) {
+    pub(super) fn on_start(
+        &mut self,
+        pid: u32,
+        commands: mpsc::Sender<ProcessCommand>,
+        log_offset: u64,
+    ) {
         assert!(self.process.is_none(), "one process at a time: {self:?}");
         self.process = Some(RunningProcess {
             pid,
@@ -87,7 +92,7 @@ impl NodeEntry {
     }
 
     /// Records the exit of the process. Returns whether it was unexpected.
-    pub fn on_exit(&mut self, exit: ProcessExit) -> bool {
+    pub(super) fn on_exit(&mut self, exit: ProcessExit) -> bool {
         let process = self.process.take().expect("only a process can exit");
         self.exit = Some(exit);
         self.died = !process.stopping;
@@ -96,14 +101,14 @@ impl NodeEntry {
 
     /// Returns the supervisor's id for the node's latest process. It consists of the node id and the number of times
     /// that the node was started.
-    pub fn process_id(&self) -> NodeProcessId {
+    pub(super) fn process_id(&self) -> NodeProcessId {
         NodeProcessId {
             node: self.id,
             number: self.starts,
         }
     }
 
-    pub fn state(&self) -> NodeState {
+    pub(super) fn state(&self) -> NodeState {
         match &self.process {
             None if self.exit.is_none() => NodeState::Idle,
             None => NodeState::Exited,
@@ -115,18 +120,18 @@ impl NodeEntry {
     }
 
     /// Whether there is a process, running or paused.
-    pub fn has_process(&self) -> bool {
+    pub(super) fn has_process(&self) -> bool {
         self.process.is_some()
     }
 
     /// When a stopping process gets SIGKILL; `None` if no kill is scheduled.
-    pub fn kill_at(&self) -> Option<Instant> {
+    pub(super) fn kill_at(&self) -> Option<Instant> {
         self.process.as_ref()?.kill_at
     }
 
     /// Spawns `probe`, a task that polls the node's state. The task is aborted when the node's process exits. Does
     /// nothing if the node has no process.
-    pub fn spawn_probe(&mut self, probe: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn_probe(&mut self, probe: impl Future<Output = ()> + Send + 'static) {
         if let Some(process) = &mut self.process {
             process.probes.spawn(probe);
         }
@@ -143,13 +148,13 @@ impl NodeEntry {
     }
 
     /// Queues a signal for the node's process, if it has one.
-    pub fn signal(&self, signal: Signal) {
+    pub(super) fn signal(&self, signal: Signal) {
         self.send(ProcessCommand::Signal(signal));
     }
 
     /// Asks the node's process to stop, and resumes it first if it is paused. `command` says whether to send a signal
     /// or to close the process's stdin. If the process is still running at `kill_at`, it is killed.
-    pub fn stop(&mut self, command: ProcessCommand, kill_at: Instant) {
+    pub(super) fn stop(&mut self, command: ProcessCommand, kill_at: Instant) {
         if self.state() == NodeState::Paused {
             self.signal(Signal::SIGCONT);
         }
@@ -158,14 +163,14 @@ impl NodeEntry {
     }
 
     /// Sends SIGKILL to the node's process, without waiting for it to exit. The exit will not count as a crash.
-    pub fn kill(&mut self) {
+    pub(super) fn kill(&mut self) {
         self.signal(Signal::SIGKILL);
         self.expect_exit(None);
     }
 
     /// Marks the next exit of this node's process as requested, so that it does not count as a crash. If `kill_at` is
     /// set, the process is killed if it still runs at that time.
-    pub fn expect_exit(&mut self, kill_at: Option<Instant>) {
+    pub(super) fn expect_exit(&mut self, kill_at: Option<Instant>) {
         if let Some(process) = &mut self.process {
             process.stopping = true;
             process.kill_at = kill_at;
@@ -173,14 +178,14 @@ impl NodeEntry {
     }
 
     /// Records whether the process is stopped by SIGSTOP.
-    pub fn set_paused(&mut self, paused: bool) {
+    pub(super) fn set_paused(&mut self, paused: bool) {
         if let Some(process) = &mut self.process {
             process.paused = paused;
         }
     }
 
     /// The node as `status` shows it. `leader` is the metadata leader, if known, and determines the node's role.
-    pub fn view(&self, leader: Option<NodeId>) -> NodeView {
+    pub(super) fn view(&self, leader: Option<NodeId>) -> NodeView {
         let state = self.state();
         let leader = leader.filter(|_| state.can_answer());
         let observed = Some(&self.observed).filter(|_| self.has_process());
@@ -212,7 +217,7 @@ impl NodeEntry {
 
     /// Returns what is needed to explain a failure of the node's latest process: its fatal error, if any, and the
     /// location of its log output.
-    pub fn last_errors(&self) -> LastErrors {
+    pub(super) fn last_errors(&self) -> LastErrors {
         LastErrors {
             fatal: self.observed.fatal.clone(),
             log: self.log.clone(),
@@ -224,8 +229,12 @@ impl NodeEntry {
         if !self.state().can_answer() || self.observed.ready {
             return None;
         }
-        let reason = self.waits_for.as_ref().or(self.observed.not_ready.as_ref());
-        Some(reason.map_or_else(|| String::from("its first report"), Clone::clone))
+        Some(
+            self.waits_for
+                .as_ref()
+                .or(self.observed.not_ready.as_ref())
+                .map_or_else(|| String::from("its first report"), Clone::clone),
+        )
     }
 }
 

@@ -21,7 +21,7 @@ use crate::relay::kafka::ClientRelays;
 use crate::state_dir::DirectoryError;
 
 #[derive(Debug, thiserror::Error)]
-pub enum SpawnError {
+pub(crate) enum SpawnError {
     /// The node's directory, spec file or log cannot be written.
     #[error("cannot prepare {node}")]
     Files {
@@ -47,7 +47,7 @@ pub enum SpawnError {
 
 impl SpawnError {
     /// Converts this to the error that a command returns when it cannot start a node of a running cluster.
-    pub fn to_control_error(&self, cluster: &ClusterSpec) -> ControlError {
+    pub(crate) fn to_control_error(&self, cluster: &ClusterSpec) -> ControlError {
         let error = ControlError::from_error(ControlErrorCode::Precondition, self);
         match self {
             // An ephemeral cluster would lose its data in a restart.
@@ -63,7 +63,7 @@ impl SpawnError {
 
 impl Supervisor {
     /// Writes the configuration file of each node, then spawns all nodes. Stops the cluster if either step fails.
-    pub fn start_all(&mut self) {
+    pub(crate) fn start_all(&mut self) {
         let ids: Vec<NodeId> = self.spec.node_ids().collect();
         for id in &ids {
             // No fault outlasts its supervisor. If the quota stays, the node reports its full disk.
@@ -78,7 +78,7 @@ impl Supervisor {
 
     /// Starts a node that has no process. Fails if a disk fault is changing its files, its port is taken, or
     /// it cannot be spawned.
-    pub fn start(&mut self, node: NodeId) -> Result<(), SpawnError> {
+    pub(crate) fn start(&mut self, node: NodeId) -> Result<(), SpawnError> {
         if self.is_disk_busy(node) {
             return Err(SpawnError::DiskBusy(node));
         }
@@ -92,7 +92,8 @@ impl Supervisor {
     }
 
     fn write_spec(&self, node: NodeId) -> Result<(), SpawnError> {
-        let (spec, dir) = (&self.spec, self.claimed.dir());
+        let spec = &self.spec;
+        let dir = self.claimed.dir();
         let written = match &spec.engine {
             Engine::Own => dir.write_node_spec(node, &self.node_spec(node)),
             Engine::External(engine) => {
@@ -112,8 +113,9 @@ impl Supervisor {
 
     fn spawn(&mut self, node: NodeId) -> Result<(), SpawnError> {
         let dir = self.claimed.dir();
-        let log = dir.open_node_log(node);
-        let log = log.map_err(|source| SpawnError::Files { node, source })?;
+        let log = dir
+            .open_node_log(node)
+            .map_err(|source| SpawnError::Files { node, source })?;
         let log_from = log.metadata().map_or(0, |found| found.len());
         let process = match self.spec.engine {
             Engine::Own => self.spawner.spawn_node(&dir.node_spec_path(node), log),
@@ -128,8 +130,9 @@ impl Supervisor {
             let listening = clients.listen(node, self.spec.ports.ports_of(node).kafka);
             listening.map_err(|source| SpawnError::Relay { node, source })?;
         }
-        let pid = process.pid();
-        let pid = pid.expect("a process that was just spawned is not reaped");
+        let pid = process
+            .pid()
+            .expect("a process that was just spawned is not reaped");
         let (commands, queue) = mpsc::channel(MAX_COMMANDS);
         let entry = &mut self.nodes[node.position()];
         entry.on_start(pid, commands, log_from);
@@ -182,7 +185,7 @@ impl Supervisor {
     }
 
     /// Updates a node's state after an event of its process or probes, and emits the resulting cluster events.
-    pub fn on_node_event(&mut self, id: NodeId, event: NodeEvent) {
+    pub(crate) fn on_node_event(&mut self, id: NodeId, event: NodeEvent) {
         let node = &mut self.nodes[id.position()];
         let was_ready = node.observed.ready;
         match event {
@@ -241,7 +244,9 @@ impl Supervisor {
         let serves = report == NodeReport::Serving;
         node.observed.apply_report(report);
         let becomes_ready = node.observed.ready && !was_ready;
-        let (process, ports, events) = (node.process_id(), node.ports, self.events.clone());
+        let process = node.process_id();
+        let ports = node.ports;
+        let events = self.events.clone();
         if serves {
             let broker = BrokerProfile::of(&self.spec).on_loopback(ports.kafka);
             node.spawn_probe(probe::wait_for_brokers(process, broker, brokers, events));
@@ -284,7 +289,7 @@ impl Supervisor {
 
     /// Spawns a task that notifies the event loop whenever the faults injected into client connections change. Does
     /// nothing if the cluster has no relays for client connections.
-    pub fn watch_faults(&mut self) {
+    pub(crate) fn watch_faults(&mut self) {
         let Some(mut faults) = self.clients.as_ref().map(ClientRelays::watch) else {
             return;
         };

@@ -19,7 +19,7 @@ use crate::state_dir::ClusterDir;
 
 /// The start of the cluster, until READY is reported.
 #[derive(Debug)]
-pub struct ClusterStart {
+pub(super) struct ClusterStart {
     conditions: StartConditions,
     deadline: Instant,
     timeout: Duration,
@@ -35,7 +35,7 @@ const STUCK_FOR: Duration = Duration::from_secs(5);
 impl ClusterStart {
     /// Begins to track the startup of a cluster with `node_count` nodes. The timeout in `request` counts from
     /// `started_at`. `dir` shows whether this is the cluster's first start.
-    pub fn new(
+    pub(super) fn new(
         request: &LaunchRequest,
         node_count: usize,
         dir: &ClusterDir,
@@ -59,7 +59,7 @@ impl ClusterStart {
     ///
     /// A long wait is pointless once a node reports lost log entries that no other node can supply. The deadline is
     /// then at most [`STUCK_FOR`] after the first such report.
-    pub fn deadline(&self) -> Instant {
+    pub(super) fn deadline(&self) -> Instant {
         let stuck = self.stuck_since.map(|since| since + STUCK_FOR);
         stuck.map_or(self.deadline, |stuck| stuck.min(self.deadline))
     }
@@ -67,7 +67,7 @@ impl ClusterStart {
 
 impl Supervisor {
     /// Records how long the startup phase `name` took, and emits a cluster event for its completion.
-    pub fn complete_phase(&mut self, name: StartPhase) {
+    pub(crate) fn complete_phase(&mut self, name: StartPhase) {
         let earlier: f64 = self.phases.iter().map(|phase| phase.ms).sum();
         let elapsed = self.began.elapsed().as_secs_f64() * 1e3;
         let phase = CompletedPhase {
@@ -81,14 +81,14 @@ impl Supervisor {
     /// Returns how many brokers a node must list in its Metadata response to count as ready. During startup, this is
     /// the number of nodes that the user chose to wait for, such as all or a majority. Afterward it is 1, because other
     /// nodes may be down.
-    pub fn required_brokers(&self) -> usize {
+    pub(crate) fn required_brokers(&self) -> usize {
         let start = self.start.as_ref();
         start.map_or(1, |start| start.conditions.required_brokers())
     }
 
     /// Checks how far the cluster's startup has come, and reports any change. Reports the cluster as ready once all
     /// startup phases are complete.
-    pub fn update_readiness(&mut self) {
+    pub(crate) fn update_readiness(&mut self) {
         self.update_leader();
         let Some(start) = &mut self.start else {
             return;
@@ -150,8 +150,12 @@ impl Supervisor {
     /// without terms the one that they agree on.
     fn update_leader(&mut self) {
         let can_answer = |node: &NodeEntry| node.state().can_answer();
-        let running = self.nodes.iter().filter(|node| can_answer(node));
-        let reported: Vec<_> = running.filter_map(|node| node.observed.leader).collect();
+        let reported: Vec<_> = self
+            .nodes
+            .iter()
+            .filter(|node| can_answer(node))
+            .filter_map(|node| node.observed.leader)
+            .collect();
         let newest = match self.spec.engine.file().map(|file| &file.ready.leader) {
             Some(LeaderSource::Metadata) => agreed(&reported, self.nodes.len()),
             // Without terms, neither of two nodes that report themselves is known to be the newer leader.
@@ -169,14 +173,17 @@ impl Supervisor {
 
     /// Stops the cluster because its startup has timed out. The reported error lists what each node was still waiting
     /// for.
-    pub fn fail_by_timeout(&mut self) {
+    pub(crate) fn fail_by_timeout(&mut self) {
         let Some(start) = self.start.take() else {
             return;
         };
         let stuck = start.stuck_since.is_some();
         let within = show_duration(if stuck { STUCK_FOR } else { start.timeout });
-        let waiting = self.nodes.iter().filter(|node| node.waits_for.is_some());
-        let waiting: Vec<&NodeEntry> = waiting.collect();
+        let waiting: Vec<&NodeEntry> = self
+            .nodes
+            .iter()
+            .filter(|node| node.waits_for.is_some())
+            .collect();
         let who = match waiting.as_slice() {
             [only] => only.id.to_string(),
             several => format!("{} nodes", several.len()),
@@ -215,7 +222,7 @@ impl Supervisor {
 
     /// Aborts the cluster's startup because node `id` has exited. The reported error includes the node's exit status
     /// and its last logged errors.
-    pub fn abort_on_exit(&mut self, id: NodeId, exit: ProcessExit) {
+    pub(crate) fn abort_on_exit(&mut self, id: NodeId, exit: ProcessExit) {
         let node = &self.nodes[id.position()];
         let message = format!("{id} exited while starting: {exit}");
         let mut error = ControlError::new(ControlErrorCode::NodeDied, message);
@@ -228,7 +235,7 @@ impl Supervisor {
     }
 
     /// Stops the cluster as failed, because a node could not be spawned.
-    pub fn on_spawn_failure(&mut self, error: &SpawnError) {
+    pub(crate) fn on_spawn_failure(&mut self, error: &SpawnError) {
         let error = ControlError::from_error(ControlErrorCode::Precondition, error);
         self.stop_all(SupervisorExit::Failed(error));
     }

@@ -13,7 +13,7 @@ use crate::process::task::ProcessCommand;
 impl Supervisor {
     /// Tells all nodes to stop, without waiting for them to exit. `reason` says why the cluster is stopping. Does
     /// nothing if it is already stopping.
-    pub fn stop_all(&mut self, reason: SupervisorExit) {
+    pub(crate) fn stop_all(&mut self, reason: SupervisorExit) {
         if self.stopping.is_some() {
             return;
         }
@@ -43,7 +43,7 @@ impl Supervisor {
     /// Kills all nodes and makes the supervisor exit with an error. Call this when the cluster's directory is no longer
     /// found at its path. The nodes must not stop gracefully, because they would write files to that path, which a new
     /// cluster may use by now.
-    pub fn fail_without_directory(&mut self) {
+    pub(crate) fn fail_without_directory(&mut self) {
         let message = format!(
             "cluster {} has stopped, because its directory or the link to it was removed",
             self.spec.name
@@ -58,7 +58,7 @@ impl Supervisor {
     }
 
     /// The first Ctrl-C stops the nodes gracefully, the second one kills them.
-    pub fn on_interrupt(&mut self) {
+    pub(crate) fn on_interrupt(&mut self) {
         match &mut self.stopping {
             None => return self.stop_all(SupervisorExit::Interrupted),
             Some(SupervisorExit::Failed(_)) => {}
@@ -68,25 +68,28 @@ impl Supervisor {
     }
 
     /// Reports which nodes a stopping cluster still waits for.
-    pub fn emit_stop_progress(&self) {
+    pub(crate) fn emit_stop_progress(&self) {
         let running = self.running();
         self.emit(ClusterEvent::Stopping { running });
     }
 
     fn running(&self) -> Vec<NodeId> {
-        let running = self.nodes.iter().filter(|node| node.has_process());
-        running.map(|node| node.id).collect()
+        self.nodes
+            .iter()
+            .filter(|node| node.has_process())
+            .map(|node| node.id)
+            .collect()
     }
 
     /// Returns the reason for the supervisor to exit, once the cluster was stopped and no node is running. `None` until
     /// then.
-    pub fn exit_reason(&self) -> Option<SupervisorExit> {
+    pub(crate) fn exit_reason(&self) -> Option<SupervisorExit> {
         let exit = self.stopping.as_ref()?;
         self.running().is_empty().then(|| exit.clone())
     }
 
     /// The earliest time at which [`Self::on_deadline`] has something to do. `None` if nothing is scheduled.
-    pub fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let kills = self.nodes.iter().filter_map(NodeEntry::kill_at);
         let faults = self.faults.iter().filter_map(|active| active.ends_at);
         let start = self.start.as_ref().map(ClusterStart::deadline);
@@ -96,7 +99,7 @@ impl Supervisor {
 
     /// Handles the supervisor's expired timers. Kills nodes that did not stop within their grace period, reverts faults
     /// whose duration is over, and fails a cluster startup that has timed out.
-    pub fn on_deadline(&mut self) {
+    pub(crate) fn on_deadline(&mut self) {
         let now = Instant::now();
         for node in &mut self.nodes {
             if node.kill_at().is_some_and(|at| at <= now) {

@@ -24,7 +24,8 @@ impl ClusterName {
     /// Generates a unique name for a temporary cluster, from the CLI subcommand's name, the process id and a random
     /// suffix.
     pub fn unique(command: &str) -> Self {
-        let (pid, random) = (std::process::id(), rand::random::<u16>());
+        let pid = std::process::id();
+        let random = rand::random::<u16>();
         Self(format!("{command}-{pid}-{random:04x}"))
     }
 

@@ -134,8 +134,9 @@ impl ControlError {
     /// `caused by:` detail line.
     pub fn from_error(code: ControlErrorCode, error: &dyn std::error::Error) -> Self {
         let causes = std::iter::successors(error.source(), |cause| cause.source());
-        let causes = causes.map(|cause| format!("caused by: {cause}"));
-        causes.fold(Self::new(code, error.to_string()), Self::with_detail)
+        causes
+            .map(|cause| format!("caused by: {cause}"))
+            .fold(Self::new(code, error.to_string()), Self::with_detail)
     }
 
     /// Adds a line of detail to show below the message.

@@ -67,8 +67,10 @@ impl LastErrors {
         }
         let error = error.with_detail(format!("log: {}", self.log.display()));
         let lines = last_errors(&self.log, self.log_from);
-        let lines = lines.iter().map(|line| format!("  {line}"));
-        lines.fold(error, ControlError::with_detail)
+        lines
+            .iter()
+            .map(|line| format!("  {line}"))
+            .fold(error, ControlError::with_detail)
     }
 }
 

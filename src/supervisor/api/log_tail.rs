@@ -15,7 +15,7 @@ const ERRORS: [&str; 2] = ["ERROR", "panicked"];
 /// error lines, returns the last few lines of any kind.
 ///
 /// Returns an empty list if the file cannot be read, because the lines only add detail to another error.
-pub fn last_errors(path: &Path, start_byte: u64) -> Vec<String> {
+pub(super) fn last_errors(path: &Path, start_byte: u64) -> Vec<String> {
     let text = tail(path, start_byte).unwrap_or_default();
     let lines: Vec<&str> = text
         .lines()

@@ -17,14 +17,16 @@ pub use error::{ControlError, ControlErrorCode, Problem};
 pub use event::{ClusterEvent, StartPhase};
 pub use exit::{LastErrors, ProcessExit};
 pub use fault::{
-    ClientEffect, ClientFault, DependencyFault, DiskFault, Fault, FaultApi, FaultError, FaultId,
-    FileClass, HealScope, InjectedFault, LinkEffect, LinkFault, ProcessFault, RequestFilter,
-    ServiceFault,
+    ClientEffect, ClientFault, DependencyFault, DiskFault, Fault, FaultApi, FaultId, FileClass,
+    HealScope, InjectedFault, LinkFault, ProcessFault, RequestFilter, ServiceFault,
 };
+pub(crate) use fault::{FaultError, LinkEffect};
 pub use launch_request::{AwaitedNodes, DataLocation, Features, LaunchRequest, LinkMode};
 pub use log_tail::{escape, is_error, last_line};
-pub use request::{ActionRequest, ActionResult, Command, NodeAction, Request, Response};
-pub use selector::{Selector, SelectorContext};
+pub(crate) use request::{ActionRequest, Command, Request, Response};
+pub use request::{ActionResult, NodeAction};
+pub use selector::Selector;
+pub(crate) use selector::SelectorContext;
 pub use status::{
     ActiveFault, ClusterState, ClusterStatus, CompletedPhase, NodePartitionStats, NodeState,
     NodeView,

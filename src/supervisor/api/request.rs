@@ -75,7 +75,7 @@ impl fmt::Display for NodeAction {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ActionRequest {
+pub(crate) struct ActionRequest {
     pub action: NodeAction,
     pub select: Selector,
     /// Time after which the action is reverted; `None` for never.
@@ -104,7 +104,7 @@ pub struct ActionResult {
 /// another type.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "request", content = "with", rename_all = "snake_case")]
-pub enum Request {
+pub(crate) enum Request {
     /// Returns a [`ClusterStatus`](super::api::status::ClusterStatus).
     Status,
     /// The status without the figures for which the nodes have to be asked.
@@ -140,7 +140,7 @@ pub enum Request {
 
 /// A response to a client, one per line.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Response<T> {
+pub(crate) struct Response<T> {
     /// The name of the cluster that responds.
     pub cluster: String,
     /// The directory of the cluster that responds.
@@ -150,7 +150,7 @@ pub struct Response<T> {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Command {
+pub(crate) enum Command {
     /// Apply an action that is no fault. Clients send an `ActionRequest` instead.
     #[serde(skip)]
     Act(NodeAction, Vec<NodeId>),

@@ -134,8 +134,10 @@ impl Selector {
             }
             Self::All => return Ok(context.candidates.clone()),
             Self::Leader | Self::PartitionLeader { .. } => {
-                let leader = context.leader.map(|leader| vec![leader]);
-                return leader.ok_or_else(|| self.no_leader(context.cluster));
+                return context
+                    .leader
+                    .map(|leader| vec![leader])
+                    .ok_or_else(|| self.no_leader(context.cluster));
             }
             Self::Any => (1, context.candidates.clone()),
             Self::Follower => (1, context.followers()),

@@ -215,7 +215,7 @@ impl ClusterStatus {
 
     /// Updates the remaining time of each fault, because the status may have been published a while
     /// ago.
-    pub fn update_remaining_times(&mut self, now: Instant) {
+    pub(crate) fn update_remaining_times(&mut self, now: Instant) {
         for fault in &mut self.faults {
             let left = fault.ends_at.map(|at| at.saturating_duration_since(now));
             fault.ends_in_ms = left.map(|left| left.as_secs_f64() * 1e3);
@@ -225,8 +225,10 @@ impl ClusterStatus {
     /// Returns the port at which to poll a node's status: the HTTP metrics port of a built-in node, or the Kafka port
     /// of an external broker.
     pub fn status_port(&self, node: &NodeView) -> StatusPort {
-        let own = node.ports.metrics.filter(|_| self.engine.is_none());
-        own.map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)
+        node.ports
+            .metrics
+            .filter(|_| self.engine.is_none())
+            .map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)
     }
 
     /// The number of nodes that are ready.
@@ -251,7 +253,7 @@ impl ClusterStatus {
     }
 
     /// Whether a fault of the links between nodes is active.
-    pub fn has_link_fault(&self) -> bool {
+    pub(crate) fn has_link_fault(&self) -> bool {
         self.faults
             .iter()
             .any(|active| matches!(active.fault, Fault::Link(_)))

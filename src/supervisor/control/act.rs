@@ -19,7 +19,7 @@ use crate::probe::end_idle_state;
 /// Kills, stops, starts, restarts, pauses, resumes or signals the nodes that `request` selects, and waits until that
 /// has taken effect. Fails if the selector cannot be resolved to nodes, a node to start is paused, or the wait times
 /// out.
-pub async fn act(
+pub(super) async fn act(
     context: &mut ControlContext,
     request: &ActionRequest,
 ) -> Result<ActionResult, ControlError> {
@@ -27,7 +27,8 @@ pub async fn act(
     let old_leader = group.leader(&context.current_status()).await;
     let before = context.current_status();
     let nodes = resolve(request, &before, old_leader)?;
-    let (mut affected, mut warnings) = (Vec::new(), Vec::new());
+    let mut affected = Vec::new();
+    let mut warnings = Vec::new();
     for node in selected_nodes(&before, &nodes) {
         match no_op(request.action, node) {
             Some(reason) => warnings.push(format!("{} {reason}", node.name)),
@@ -101,7 +102,8 @@ fn resolve(
 
 /// Why an action does not change a node; `None` if it does.
 fn no_op(action: NodeAction, node: &NodeView) -> Option<&'static str> {
-    let (runs, paused) = (node.pid.is_some(), node.state == NodeState::Paused);
+    let runs = node.pid.is_some();
+    let paused = node.state == NodeState::Paused;
     match action {
         NodeAction::Restart => None,
         NodeAction::Start => runs.then_some("is already running"),

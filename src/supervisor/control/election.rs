@@ -38,13 +38,13 @@ pub async fn leader_for(
 }
 
 #[derive(Debug, Clone)]
-pub enum ElectionGroup {
+pub(crate) enum ElectionGroup {
     Metadata,
     Partition(PartitionQuery),
 }
 
 #[derive(Debug, Clone)]
-pub struct PartitionQuery {
+pub(crate) struct PartitionQuery {
     topic: String,
     partition: u32,
     profile: BrokerProfile,
@@ -53,7 +53,7 @@ pub struct PartitionQuery {
 impl ElectionGroup {
     /// Returns the Raft group that a node selector refers to. That is the partition's group if it selects a partition
     /// leader, and the metadata group otherwise.
-    pub fn from_selector(selector: &Selector, profile: &BrokerProfile) -> Self {
+    pub(crate) fn from_selector(selector: &Selector, profile: &BrokerProfile) -> Self {
         match selector {
             Selector::PartitionLeader { topic, partition } => Self::Partition(PartitionQuery {
                 topic: topic.clone(),
@@ -65,7 +65,7 @@ impl ElectionGroup {
     }
 
     /// The current leader of this Raft group. `None` if no node reports one.
-    pub async fn leader(&self, status: &ClusterStatus) -> Option<NodeId> {
+    pub(crate) async fn leader(&self, status: &ClusterStatus) -> Option<NodeId> {
         match self {
             Self::Metadata => metadata_leader(status),
             Self::Partition(query) => partition_leader(status, query).await,
@@ -113,7 +113,7 @@ async fn ask(ports: NodePorts, query: &PartitionQuery) -> Option<PartitionView> 
 
 /// Measures the election that an action may cause.
 #[derive(Debug)]
-pub struct ElectionMeasurement {
+pub(crate) struct ElectionMeasurement {
     group: ElectionGroup,
     old_leader: Option<NodeId>,
     affected: Vec<NodeId>,
@@ -124,7 +124,7 @@ pub struct ElectionMeasurement {
 }
 
 #[derive(Debug, Default)]
-pub struct ElectionResult {
+pub(crate) struct ElectionResult {
     pub leader: Option<NodeId>,
     /// The time from the start of the action until a new leader was reported.
     pub after: Option<Duration>,
@@ -136,7 +136,7 @@ impl ElectionMeasurement {
     /// Prepares to time the election in `group` that may follow when `request`, such as a kill, is applied to
     /// `affected_nodes`. `old_leader` is the leader before the request, if known. The measurement expects an election
     /// only if the request ends or pauses that leader's process and leaves a majority running.
-    pub fn new(
+    pub(crate) fn new(
         group: ElectionGroup,
         old_leader: Option<NodeId>,
         request: &ActionRequest,
@@ -166,7 +166,7 @@ impl ElectionMeasurement {
     ///
     /// If no election is expected, for example because only a follower was killed, returns immediately without a
     /// measured time.
-    pub async fn measure(
+    pub(crate) async fn measure(
         self,
         mut status: watch::Receiver<Arc<ClusterStatus>>,
         started_at: Instant,

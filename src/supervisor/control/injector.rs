@@ -38,7 +38,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 /// Injects all `faults` at once, and waits until each is confirmed to have taken effect. They end after `duration`;
 /// with `None`, they stay until healed. Fails if a fault is invalid, is not possible in the cluster's current state, or
 /// has no effect.
-pub async fn inject(
+pub(super) async fn inject(
     context: &ControlContext,
     faults: Vec<Fault>,
     duration: Option<Duration>,
@@ -53,7 +53,8 @@ pub async fn inject(
     if context.engine.has(Capability::RaftGroups) && faults.iter().any(is_silent) {
         end_idle_state(&context.current_status()).await;
     }
-    let (before, began) = (context.current_status(), Instant::now());
+    let before = context.current_status();
+    let began = Instant::now();
     let entries = context
         .ask(|answer| Event::Inject {
             faults,
@@ -76,7 +77,7 @@ pub async fn inject(
 /// network fault remains active, which could keep them from becoming ready.
 ///
 /// Fails if `scope` names an unknown fault, a full-disk fault cannot be undone, or a node does not start.
-pub async fn heal(
+pub(super) async fn heal(
     context: &mut ControlContext,
     scope: HealScope,
 ) -> Result<Vec<ActiveFault>, ControlError> {
@@ -96,7 +97,8 @@ pub async fn heal(
         );
         return Err(error.with_problem(&cluster, Problem::OtherFaults));
     }
-    let (mut affected, mut ended) = (Vec::new(), Ok(()));
+    let mut affected = Vec::new();
+    let mut ended = Ok(());
     for active in &faults {
         match active.fault {
             Fault::Process(node, _) => affected.push(node),
@@ -230,8 +232,8 @@ impl Injection<'_> {
         .await?;
         if !self.context.engine.has(Capability::SingleProcess) {
             let port = || {
-                let exited = Some(self.view(node)).filter(|now| now.pid.is_none());
-                exited
+                Some(self.view(node))
+                    .filter(|now| now.pid.is_none())
                     .map(|now| (node, now.ports.kafka))
                     .into_iter()
                     .collect()

@@ -5,7 +5,7 @@
 //! request and the number of connections are limited.
 
 mod act;
-pub mod election;
+pub(crate) mod election;
 mod injector;
 mod node_waits;
-pub mod server;
+pub(crate) mod server;

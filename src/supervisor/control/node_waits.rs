@@ -10,11 +10,11 @@ use crate::actor::context::ControlContext;
 use crate::api::{ClusterStatus, ControlError, ControlErrorCode, NodeState, NodeView, Problem};
 
 /// Timeout until a process has started, or has exited after its grace period.
-pub const REAP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until `nodes` are ready. Readiness requires a running majority of the cluster, so without one this only waits
 /// until their processes have started. Fails on a timeout, or if one of them exits.
-pub async fn wait_started(
+pub(super) async fn wait_started(
     context: &mut ControlContext,
     nodes: &[NodeId],
 ) -> Result<(), ControlError> {
@@ -30,15 +30,16 @@ pub async fn wait_started(
     let within = context.engine.ready_timeout();
     wait(context, nodes, (within, "to become ready"), settled).await?;
     let status = context.current_status();
-    let exited = selected_nodes(&status, nodes).find(|node| node.state == NodeState::Exited);
-    exited.map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
+    selected_nodes(&status, nodes)
+        .find(|node| node.state == NodeState::Exited)
+        .map_or(Ok(()), |node| Err(node.start_error(&status.cluster)))
 }
 
 /// Waits until all of `nodes` satisfy `predicate`. `description` completes the timeout message, such as "to pause" in
 /// "waited 3s for node-1 to pause".
 ///
 /// Fails after `timeout`, or if the supervisor's event loop has ended.
-pub async fn wait(
+pub(super) async fn wait(
     context: &mut ControlContext,
     nodes: &[NodeId],
     (timeout, description): (Duration, &str),
@@ -66,7 +67,8 @@ fn timed_out(
     what: &str,
 ) -> ControlError {
     let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-    let (within, names) = (show_duration(within), names.join(", "));
+    let within = show_duration(within);
+    let names = names.join(", ");
     let message = format!("waited {within} for {names} {what}");
     let facts = selected_nodes(status, nodes).map(|node| {
         let on = node.waiting_for.as_ref();
@@ -79,7 +81,7 @@ fn timed_out(
 }
 
 /// The entries of `status` for the given nodes.
-pub fn selected_nodes<'a>(
+pub(super) fn selected_nodes<'a>(
     status: &'a ClusterStatus,
     nodes: &'a [NodeId],
 ) -> impl Iterator<Item = &'a NodeView> {

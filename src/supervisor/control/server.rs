@@ -43,7 +43,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The bound socket of a cluster. Dropping it removes its file.
 #[derive(Debug)]
-pub struct ControlSocket {
+pub(crate) struct ControlSocket {
     listener: UnixListener,
     path: PathBuf,
     user_dirs: UserDirs,
@@ -56,7 +56,7 @@ impl ControlSocket {
     /// hold the cluster's lock, because an existing socket file is treated as stale.
     ///
     /// Fails if there is no usable directory for the socket, or on an I/O error.
-    pub fn bind(
+    pub(crate) fn bind(
         user_dirs: &UserDirs,
         name: &ClusterName,
         dir: &ClusterDir,
@@ -80,7 +80,9 @@ impl ControlSocket {
     /// Binds again if the socket, the file with its path or the marker was removed, for example at a logout. After
     /// an error, the next call tries again.
     async fn restore(&mut self) {
-        let (user_dirs, name, dir) = (self.user_dirs.clone(), self.name.clone(), self.dir.clone());
+        let user_dirs = self.user_dirs.clone();
+        let name = self.name.clone();
+        let dir = self.dir.clone();
         let path = self.path.clone();
         let bound = tokio::task::spawn_blocking(move || {
             let is_found = dir.has_marker_file()
@@ -102,12 +104,13 @@ impl ControlSocket {
 
     /// Serves requests on the supervisor's control socket until this future is dropped. Starts to accept connections
     /// once the cluster status lists the nodes, so that no client sees an empty cluster.
-    pub async fn serve(mut self, mut context: ControlContext) {
+    pub(crate) async fn serve(mut self, mut context: ControlContext) {
         let has_nodes = |status: &Arc<ClusterStatus>| !status.nodes.is_empty();
         if context.status.wait_for(has_nodes).await.is_err() {
             return;
         }
-        let (mut connections, mut checks) = (JoinSet::new(), interval(CHECK_FILES_EVERY));
+        let mut connections = JoinSet::new();
+        let mut checks = interval(CHECK_FILES_EVERY);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             while connections.len() >= MAX_CONNECTIONS {
@@ -278,13 +281,16 @@ impl ControlContext {
     async fn wait_ready(&mut self, within: Duration) -> Result<ClusterStatus, ControlError> {
         // Waits for nodes that are starting, but not for nodes that are down.
         let formed = |status: &Arc<ClusterStatus>| {
-            let mut nodes = status.nodes.iter();
-            let starting = nodes.any(|node| node.state == NodeState::Starting);
+            let starting = status
+                .nodes
+                .iter()
+                .any(|node| node.state == NodeState::Starting);
             let stopping = status.state == ClusterState::Stopping;
             stopping || (status.state != ClusterState::Starting && !starting)
         };
-        let waited = timeout(within, self.status.wait_for(formed)).await;
-        let waited = waited.map(|status| status.map(drop));
+        let waited = timeout(within, self.status.wait_for(formed))
+            .await
+            .map(|status| status.map(drop));
         let status = self.current_status();
         match (waited, status.state) {
             (Ok(Ok(())), ClusterState::Ready | ClusterState::Degraded) => Ok(status),

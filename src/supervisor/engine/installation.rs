@@ -60,8 +60,12 @@ pub fn find_home(folder: PathBuf, patterns: &[String]) -> Option<PathBuf> {
     if patterns.is_empty() || is_home(&folder) {
         return Some(folder);
     }
-    let entries = folder.read_dir().ok()?.flatten();
-    let mut homes = entries.map(|entry| entry.path()).filter(is_home);
+    let mut homes = folder
+        .read_dir()
+        .ok()?
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(is_home);
     homes.next().filter(|_| homes.next().is_none())
 }
 
@@ -80,8 +84,8 @@ pub fn version(file: &EngineFile, source: &EngineSource) -> Option<String> {
 pub fn program_version(program: &Path, lookup: &ProgramLookup) -> Option<String> {
     let option = lookup.version_option.as_ref()?;
     let printed = program_output(program, &[option.as_ref()], VERSION_TIMEOUT).ok()?;
-    let mut words = printed.split([' ', '"', '\n']);
-    words
+    printed
+        .split([' ', '"', '\n'])
         .find(|word| word.starts_with(char::is_numeric))
         .map(String::from)
 }
@@ -92,11 +96,13 @@ fn wildcard_text(home: &Path, pattern: &str) -> Option<String> {
     let Some((start, end)) = name.split_once('*') else {
         return home.join(pattern).exists().then(String::new);
     };
-    let entries = home.join(folder).read_dir().ok()?.flatten();
-    let names = entries.flat_map(|entry| entry.file_name().into_string());
-    let texts =
-        names.filter_map(|name| Some(name.strip_prefix(start)?.strip_suffix(end)?.to_owned()));
-    texts.min_by_key(String::len)
+    home.join(folder)
+        .read_dir()
+        .ok()?
+        .flatten()
+        .flat_map(|entry| entry.file_name().into_string())
+        .filter_map(|name| Some(name.strip_prefix(start)?.strip_suffix(end)?.to_owned()))
+        .min_by_key(String::len)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::process::spawn::EngineCommand;
 use crate::relay::peers::relay_ip;
 use crate::state_dir::ClusterDir;
 
-pub struct NodeTemplates<'a> {
+pub(crate) struct NodeTemplates<'a> {
     pub engine: &'a ExternalEngine,
     pub spec: &'a ClusterSpec,
     pub dir: &'a ClusterDir,
@@ -23,23 +23,30 @@ pub struct NodeTemplates<'a> {
 impl NodeTemplates<'_> {
     /// Returns the name and content of each file that an external broker needs to run as this node, with the
     /// placeholders filled in.
-    pub fn files(&self) -> impl Iterator<Item = (&str, String)> {
-        let files = self.engine.file.files.iter();
-        files.map(|(name, text)| (name.get_ref().as_str(), self.fill(text, self.node)))
+    pub(crate) fn files(&self) -> impl Iterator<Item = (&str, String)> {
+        self.engine
+            .file
+            .files
+            .iter()
+            .map(|(name, text)| (name.get_ref().as_str(), self.fill(text, self.node)))
     }
 
     /// Builds the command line and environment that start this node. Includes the command that formats the node's
     /// storage, unless the storage is already formatted.
-    pub fn command(&self) -> EngineCommand {
-        let (file, directory) = (&self.engine.file, self.dir.node(self.node));
+    pub(crate) fn command(&self) -> EngineCommand {
+        let file = &self.engine.file;
+        let directory = self.dir.node(self.node);
         let expand = |template| self.fill(template, self.node);
-        let format = file.format.iter();
-        let format = format.filter(|step| !directory.join(expand(&step.unless)).exists());
+        let format = file
+            .format
+            .iter()
+            .filter(|step| !directory.join(expand(&step.unless)).exists());
         // A name with `{id}` gives one variable for each node. Any other name keeps the last value,
         // which is that of this node.
         let env = self.spec.node_ids().chain([self.node]).flat_map(|node| {
-            let env = file.env.iter();
-            env.map(move |(name, value)| (self.fill(name, node), self.fill(value, node)))
+            file.env
+                .iter()
+                .map(move |(name, value)| (self.fill(name, node), self.fill(value, node)))
         });
         EngineCommand {
             parent_pid: std::process::id(),
@@ -66,7 +73,8 @@ impl NodeTemplates<'_> {
 
     /// The value of a placeholder for the node `of`, as `self.node` sees it.
     fn value(&self, name: &str, of: NodeId) -> String {
-        let (spec, source) = (self.spec, &self.engine.source);
+        let spec = self.spec;
+        let source = &self.engine.source;
         let path = |path: &Path| path.display().to_string();
         let replicas = Settings::default().replication_factor(spec.node_count());
         match name {
@@ -81,25 +89,26 @@ impl NodeTemplates<'_> {
                 .to_string(),
             "cluster_id" => BASE64_URL_SAFE_NO_PAD.encode(spec.id.0),
             "hostname" => path(nix::unistd::gethostname().unwrap_or_default().as_ref()),
-            "settings" => {
-                let settings = spec.settings.iter();
-                settings
-                    .flat_map(|(key, value)| [key, "=", value, "\n"])
-                    .collect()
-            }
+            "settings" => spec
+                .settings
+                .iter()
+                .flat_map(|(key, value)| [key, "=", value, "\n"])
+                .collect(),
             "memory" => self.engine.file.memory.clone().unwrap_or_default(),
             "bin" => source.bin.as_deref().map(path).unwrap_or_default(),
             "home" => source.home.as_deref().map(path).unwrap_or_default(),
             "peers" => self.list(",", |peer| {
-                let (address, port) = (self.address(peer), spec.ports.ports_of(peer).raft);
+                let address = self.address(peer);
+                let port = spec.ports.ports_of(peer).raft;
                 format!("{}@{address}:{port}", peer.0)
             }),
             port => {
                 let service = Service::ALL
                     .into_iter()
                     .find(|service| service.name() == port);
-                let port = service.and_then(|service| spec.ports.ports_of(of).of(service));
-                port.expect("the plan has each port that the file uses")
+                service
+                    .and_then(|service| spec.ports.ports_of(of).of(service))
+                    .expect("the plan has each port that the file uses")
                     .to_string()
             }
         }

@@ -8,5 +8,5 @@
 //! | probe of a link | HTTP/2 | the protocol of the engine file (`relay::peers::link_probe`) |
 
 pub mod installation;
-pub mod launch;
-pub mod poll;
+pub(crate) mod launch;
+pub(crate) mod poll;

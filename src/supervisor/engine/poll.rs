@@ -22,7 +22,7 @@ const SETTLED_AFTER: Duration = Duration::from_secs(10);
 /// A JVM that has just started needs more than a second for its first answers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub struct NodePoller {
+pub(crate) struct NodePoller {
     pub engine: Arc<ExternalEngine>,
     pub process: NodeProcessId,
     pub profile: BrokerProfile,
@@ -35,10 +35,12 @@ pub struct NodePoller {
 impl NodePoller {
     /// Polls an external broker until the task is aborted. Sends an event whenever its readiness, its list of brokers
     /// or its metadata leader changes. A broker that does not respond is reported as not ready.
-    pub async fn run(mut self, events: mpsc::Sender<impl From<ProcessEvent>>) {
+    pub(crate) async fn run(mut self, events: mpsc::Sender<impl From<ProcessEvent>>) {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut broker, mut controller, mut last) = (None, None, None);
+        let mut broker = None;
+        let mut controller = None;
+        let mut last = None;
         let mut last_event = Instant::now();
         loop {
             let pause = extra_pause(&self.status.borrow(), last_event.elapsed());

@@ -235,10 +235,9 @@ impl ClusterHandle {
             .iter()
             .filter(|_| status.has_link_fault())
             .map(|node| node.id);
-        let links = nodes
+        let probes = nodes
             .clone()
-            .flat_map(|from| nodes.clone().map(move |to| (from, to)));
-        let probes = links
+            .flat_map(|from| nodes.clone().map(move |to| (from, to)))
             .filter(|(from, to)| from != to)
             .map(async |(from, to)| {
                 self.probe_link(from, to, LINK_TIMEOUT)

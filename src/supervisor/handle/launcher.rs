@@ -107,8 +107,10 @@ impl SupervisorProcess {
 
     /// Detaches from the supervisor: the cluster keeps running. Fails if the supervisor has closed its stdin.
     pub async fn detach(mut self) -> io::Result<()> {
-        let stdin = self.stdin.as_mut();
-        let stdin = stdin.expect("the pipe is open until `detach` or `stop`");
+        let stdin = self
+            .stdin
+            .as_mut()
+            .expect("the pipe is open until `detach` or `stop`");
         stdin.write_all(format!("{DETACH}\n").as_bytes()).await?;
         stdin.flush().await
     }

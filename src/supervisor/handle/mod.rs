@@ -1,7 +1,7 @@
 //! The caller's side: launches a supervisor, and sends requests to one that runs.
 
-pub mod cluster_handle;
-pub mod launcher;
-pub mod profile;
-pub mod repair;
-pub mod stored_cluster;
+pub(crate) mod cluster_handle;
+pub(crate) mod launcher;
+pub(crate) mod profile;
+pub(crate) mod repair;
+pub(crate) mod stored_cluster;

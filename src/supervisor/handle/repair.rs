@@ -58,8 +58,10 @@ pub async fn stuck_groups(status: &ClusterStatus) -> Vec<StuckGroup> {
 fn best_copy(nodes: &[NodeStatus], group: &str) -> Option<(NodeId, i64)> {
     let ends = nodes.iter().filter_map(|node| {
         let is_it = |topic: &str, partition| format!("{topic}/{partition}") == group;
-        let mut partitions = node.partitions.iter();
-        let found = partitions.find(|one| is_it(&one.topic, one.partition))?;
+        let found = node
+            .partitions
+            .iter()
+            .find(|one| is_it(&one.topic, one.partition))?;
         Some((node.node, found.log_end))
     });
     ends.max_by_key(|(_, end)| *end)
@@ -75,9 +77,10 @@ pub fn accept_loss(data_dir: &Path) -> std::io::Result<()> {
 /// Renames the data directory of a node whose data the user gives up. The node must not be running. Returns
 /// the new path. Fails if the directory is missing or cannot be renamed.
 pub fn set_data_aside(data_dir: &Path) -> std::io::Result<PathBuf> {
-    let mut names = (1_u64..).map(|n| data_dir.with_extension(format!("given-up-{n}")));
-    let aside = names.find(|path| !path.exists());
-    let aside = aside.expect("the counter does not end");
+    let mut candidates = (1_u64..).map(|n| data_dir.with_extension(format!("given-up-{n}")));
+    let aside = candidates
+        .find(|path| !path.exists())
+        .expect("the counter does not end");
     std::fs::rename(data_dir, &aside)?;
     Ok(aside)
 }

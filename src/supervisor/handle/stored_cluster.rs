@@ -12,8 +12,7 @@ use crate::state_dir::{ClaimResult, ClusterDir, DirectoryError, claim_existing, 
 /// unreadable.
 pub fn load_spec(user_dirs: &UserDirs, name: &ClusterName) -> Result<ClusterSpec, ControlError> {
     let dir = find_dir(user_dirs, name)?;
-    let spec = dir.load_spec();
-    let spec = spec.map_err(|error| {
+    let spec = dir.load_spec().map_err(|error| {
         let refused = ControlError::from_error(ControlErrorCode::Precondition, &error);
         match error {
             DirectoryError::Version { .. } => {

@@ -5,7 +5,7 @@ use chronik_model::{NodeId, NodeReport};
 use crate::api::ProcessExit;
 
 #[derive(Debug)]
-pub enum NodeEvent {
+pub(crate) enum NodeEvent {
     Report(NodeReport),
     /// The state of a node of another engine has changed.
     Polled(PolledState),
@@ -28,7 +28,7 @@ pub enum NodeEvent {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PolledState {
+pub(crate) struct PolledState {
     /// The brokers in the node's Metadata; `None` without a response.
     pub brokers: Option<Vec<NodeId>>,
     /// The metadata leader and its term, which is 0 if the engine does not show it.
@@ -39,11 +39,11 @@ pub struct PolledState {
 
 /// Identifies one process of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeProcessId {
+pub(crate) struct NodeProcessId {
     pub node: NodeId,
     /// Counts the node's processes, from 1.
     pub number: u32,
 }
 
 #[derive(Debug)]
-pub struct ProcessEvent(pub NodeProcessId, pub NodeEvent);
+pub(crate) struct ProcessEvent(pub NodeProcessId, pub NodeEvent);

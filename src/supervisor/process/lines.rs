@@ -3,16 +3,16 @@
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 /// Longest line, in bytes. The rest of a longer line is discarded.
-pub const MAX_LINE: usize = 64 << 10;
+pub(crate) const MAX_LINE: usize = 64 << 10;
 
 #[derive(Debug)]
-pub struct Lines<R> {
+pub(crate) struct Lines<R> {
     source: BufReader<R>,
     line: Vec<u8>,
 }
 
 impl<R: AsyncRead + Unpin> Lines<R> {
-    pub fn new(source: R) -> Self {
+    pub(crate) fn new(source: R) -> Self {
         Self {
             source: BufReader::new(source),
             line: Vec::new(),
@@ -22,7 +22,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
     /// The next line without its line end, cut at [`MAX_LINE`]; `None` at the end of the source.
     ///
     /// Cancel safe: a partly read line is kept for the next call. Fails if the source cannot be read.
-    pub async fn next(&mut self) -> std::io::Result<Option<String>> {
+    pub(crate) async fn next(&mut self) -> std::io::Result<Option<String>> {
         loop {
             let chunk = self.source.fill_buf().await?;
             if chunk.is_empty() {

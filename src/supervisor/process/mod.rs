@@ -1,9 +1,9 @@
 //! The processes of nodes and supervisors.
 
-pub mod event;
-pub mod init;
-pub mod lines;
-pub mod spawn;
-pub mod task;
-pub mod termination_signals;
-pub mod user_command;
+pub(crate) mod event;
+pub(crate) mod init;
+pub(crate) mod lines;
+pub(crate) mod spawn;
+pub(crate) mod task;
+pub(crate) mod termination_signals;
+pub(crate) mod user_command;

@@ -41,7 +41,7 @@ pub struct Spawner {
 
 /// A node process that has not been reaped yet.
 #[derive(Debug)]
-pub struct NodeProcess {
+pub(crate) struct NodeProcess {
     child: Child,
     stdin: Option<ChildStdin>,
     /// The pipe with the node's report lines.
@@ -61,7 +61,7 @@ impl Spawner {
 
     /// Creates a spawner that launches `program` instead of the current executable. The program must take the same
     /// arguments and behave the same way as `chronik-dev node`.
-    pub fn for_program(program: PathBuf) -> Self {
+    pub(crate) fn for_program(program: PathBuf) -> Self {
         Self { program }
     }
 
@@ -71,7 +71,7 @@ impl Spawner {
 
     /// Spawns a node process as `PROGRAM node --spec FILE`. `spec` is the node's configuration file, and `log` receives
     /// its stderr. Fails if the program cannot be executed.
-    pub fn spawn_node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
+    pub(crate) fn spawn_node(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let mut child = Command::new(&self.program)
             .args([OsStr::new("node"), OsStr::new("--spec"), spec.as_os_str()])
             .stdin(Stdio::piped())
@@ -95,7 +95,7 @@ impl Spawner {
 
     /// Spawns a node of an external broker implementation, such as Apache Kafka, through [`exec_engine`]. The file
     /// `spec` describes the command, and the output goes to `log`. Fails if the program cannot be executed.
-    pub fn spawn_engine(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
+    pub(crate) fn spawn_engine(&self, spec: &Path, log: File) -> io::Result<NodeProcess> {
         let child = Command::new(&self.program)
             .arg("exec-engine")
             .arg(spec)
@@ -120,7 +120,7 @@ impl Spawner {
     ///
     /// The supervisor must be able to detach with `setsid`, which fails in a process group leader. It therefore starts
     /// in the caller's process group.
-    pub fn spawn_supervisor(&self, log: File) -> io::Result<Child> {
+    pub(crate) fn spawn_supervisor(&self, log: File) -> io::Result<Child> {
         Command::new(&self.program)
             .arg("supervise")
             .current_dir("/")
@@ -171,8 +171,9 @@ pub fn exec_engine(spec: &Path) -> io::Result<Infallible> {
     };
     let failed = |words: &[String], error| io::Error::other(format!("{}: {error}", words[0]));
     if !spec.format.is_empty() {
-        let status = command(&spec.format).status();
-        let status = status.map_err(|error| failed(&spec.format, error))?;
+        let status = command(&spec.format)
+            .status()
+            .map_err(|error| failed(&spec.format, error))?;
         if !status.success() {
             return Err(io::Error::other(format!(
                 "the format step failed ({status})"
@@ -201,7 +202,7 @@ impl ExitWatcher {
     /// exits. Fails if the shell cannot be spawned.
     ///
     /// `PDEATHSIG` cannot do this job: it exists only on Linux, and does not reach the children of `leader`.
-    pub fn spawn_for_group(leader: &Child) -> io::Result<Self> {
+    pub(crate) fn spawn_for_group(leader: &Child) -> io::Result<Self> {
         let pid = leader
             .id()
             .expect("a process that was just spawned is not reaped");
@@ -248,7 +249,7 @@ fn shell(script: &str) -> Command {
 
 /// Runs a program, and returns what it printed on stdout and then on stderr. Blocks. Fails if it cannot be executed, or
 /// with that text if it does not succeed. After `timeout` it fails, and kills the program's process group.
-pub fn program_output(
+pub(crate) fn program_output(
     program: &Path,
     arguments: &[&OsStr],
     timeout: Duration,
@@ -294,14 +295,14 @@ pub async fn run_shell_command(script: &str, stderr: File) -> io::Result<ExitSta
 
 impl NodeProcess {
     /// The process id; `None` once the process was reaped.
-    pub fn pid(&self) -> Option<u32> {
+    pub(crate) fn pid(&self) -> Option<u32> {
         self.child.id()
     }
 
     /// Sends a signal to the node's process. For an external engine such as Apache Kafka, signals the whole process
     /// group, to reach child processes too. Does nothing if the node has exited. Fails if the kernel refuses the
     /// signal.
-    pub fn signal(&mut self, signal: Signal) -> io::Result<()> {
+    pub(crate) fn signal(&mut self, signal: Signal) -> io::Result<()> {
         if self.is_own_engine {
             return send_signal(&self.child, signal);
         }
@@ -322,18 +323,18 @@ impl NodeProcess {
 
     /// Sends `signal` to the node's main process, but not to its child processes. Does nothing if the node has exited.
     /// Fails if the kernel refuses the signal.
-    pub fn signal_main_process(&self, signal: Signal) -> io::Result<()> {
+    pub(crate) fn signal_main_process(&self, signal: Signal) -> io::Result<()> {
         send_signal(&self.child, signal)
     }
 
     /// Closes the node's stdin, which makes the node flush and exit without transferring its leaderships.
-    pub fn close_stdin(&mut self) {
+    pub(crate) fn close_stdin(&mut self) {
         self.stdin = None;
     }
 
     /// Waits until the node's process has exited, and returns how it ended. Returns `ProcessExit::Unknown` if the
     /// operating system cannot report that. It is safe to cancel this call and repeat it.
-    pub async fn wait(&mut self) -> ProcessExit {
+    pub(crate) async fn wait(&mut self) -> ProcessExit {
         let exit = self.child.wait().await;
         // The id of a process group is not reused while the group has members. After the grace period the
         // supervisor sends SIGKILL, which ends this loop.
@@ -355,7 +356,7 @@ impl NodeProcess {
 }
 
 /// Sends a signal to a child process. Does nothing if it was reaped. Fails if the kernel refuses the signal.
-pub fn send_signal(child: &Child, signal: Signal) -> io::Result<()> {
+pub(crate) fn send_signal(child: &Child, signal: Signal) -> io::Result<()> {
     match child.id() {
         Some(pid) => Ok(kill(Pid::from_raw(pid.cast_signed()), signal)?),
         None => Ok(()),
@@ -364,7 +365,7 @@ pub fn send_signal(child: &Child, signal: Signal) -> io::Result<()> {
 
 /// Panics unless this is the main thread. Only that thread may spawn nodes, because a node dies with the thread that
 /// spawned it.
-pub fn assert_main_thread() {
+pub(crate) fn assert_main_thread() {
     assert_eq!(
         std::thread::current().name(),
         Some("main"),
@@ -374,7 +375,7 @@ pub fn assert_main_thread() {
 
 /// The spec file of a node of another engine: what `chronik-dev exec-engine` runs.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct EngineCommand {
+pub(crate) struct EngineCommand {
     pub parent_pid: u32,
     pub directory: PathBuf,
     /// Runs before `command`. Empty if the storage needs no formatting.

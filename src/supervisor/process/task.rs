@@ -19,7 +19,7 @@ use super::spawn::NodeProcess;
 
 /// A command for the task of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ProcessCommand {
+pub(crate) enum ProcessCommand {
     /// The task confirms a SIGSTOP with [`NodeEvent::Paused`].
     Signal(Signal),
     /// The node then flushes and exits.
@@ -27,7 +27,7 @@ pub enum ProcessCommand {
 }
 
 /// Capacity of a node's command queue.
-pub const MAX_COMMANDS: usize = 16;
+pub(crate) const MAX_COMMANDS: usize = 16;
 /// How long the task reads output that is left in the pipe after the process was reaped.
 const READ_REST_TIMEOUT: Duration = Duration::from_millis(200);
 /// If a process has not stopped this long after SIGSTOP, the pause is reported as failed.
@@ -40,7 +40,7 @@ const CHECK_PAUSED_EVERY: Duration = Duration::from_millis(100);
 
 /// Supervises a node's process until it exits. Executes the `commands` on the process. Sends an event to `events` when
 /// the process reports its status, pauses, resumes or exits.
-pub async fn run(
+pub(crate) async fn run(
     process_id: NodeProcessId,
     mut process: NodeProcess,
     mut commands: mpsc::Receiver<ProcessCommand>,
@@ -49,7 +49,8 @@ pub async fn run(
     // Sending fails only if the supervisor itself has ended.
     let send = async |event| drop(events.send(ProcessEvent(process_id, event).into()).await);
     let mut lines = process.reports.take().map(Lines::new);
-    let (mut is_paused, mut child_changes) = (false, signal(SignalKind::child()).ok());
+    let mut is_paused = false;
+    let mut child_changes = signal(SignalKind::child()).ok();
     let exit = loop {
         tokio::select! {
             line = next_line(&mut lines) => match line {

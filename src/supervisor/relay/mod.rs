@@ -1,5 +1,5 @@
 //! Relays, which inject network faults: between two nodes, and between clients and nodes.
 
-pub mod kafka;
-pub mod peers;
-pub mod runtime;
+pub(crate) mod kafka;
+pub(crate) mod peers;
+pub(crate) mod runtime;

@@ -14,7 +14,7 @@ const SPARE_PORT_OFFSET: u16 = Service::Registry as u16 + 1 - Service::Raft as u
 
 /// Gives `spec` the listeners of the request, and returns notices for the user. Fails if a port is taken, or an address
 /// is not local.
-pub fn reserve(
+pub(super) fn reserve(
     spec: &mut ClusterSpec,
     request: &LaunchRequest,
     lease: &mut PortLease,

@@ -13,7 +13,7 @@ use crate::process::event::PolledState;
 /// What a node process has reported, and the results of probes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
-pub struct ObservedState {
+pub(crate) struct ObservedState {
     /// Whether the state comes from polling a node of another engine.
     pub polled: bool,
     pub bound: bool,
@@ -47,7 +47,7 @@ pub struct ObservedState {
 impl ObservedState {
     /// Updates the known startup state of node `id` from a poll: which brokers and leader the node reports, and whether
     /// it is ready.
-    pub fn update_from_poll(&mut self, id: NodeId, state: PolledState) {
+    pub(crate) fn update_from_poll(&mut self, id: NodeId, state: PolledState) {
         self.polled = true;
         self.bound = state.brokers.is_some();
         self.serving = self.bound;
@@ -67,7 +67,7 @@ impl ObservedState {
     }
 
     /// Updates the supervisor's view of a node from a status report that the node sent, such as "ready".
-    pub fn apply_report(&mut self, report: NodeReport) {
+    pub(crate) fn apply_report(&mut self, report: NodeReport) {
         match report {
             // A notice does not change the state. The supervisor forwards it to the user.
             NodeReport::Notice { .. } => {}
@@ -103,7 +103,7 @@ impl ObservedState {
 
 /// Whether the cluster starts for the first time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StartKind {
+pub(crate) enum StartKind {
     /// The cluster has never been ready. If READY waits for all nodes, each must be connected with
     /// all others.
     First,
@@ -113,7 +113,7 @@ pub enum StartKind {
 
 /// The conditions for READY.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct StartConditions {
+pub(crate) struct StartConditions {
     nodes: usize,
     /// How many nodes must complete each phase.
     required: usize,
@@ -122,7 +122,7 @@ pub struct StartConditions {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// The first phase that too few nodes have completed; `None` if all phases are complete.
     pub pending: Option<StartPhase>,
     /// The nodes that are not ready, each with its first incomplete phase and what it waits for.
@@ -130,14 +130,18 @@ pub struct Progress {
 }
 
 /// The observed state of each node that has a process.
-pub type ObservedStates<'a> = BTreeMap<NodeId, &'a ObservedState>;
+pub(crate) type ObservedStates<'a> = BTreeMap<NodeId, &'a ObservedState>;
 
 impl StartConditions {
     /// Computes the conditions under which a starting cluster counts as ready.
     ///
     /// A ready node must be connected to enough peers to form a majority. On a first start that waits for all nodes, it
     /// must be connected to every peer.
-    pub fn new(node_count: usize, awaited_nodes: AwaitedNodes, start_kind: StartKind) -> Self {
+    pub(crate) fn new(
+        node_count: usize,
+        awaited_nodes: AwaitedNodes,
+        start_kind: StartKind,
+    ) -> Self {
         let majority = node_count / 2 + 1;
         let required = awaited_nodes.required_count(node_count);
         let links = match (awaited_nodes, start_kind) {
@@ -152,17 +156,17 @@ impl StartConditions {
     }
 
     /// Whether startup waits for at least one node; false for [`AwaitedNodes::None`].
-    pub fn requires_nodes(&self) -> bool {
+    pub(crate) fn requires_nodes(&self) -> bool {
         self.required > 0
     }
 
     /// Returns how many brokers a node must list in its Metadata response for the cluster's startup to complete.
-    pub fn required_brokers(&self) -> usize {
+    pub(crate) fn required_brokers(&self) -> usize {
         self.required.max(1)
     }
 
     /// Returns the first startup phase that the cluster has not completed, and what each node is still waiting for.
-    pub fn progress(&self, observed: &ObservedStates) -> Progress {
+    pub(crate) fn progress(&self, observed: &ObservedStates) -> Progress {
         let goal = Self::goal(observed);
         let mut waits = BTreeMap::new();
         let mut reached = [0; StartPhase::ALL.len()];
@@ -237,8 +241,11 @@ impl StartConditions {
             return Some((StartPhase::Brokers, missing_brokers(node, wanted)));
         }
         if !node.healthy {
-            let on = node.not_ready.clone().or_else(|| node.probe.clone());
-            let on = on.unwrap_or_else(|| String::from("/health/ready to return 200"));
+            let on = node
+                .not_ready
+                .clone()
+                .or_else(|| node.probe.clone())
+                .unwrap_or_else(|| String::from("/health/ready to return 200"));
             return Some((StartPhase::Healthy, on));
         }
         None
@@ -250,7 +257,8 @@ impl StartConditions {
             .filter(|peer| *peer != id && !node.linked.contains(peer))
             .map(|peer| peer.to_string())
             .collect();
-        let (linked, peers) = (node.linked.len(), self.nodes - 1);
+        let linked = node.linked.len();
+        let peers = self.nodes - 1;
         format!("{} ({linked}/{peers} peers reached)", missing.join(", "))
     }
 }
@@ -317,8 +325,9 @@ mod tests {
             .map(|(id, facts)| (NodeId(*id), *facts))
             .collect();
         let progress = conditions.progress(&known);
-        let waits = progress.waits.into_iter();
-        let waits = waits
+        let waits = progress
+            .waits
+            .into_iter()
             .map(|(node, (_, on))| format!("{node}: {on}"))
             .collect();
         (progress.pending, waits)

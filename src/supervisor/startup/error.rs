@@ -102,13 +102,16 @@ impl PortConflict {
         let clusters = list(user_dirs).unwrap_or_default().into_iter();
         // Skip the cluster that is being started: the caller holds its lock, so it would seem to be
         // running.
-        let others = clusters.filter(|entry| Some(&entry.name) != cluster_name.as_ref());
-        let user = others.filter(|entry| entry.dir.is_locked()).find(|entry| {
-            let spec = entry.dir.load_spec().ok().flatten();
-            let plan = spec.map(|spec| spec.ports.0).unwrap_or_default();
-            let mut ports = plan.iter().flat_map(NodePorts::services);
-            ports.any(|(_, port)| port == taken_port.port)
-        });
+        let user = clusters
+            .filter(|entry| Some(&entry.name) != cluster_name.as_ref())
+            .filter(|entry| entry.dir.is_locked())
+            .find(|entry| {
+                let spec = entry.dir.load_spec().ok().flatten();
+                let plan = spec.map(|spec| spec.ports.0).unwrap_or_default();
+                plan.iter()
+                    .flat_map(NodePorts::services)
+                    .any(|(_, port)| port == taken_port.port)
+            });
         Self {
             user: user.map(|entry| entry.name),
             taken: taken_port,

@@ -2,8 +2,8 @@
 //! the conditions for READY.
 
 mod client_ports;
-pub mod conditions;
-pub mod dry_run;
-pub mod error;
-pub mod prepare;
+pub(crate) mod conditions;
+pub(crate) mod dry_run;
+pub(crate) mod error;
+pub(crate) mod prepare;
 mod security;

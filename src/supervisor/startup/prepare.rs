@@ -31,7 +31,7 @@ use crate::state_dir::{
 
 /// A cluster whose directory is locked and whose ports are leased by this process.
 #[derive(Debug)]
-pub struct PreparedCluster {
+pub(crate) struct PreparedCluster {
     pub claimed: ClaimedDir,
     pub spec: ClusterSpec,
     pub lease: PortLease,
@@ -42,7 +42,7 @@ pub struct PreparedCluster {
 /// Finds or creates the requested cluster's directory, and locks it for this process. Fails if the cluster is already
 /// running, or has more nodes than its engine supports. Also fails if the directory is unusable or belongs to another
 /// cluster.
-pub fn claim_directory(
+pub(crate) fn claim_directory(
     user_dirs: &UserDirs,
     request: &LaunchRequest,
 ) -> Result<ClaimedDir, StartError> {
@@ -85,7 +85,7 @@ fn check_name(path: &Path, request: &LaunchRequest) -> Result<(), StartError> {
 ///
 /// Fails if the file is unusable or contradicts `request`, or if a port is taken. A new directory without a
 /// configuration file is then removed.
-pub async fn prepare(
+pub(crate) async fn prepare(
     user_dirs: &UserDirs,
     cluster_dir: ClaimedDir,
     request: &LaunchRequest,
@@ -117,7 +117,7 @@ pub async fn prepare(
 
 /// Cleans up after a failed start: removes the cluster's directory if no cluster configuration was stored in it yet.
 /// Returns `error` unchanged.
-pub fn remove_if_new(directory: ClaimedDir, error: StartError) -> StartError {
+pub(crate) fn remove_if_new(directory: ClaimedDir, error: StartError) -> StartError {
     // A corrupt spec was renamed, so the directory has no spec, but it has data.
     let is_set_aside = matches!(
         error,
@@ -159,14 +159,16 @@ async fn spec_with_ports(
     notices.extend(dir.data_loss_warning());
     let mut plan = next_ports(&spec, request)?;
     if plan != spec.ports {
-        let (from, to) = (spec.ports.0[0].kafka, plan.0[0].kafka);
+        let from = spec.ports.0[0].kafka;
+        let to = plan.0[0].kafka;
         notices.push(format!("the cluster moves from port {from} to port {to}"));
     }
     if let Some(registry) = request.features.registry {
         plan.0[0].registry = registry.resolve(&plan.0[0]);
     }
-    let lease = lease_again(&locks, &plan).await;
-    let lease = lease.map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
+    let lease = lease_again(&locks, &plan)
+        .await
+        .map_err(|error| conflict(user_dirs, Some(&request.cluster), error))?;
     spec.ports = plan;
     Ok((spec, lease))
 }
@@ -176,8 +178,12 @@ pub(super) fn next_ports(
     spec: &ClusterSpec,
     request: &LaunchRequest,
 ) -> Result<PortPlan, StartError> {
-    let mut pairs = spec.ports.0.iter().zip(&request.kafka_ports);
-    let has_kafka_ports = pairs.all(|(node, port)| node.kafka == *port);
+    let has_kafka_ports = spec
+        .ports
+        .0
+        .iter()
+        .zip(&request.kafka_ports)
+        .all(|(node, port)| node.kafka == *port);
     let search = spec.ports.0[0]
         .search
         .map_or(SearchPortUse::Off, |_| SearchPortUse::On);
@@ -254,13 +260,22 @@ fn open_ports(spec: &ClusterSpec) -> Option<String> {
         .engine
         .file()
         .filter(|file| !file.open_ports.is_empty())?;
-    let services = file.open_ports.iter().map(|service| {
-        let service = *service.get_ref();
-        let ports = spec.ports.0.iter().filter_map(|ports| ports.of(service));
-        let ports: Vec<String> = ports.map(|port| port.to_string()).collect();
-        format!("{} ({service})", ports.join(", "))
-    });
-    let services = services.collect::<Vec<_>>().join(" and ");
+    let services = file
+        .open_ports
+        .iter()
+        .map(|service| {
+            let service = *service.get_ref();
+            let ports: Vec<String> = spec
+                .ports
+                .0
+                .iter()
+                .filter_map(|ports| ports.of(service))
+                .map(|port| port.to_string())
+                .collect();
+            format!("{} ({service})", ports.join(", "))
+        })
+        .collect::<Vec<_>>()
+        .join(" and ");
     Some(format!(
         "{} listens on all addresses, so other machines can reach the ports {services}",
         file.name
@@ -310,10 +325,11 @@ pub(super) fn acquire(
     request: &LaunchRequest,
 ) -> Result<AcquiredPorts, StartError> {
     // A cluster that cannot be read cannot start either.
-    let stored = list(user_dirs).unwrap_or_default().into_iter();
-    let stopped = stored.filter(|entry| !entry.dir.is_locked());
-    let specs = stopped.filter_map(|entry| entry.dir.load_spec().ok().flatten());
-    let plans: Vec<NodePorts> = specs
+    let plans: Vec<NodePorts> = list(user_dirs)
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|entry| !entry.dir.is_locked())
+        .filter_map(|entry| entry.dir.load_spec().ok().flatten())
         .filter(|spec| !spec.ephemeral)
         .flat_map(|spec| spec.ports.0)
         .collect();

@@ -27,14 +27,15 @@ const HOSTS: [&str; 5] = [
 /// clients may have copies. Returns a notice if a stored cluster has lost a protection.
 ///
 /// Fails if a key cannot be generated, or a file cannot be written.
-pub fn apply(
+pub(super) fn apply(
     spec: &mut ClusterSpec,
     options: Option<&SecurityOptions>,
     dir: &ClusterDir,
 ) -> Result<Option<String>, StartError> {
     let stored = std::mem::take(&mut spec.security);
     let options = options.unwrap_or(&stored.options).clone();
-    let (before, now) = (stored.options.protocol(), options.protocol());
+    let before = stored.options.protocol();
+    let now = options.protocol();
     let notice = (!stored.is_off() && before != now)
         .then(|| format!("the security protocol changes from {before} to {now}"));
     if options.is_plaintext() {
@@ -75,7 +76,8 @@ pub fn apply(
 }
 
 fn generate(cluster: ClusterId, hosts: Vec<String>) -> Result<GeneratedCertificates, rcgen::Error> {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate()?);
+    let mut params = CertificateParams::default();
+    let key = KeyPair::generate()?;
     params
         .distinguished_name
         .push(DnType::CommonName, format!("chronik-dev {cluster}"));
@@ -84,7 +86,8 @@ fn generate(cluster: ClusterId, hosts: Vec<String>) -> Result<GeneratedCertifica
     let authority = params.self_signed(&key)?.pem();
     let issuer = Issuer::new(params, key);
     let issue = |name: &str, hosts: &[String], purpose| {
-        let (mut params, key) = (CertificateParams::new(hosts)?, KeyPair::generate()?);
+        let mut params = CertificateParams::new(hosts)?;
+        let key = KeyPair::generate()?;
         params.distinguished_name.push(DnType::CommonName, name);
         params.extended_key_usages.push(purpose);
         params.use_authority_key_identifier_extension = true;

@@ -60,7 +60,7 @@ pub fn list(user_dirs: &UserDirs) -> Result<Vec<ClusterEntry>, DirectoryError> {
 }
 
 /// The directory at `path`, if it has a cluster.
-pub fn entry_at(path: &Path) -> Option<ClusterDir> {
+pub(crate) fn entry_at(path: &Path) -> Option<ClusterDir> {
     let dir = ClusterDir {
         path: std::fs::canonicalize(path).ok()?,
     };

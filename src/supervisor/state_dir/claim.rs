@@ -22,7 +22,7 @@ use super::{
 };
 use crate::api::{ClusterName, DataLocation};
 
-pub enum ClaimResult {
+pub(crate) enum ClaimResult {
     Taken(ClaimedDir),
     /// A running process holds the lock.
     Busy(ClusterDir),
@@ -50,14 +50,15 @@ impl ClaimedDir {
     /// that the symlink still leads to the same cluster.
     ///
     /// The id comes from the cluster's configuration file, which must already exist. Fails if the id cannot be saved.
-    pub fn store_id(&self) -> Result<(), DirectoryError> {
+    pub(crate) fn store_id(&self) -> Result<(), DirectoryError> {
         link::store_id(&self.entry)
     }
 
     /// Returns a future that completes when CLI commands can no longer find this cluster. That happens if its
     /// directory, its saved configuration, or its entry in the user's list of clusters is deleted.
-    pub fn wait_for_removal(&self) -> impl Future<Output = ()> + use<> {
-        let (entry, dir) = (self.entry.clone(), self.dir.clone());
+    pub(crate) fn wait_for_removal(&self) -> impl Future<Output = ()> + use<> {
+        let entry = self.entry.clone();
+        let dir = self.dir.clone();
         let locked = self
             .lock
             .metadata()
@@ -104,7 +105,7 @@ impl ClaimedDir {
 
     /// Deletes the cluster's directory and its supervisor's log. Fails on an I/O error, or if the directory is not
     /// marked as created by chronik-dev.
-    pub fn wipe_with_log(self) -> Result<(), DirectoryError> {
+    pub(crate) fn wipe_with_log(self) -> Result<(), DirectoryError> {
         if self.log.exists() {
             super::create_file(&self.log).map_err(io_error("empty", &self.log))?;
         }
@@ -122,14 +123,18 @@ fn remove_contents(path: &Path) -> io::Result<()> {
     for node in entries.iter().filter(is_node) {
         if keeps_logs && node.join(NODE_LOG).exists() {
             let files = paths_in(node)?;
-            let mut others = files.iter().filter(|file| !file.ends_with(NODE_LOG));
-            others.try_for_each(|file| remove(file))?;
+            files
+                .iter()
+                .filter(|file| !file.ends_with(NODE_LOG))
+                .try_for_each(|file| remove(file))?;
         } else {
             remove(node)?;
         }
     }
-    let mut state_files = entries.iter().filter(|entry| is_state_file(entry));
-    state_files.try_for_each(|file| remove(file))?;
+    entries
+        .iter()
+        .filter(|entry| is_state_file(entry))
+        .try_for_each(|file| remove(file))?;
     std::fs::remove_file(path.join(MARKER))?;
     match std::fs::remove_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
@@ -173,7 +178,7 @@ fn remove(path: &Path) -> io::Result<()> {
 ///
 /// Fails if the directory holds unrelated files or cannot be written. Also fails if `location` is an explicit path that
 /// differs from the cluster's existing directory.
-pub fn claim(
+pub(crate) fn claim(
     user_dirs: &UserDirs,
     name: &ClusterName,
     location: &DataLocation,
@@ -225,7 +230,7 @@ pub fn claim(
 /// Tries to lock the directory of an existing cluster for this process. On success, the result holds the locked
 /// directory. It is `Some(Busy)` if another process holds the lock, and `None` if the directory was removed during the
 /// call. Fails if the directory's path cannot be resolved or opened.
-pub fn claim_existing(
+pub(crate) fn claim_existing(
     user_dirs: &UserDirs,
     name: &ClusterName,
 ) -> Result<Option<ClaimResult>, DirectoryError> {
@@ -234,7 +239,7 @@ pub fn claim_existing(
 }
 
 /// Whether a process holds the lock of a directory; false if the directory cannot be opened.
-pub fn is_locked(path: &Path) -> bool {
+pub(super) fn is_locked(path: &Path) -> bool {
     let Ok(file) = File::open(path) else {
         return false;
     };
@@ -278,8 +283,10 @@ fn make(
 
 fn is_inside_a_node(path: &Path) -> bool {
     let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
-    let mut above = existing.iter().flat_map(|path| path.ancestors());
-    above.any(|dir| node_id(dir).is_some() && dir.with_file_name(MARKER).exists())
+    existing
+        .iter()
+        .flat_map(|path| path.ancestors())
+        .any(|dir| node_id(dir).is_some() && dir.with_file_name(MARKER).exists())
 }
 
 /// Locks a directory; `None` if it was removed meanwhile.

@@ -9,7 +9,7 @@ use super::ClusterDir;
 /// The part of a cluster's spec that is the same in all format versions. With it, `down --wipe` finds a cluster that this
 /// version cannot start, and deletes no other one.
 #[derive(Debug, serde::Deserialize)]
-pub struct ClusterIdentity {
+pub(crate) struct ClusterIdentity {
     pub name: String,
     pub id: ClusterId,
     pub ephemeral: bool,
@@ -17,13 +17,13 @@ pub struct ClusterIdentity {
 }
 
 impl ClusterIdentity {
-    pub fn node_count(&self) -> usize {
+    pub(crate) fn node_count(&self) -> usize {
         self.ports.len()
     }
 }
 
 /// The cluster in the directory `path`. `None` if its spec and the copy of that are missing or damaged.
-pub fn read_identity(path: &Path) -> Option<ClusterIdentity> {
+pub(crate) fn read_identity(path: &Path) -> Option<ClusterIdentity> {
     let dir = ClusterDir {
         path: path.canonicalize().ok()?,
     };

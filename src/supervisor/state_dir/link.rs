@@ -11,7 +11,7 @@ use super::{DirectoryError, create_file, io_error, read_identity};
 /// Creates the symlink `link` to a cluster's `directory`, so that commands can find the cluster by name. Saves the
 /// cluster's id beside the link, so that they notice if the directory later holds another cluster. Fails if `link`
 /// exists and leads elsewhere, or on an I/O error.
-pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
+pub(super) fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
     remove_id(link)?;
     match std::os::unix::fs::symlink(directory, link) {
         // Another `up` has just created it.
@@ -26,7 +26,7 @@ pub fn create(link: &Path, directory: &Path) -> Result<(), DirectoryError> {
 ///
 /// If `entry` is not a symlink to a persistent cluster, no id is needed, and the file is removed instead. Fails if the
 /// file cannot be written or removed.
-pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
+pub(super) fn store_id(entry: &Path) -> Result<(), DirectoryError> {
     let found = read_identity(entry).filter(|found| entry.is_symlink() && !found.ephemeral);
     let Some(id) = found.map(|found| found.id.to_string()) else {
         return remove_id(entry);
@@ -35,27 +35,29 @@ pub fn store_id(entry: &Path) -> Result<(), DirectoryError> {
         return Ok(());
     }
     let path = id_file(entry);
-    let written = create_file(&path).and_then(|mut file| file.write_all(id.as_bytes()));
-    written.map_err(io_error("write", &path))
+    create_file(&path)
+        .and_then(|mut file| file.write_all(id.as_bytes()))
+        .map_err(io_error("write", &path))
 }
 
 /// Returns whether a cluster's symlink `entry` is stale: its target directory is gone, or now holds a cluster with a
 /// different name.
-pub fn is_stale(entry: &Path) -> bool {
+pub(super) fn is_stale(entry: &Path) -> bool {
     let has_other_name = || read_identity(entry).is_some_and(|found| !entry.ends_with(&found.name));
     entry.is_symlink() && (!entry.exists() || has_other_name())
 }
 
 /// Whether the symlink `entry` now leads to a different cluster than the one it was created for. That can happen when a
 /// backup is restored. Compares the cluster ids, and returns false if either cannot be read.
-pub fn has_other_id(entry: &Path) -> bool {
-    let stored = stored_id(entry).filter(|_| entry.is_symlink());
-    stored.is_some_and(|id| read_identity(entry).is_some_and(|found| found.id.to_string() != id))
+pub(super) fn has_other_id(entry: &Path) -> bool {
+    stored_id(entry)
+        .filter(|_| entry.is_symlink())
+        .is_some_and(|id| read_identity(entry).is_some_and(|found| found.id.to_string() != id))
 }
 
 /// Removes the symlink to a cluster's directory, and the file beside it that stores the cluster id. Fails if the
 /// symlink is missing, or if either cannot be removed.
-pub fn remove(link: &Path) -> Result<(), DirectoryError> {
+pub(super) fn remove(link: &Path) -> Result<(), DirectoryError> {
     std::fs::remove_file(link).map_err(io_error("remove", link))?;
     remove_id(link)
 }

@@ -14,13 +14,13 @@
 
 mod catalog;
 mod claim;
-pub mod disk_faults;
+pub(crate) mod disk_faults;
 mod identity;
 mod link;
-pub mod project_state;
+pub(crate) mod project_state;
 #[cfg(test)]
 mod tests;
-pub mod user_dirs;
+pub(crate) mod user_dirs;
 
 use std::ffi::OsString;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -29,11 +29,12 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-pub use catalog::{ClusterEntry, entry_at, find, list, lock_abandoned, register, remove_abandoned};
+pub(crate) use catalog::entry_at;
+pub use catalog::{ClusterEntry, find, list, lock_abandoned, register, remove_abandoned};
 use chronik_model::{Capability, ClusterSpec, NodeId, SealError, SyncMode, seal, unseal};
 use chronik_platform::{DiskSpace, disk_space};
-pub use claim::{ClaimResult, ClaimedDir, claim, claim_existing};
-pub use identity::read_identity;
+pub(crate) use claim::{ClaimResult, ClaimedDir, claim, claim_existing};
+pub(crate) use identity::read_identity;
 
 const MARKER: &str = ".chronik-dev";
 const SPEC: &str = "cluster.json";
@@ -116,7 +117,7 @@ impl ClusterDir {
     }
 
     /// The path of `cluster.json`, which stores the cluster's configuration.
-    pub fn spec_file(&self) -> PathBuf {
+    pub(crate) fn spec_file(&self) -> PathBuf {
         self.path.join(SPEC)
     }
 
@@ -135,7 +136,7 @@ impl ClusterDir {
     }
 
     /// The path of the node's configuration file, `node.json`.
-    pub fn node_spec_path(&self, node: NodeId) -> PathBuf {
+    pub(crate) fn node_spec_path(&self, node: NodeId) -> PathBuf {
         self.node(node).join(NODE_SPEC)
     }
 
@@ -170,12 +171,12 @@ impl ClusterDir {
     }
 
     /// Whether the cluster has ever completed startup and become ready.
-    pub fn was_ever_ready(&self) -> bool {
+    pub(crate) fn was_ever_ready(&self) -> bool {
         self.path.join(FORMED).exists()
     }
 
     /// Records on disk that the cluster has completed startup at least once. Fails if the file cannot be written.
-    pub fn set_formed(&self) -> Result<(), DirectoryError> {
+    pub(crate) fn set_formed(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(FORMED);
         create_file(&path)
             .map(drop)
@@ -191,21 +192,21 @@ impl ClusterDir {
 
     /// Writes the path of the supervisor's control socket to the cluster directory, so that CLI commands find the
     /// socket regardless of their environment variables. Fails if the file cannot be written.
-    pub fn set_socket(&self, socket: &Path) -> Result<(), DirectoryError> {
+    pub(crate) fn set_socket(&self, socket: &Path) -> Result<(), DirectoryError> {
         let path = self.path.join(CONTROL);
         overwrite(&path, socket.as_os_str().as_bytes()).map_err(io_error("write", &path))
     }
 
     /// Whether this directory might contain a cluster's saved configuration. Returns false only if the file and its
     /// backup copy are both known to be missing.
-    pub fn may_have_spec(&self) -> bool {
+    pub(crate) fn may_have_spec(&self) -> bool {
         let files = [self.spec_file(), self.spec_copy()];
         files.iter().any(|file| file.try_exists().unwrap_or(true))
     }
 
     /// Creates the marker file that identifies this directory as a cluster directory. Commands do not find a directory
     /// without it. Fails if the file cannot be written.
-    pub fn create_marker(&self) -> Result<(), DirectoryError> {
+    pub(crate) fn create_marker(&self) -> Result<(), DirectoryError> {
         let path = self.path.join(MARKER);
         create_file(&path)
             .map(drop)
@@ -262,8 +263,9 @@ impl ClusterDir {
             }
             Err(source) => {
                 let copy = std::fs::read_to_string(self.spec_copy());
-                let copy = copy.ok().and_then(|text| unseal(&text).ok());
-                copy.map(Some)
+                copy.ok()
+                    .and_then(|text| unseal(&text).ok())
+                    .map(Some)
                     .ok_or(DirectoryError::Damaged { path, source })
             }
         }
@@ -276,11 +278,12 @@ impl ClusterDir {
     ///
     /// Also fails if the file is unreadable or has an unsupported format version. For security, fails if the file
     /// contains broker launch commands and another user could have modified it.
-    pub fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
+    pub(crate) fn load_or_set_aside(&self) -> Result<Option<ClusterSpec>, DirectoryError> {
         match self.load_spec() {
             Err(DirectoryError::Damaged { path, source }) => Err(set_aside(path, source)),
             Ok(Some(spec)) => {
-                let (one, other) = (self.spec_file(), self.spec_copy());
+                let one = self.spec_file();
+                let other = self.spec_copy();
                 let is_own = |path| own_spec(path).as_ref() == Some(&spec);
                 if !(spec.engine.is_built_in() || is_own(&one) || is_own(&other)) {
                     return Err(DirectoryError::ForeignCommands(one));
@@ -296,7 +299,7 @@ impl ClusterDir {
 
     /// Writes the cluster's configuration to its file and to a backup copy, each durably and atomically. Fails on a
     /// serialization or I/O error.
-    pub fn save_spec(&self, spec: &ClusterSpec) -> Result<(), DirectoryError> {
+    pub(crate) fn save_spec(&self, spec: &ClusterSpec) -> Result<(), DirectoryError> {
         let path = self.spec_file();
         let text = sealed(&path, spec)?;
         write_atomic(&path, text.as_bytes(), sync_mode(spec)).map_err(io_error("write", &path))?;
@@ -306,7 +309,7 @@ impl ClusterDir {
 
     /// Creates a node's data directory and writes `spec`, the configuration that the node reads at startup. Fails on a
     /// serialization or I/O error. The file is not synced, because each start rewrites it.
-    pub fn write_node_spec(
+    pub(crate) fn write_node_spec(
         &self,
         node: NodeId,
         spec: &impl serde::Serialize,
@@ -318,7 +321,7 @@ impl ClusterDir {
 
     /// Writes `text` to the file `name` in the directory of `node`, replacing any old content. Fails if the directory
     /// is missing, or on an I/O error.
-    pub fn write_node_file(
+    pub(crate) fn write_node_file(
         &self,
         node: NodeId,
         name: &str,
@@ -334,7 +337,10 @@ impl ClusterDir {
     }
 
     /// Writes files that only this user can read to [`Self::security`]. Fails on an I/O error.
-    pub fn write_security_files(&self, files: &[(&str, String)]) -> Result<(), DirectoryError> {
+    pub(crate) fn write_security_files(
+        &self,
+        files: &[(&str, String)],
+    ) -> Result<(), DirectoryError> {
         let dir = self.security();
         create_private(&dir).map_err(io_error("create", &dir))?;
         files
@@ -344,7 +350,7 @@ impl ClusterDir {
     }
 
     /// Opens a node's log for appending, or creates it. Fails if the node's directory is missing, or on an I/O error.
-    pub fn open_node_log(&self, node: NodeId) -> Result<File, DirectoryError> {
+    pub(crate) fn open_node_log(&self, node: NodeId) -> Result<File, DirectoryError> {
         let path = self.node_log(node);
         open_log(&path).map_err(io_error("open", &path))
     }
@@ -389,8 +395,8 @@ fn own_spec(path: &Path) -> Option<ClusterSpec> {
 
 /// Renames a corrupt file to the first free `.bad` name.
 fn set_aside(path: PathBuf, source: SealError) -> DirectoryError {
-    let names = std::iter::once(String::from("bad")).chain((1..).map(|n| format!("bad{n}")));
-    let aside = names
+    let extensions = std::iter::once(String::from("bad")).chain((1..).map(|n| format!("bad{n}")));
+    let aside = extensions
         .map(|extension| path.with_added_extension(extension))
         .find(|candidate| !candidate.exists())
         .expect("the counter does not end");
@@ -406,7 +412,7 @@ fn set_aside(path: PathBuf, source: SealError) -> DirectoryError {
 
 /// Creates a directory and its missing parents with mode 0700. An existing one is not changed. Fails if a
 /// parent cannot be written.
-pub fn create_private(path: &Path) -> io::Result<()> {
+pub(crate) fn create_private(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
@@ -432,7 +438,7 @@ fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Opens a file for appending, or creates it with mode 0600. Fails if the path cannot be written.
-pub fn open_log(path: &Path) -> io::Result<File> {
+pub(crate) fn open_log(path: &Path) -> io::Result<File> {
     OpenOptions::new()
         .append(true)
         .create(true)

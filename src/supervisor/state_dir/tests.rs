@@ -75,8 +75,8 @@ fn a_directory_can_be_locked_while_another_thread_polls_the_lock_state() {
                 is_locked(&path);
             }
         });
-        let claims = (0..2_000).map(|_| claim(&user_dirs, &name(), &DataLocation::Default));
-        let busy = claims
+        let busy = (0..2_000)
+            .map(|_| claim(&user_dirs, &name(), &DataLocation::Default))
             .filter(|claim| matches!(claim, Ok(ClaimResult::Busy(_))))
             .count();
         ended.store(true, Relaxed);

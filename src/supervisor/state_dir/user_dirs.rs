@@ -44,7 +44,7 @@ impl UserDirs {
     }
 
     /// The directory in which archives of engines are unpacked.
-    pub fn engines_dir(&self) -> PathBuf {
+    pub(crate) fn engines_dir(&self) -> PathBuf {
         self.data_home.join("chronik-dev/engines")
     }
 
@@ -62,15 +62,17 @@ impl UserDirs {
     pub fn open_supervisor_log(&self, name: &ClusterName) -> Result<File, UserDirError> {
         let path = self.supervisor_log(name);
         let parent = path.parent().expect("a joined path has a parent");
-        let opened = create_private(parent).and_then(|()| open_log(&path));
-        opened.map_err(|source| UserDirError::Io { path, source })
+        create_private(parent)
+            .and_then(|()| open_log(&path))
+            .map_err(|source| UserDirError::Io { path, source })
     }
 
     /// Opens the directory of lock files with which this user's supervisors reserve ports. Fails if no such directory
     /// can be opened.
     pub fn port_locks(&self) -> Result<PortLocks, LockError> {
-        let mut roots = std::iter::once(shared_root()).chain(self.runtime_roots());
-        let root = roots.find(|root| ensure_private(root).is_ok());
+        let root = std::iter::once(shared_root())
+            .chain(self.runtime_roots())
+            .find(|root| ensure_private(root).is_ok());
         // If no directory can be used, `open` reports why the first one cannot.
         PortLocks::open(&root.unwrap_or_else(shared_root).join("ports"))
     }
@@ -109,7 +111,7 @@ impl UserDirs {
 
 /// The file name of a cluster's control socket. It contains a hash of the directory, because clusters
 /// in different data directories can have the same name.
-pub fn socket_name(name: &str, directory: &Path) -> String {
+pub(crate) fn socket_name(name: &str, directory: &Path) -> String {
     let hash = crc32c::crc32c(directory.as_os_str().as_bytes());
     format!("{}-{hash:08x}.sock", &name[..name.len().min(24)])
 }

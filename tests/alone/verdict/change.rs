@@ -124,7 +124,8 @@ pub(crate) struct Change {
 /// Changes an event at a random place. It may get the answer that `other` has there. `None` if the
 /// draw changes nothing, or the result is no event.
 pub(crate) fn change(event: &Event, other: &Event, rng: &mut StdRng) -> Option<Change> {
-    let (mut changed, other) = (expanded(event), expanded(other));
+    let mut changed = expanded(event);
+    let other = expanded(other);
     let pointer = place(&changed, rng)?;
     let target = changed.pointer_mut(&pointer)?;
     let how = match target {
@@ -150,10 +151,8 @@ pub(crate) fn change(event: &Event, other: &Event, rng: &mut StdRng) -> Option<C
 }
 
 fn rearrange(items: &mut Vec<Value>, rng: &mut StdRng) -> String {
-    let (one, other) = (
-        rng.random_range(0..items.len()),
-        rng.random_range(0..items.len()),
-    );
+    let one = rng.random_range(0..items.len());
+    let other = rng.random_range(0..items.len());
     // The ends of a list are where a check is most likely off by one.
     let one = *[0, one, one, items.len() - 1].choose(rng).unwrap_or(&one);
     match rng.random_range(0..3) {
@@ -213,8 +212,7 @@ fn visit_records(event: &mut Value, convert: fn(&Value) -> Option<Value>) -> Opt
 
 fn expand(records: &Value) -> Option<Value> {
     let records: Records = serde_json::from_value(records.clone()).ok()?;
-    let singles = records.values.iter().flat_map(|run| run.pairs());
-    let singles = singles.map(|(offset, value)| {
+    let singles = records.values.iter().flat_map(|run| run.pairs()).map(|(offset, value)| {
         json!({ "offset": offset, "value": value, "epoch": records.epoch_at(offset) })
     });
     Some(singles.collect())

@@ -206,11 +206,12 @@ fn transaction(history: &History, outcome: &TransactionOutcome) -> (usize, Vec<(
         };
         records.filter(|(_, value)| own(*value)).collect::<Vec<_>>()
     };
-    let all = history.transactions.iter().enumerate();
-    let found = all
+    history
+        .transactions
+        .iter()
+        .enumerate()
         .filter(|(_, one)| one.outcome == *outcome)
-        .map(|(place, one)| (place, stored(one)));
-    found
+        .map(|(place, one)| (place, stored(one)))
         .into_iter()
         .find(|(_, records)| !records.is_empty())
         .unwrap()
@@ -226,8 +227,9 @@ fn running_reads(history: &mut History) -> impl DoubleEndedIterator<Item = &mut 
 fn withhold(history: &mut History, is_withheld: impl Fn(ValueId) -> bool) {
     for read in running_reads(history) {
         for run in std::mem::take(&mut read.records.values) {
-            let kept = run.pairs().filter(|(_, value)| !is_withheld(*value));
-            kept.for_each(|(offset, value)| read.records.push(offset, value));
+            run.pairs()
+                .filter(|(_, value)| !is_withheld(*value))
+                .for_each(|(offset, value)| read.records.push(offset, value));
         }
     }
 }
@@ -369,9 +371,12 @@ fn the_checker_fails_a_run_if_the_final_high_watermark_is_too_low() {
     fails("leader-failover", Invariant::HighWatermark, |history| {
         let is_consumer = |span: &&ClientSpan| matches!(span.client, LoadClient::Consumer(_));
         let consumer_ended = history.spans.iter().find(is_consumer).unwrap().ended;
-        let mut polls = history.reads.iter_mut().rev();
-        let last = polls.find(|read| read.partition == ORDERS && read.offset == 0);
-        let last = last.unwrap();
+        let last = history
+            .reads
+            .iter_mut()
+            .rev()
+            .find(|read| read.partition == ORDERS && read.offset == 0)
+            .unwrap();
         assert!(last.sent >= consumer_ended, "{last:?}");
         let ReadAnswer::Records { high_watermark, .. } = &mut last.answer else {
             panic!("{last:?}");

@@ -55,8 +55,10 @@ const LEGAL: [(&str, Rule); 8] = [
 ];
 
 pub(crate) fn why_legal(difference: &Difference<'_>) -> Option<&'static str> {
-    let legal = LEGAL.iter().find(|(_, applies)| applies(difference));
-    legal.map(|(why, _)| *why)
+    LEGAL
+        .iter()
+        .find(|(_, applies)| applies(difference))
+        .map(|(why, _)| *why)
 }
 
 /// OFFSET_OUT_OF_RANGE is a definite result, and DUPLICATE_SEQUENCE_NUMBER and 0 are acks.
@@ -94,13 +96,12 @@ fn has_a_true_result(change: &Difference<'_>) -> bool {
         Event::Produce(attempt) => is_true_for_the_log(history, attempt),
         Event::Commit(commit) => is_true_for_the_group(history, commit),
         Event::Transaction(transaction) => {
-            let finals = history
+            let is_visible = history
                 .stable_reads
                 .iter()
-                .filter(|read| read.goal.is_some());
-            let mut values = finals.flat_map(|read| pairs(&read.records));
-            let is_visible =
-                values.any(|(_, value)| transaction.values.iter().any(|batch| batch.0 == value));
+                .filter(|read| read.goal.is_some())
+                .flat_map(|read| pairs(&read.records))
+                .any(|(_, value)| transaction.values.iter().any(|batch| batch.0 == value));
             is_visible == (transaction.outcome == TransactionOutcome::Committed)
         }
         _ => false,
@@ -108,8 +109,8 @@ fn has_a_true_result(change: &Difference<'_>) -> bool {
 }
 
 fn is_true_for_the_log(history: &History, attempt: &ProduceAttempt) -> bool {
-    let log = log(history, attempt.partition).into_iter();
-    let copies: Vec<i64> = log
+    let copies: Vec<i64> = log(history, attempt.partition)
+        .into_iter()
         .filter(|(_, value)| *value == attempt.values.0)
         .map(|(at, _)| at)
         .collect();
@@ -263,14 +264,18 @@ fn has_true_watermarks(history: &History, fetch: &Fetch) -> bool {
     let unanswered = attempts
         .clone()
         .filter(|one| !one.is_acked() && matches!(one.code(), None | Some(7 | 20)));
-    let undecided = history.transactions.iter();
-    let markers = undecided.filter(|one| matches!(one.outcome, TransactionOutcome::Unknown { .. }));
+    let markers = history
+        .transactions
+        .iter()
+        .filter(|one| matches!(one.outcome, TransactionOutcome::Unknown { .. }));
     let late = unanswered.map(|one| i64::from(one.values.1)).sum::<i64>() + markers.count() as i64;
-    let ends = history
+    let exists = history
         .replicas
         .iter()
-        .filter(|copy| copy.partition == fetch.partition);
-    let exists = ends.map(|copy| copy.end + late).max() >= Some(fetch.high_watermark);
+        .filter(|copy| copy.partition == fetch.partition)
+        .map(|copy| copy.end + late)
+        .max()
+        >= Some(fetch.high_watermark);
     let lag = fetch.last_stable_lag.unwrap_or(0);
     let mut batches = history.transactions.iter().flat_map(|one| &one.values);
     let is_stable =
@@ -327,15 +332,15 @@ fn is_stale_metadata(change: &Difference<'_>) -> bool {
         return sorted(before) == sorted(after);
     }
     let mut changed = History::new(history.header.clone());
-    (changed.topics, changed.deleted) = (history.topics.clone(), history.deleted.clone());
+    changed.topics.clone_from(&history.topics);
+    changed.deleted.clone_from(&history.deleted);
     changed.metadata.push(after.clone());
     history.partitions().all(|partition| {
         changed.metadata_of(partition).all(|(_, new)| {
-            let others = history
+            let mut rivals = history
                 .metadata_of(partition)
-                .filter(|(response, _)| *response != before);
-            let mut rivals =
-                others.filter(|(_, old)| old.epoch == new.epoch && old.leader.is_some());
+                .filter(|(response, _)| *response != before)
+                .filter(|(_, old)| old.epoch == new.epoch && old.leader.is_some());
             let original = history.replicas_of(partition).len();
             let may_be_moved = history.topics[partition.0 as usize].moves
                 && (1..=original).contains(&new.replicas.len());

@@ -31,8 +31,9 @@ fn a_history_with_a_randomly_corrupted_response_never_passes_the_checker() {
     let _turn = crate::TURN.blocking_lock();
     let seed = repeated_seed().unwrap_or_else(rand::random);
     let results = std::thread::scope(|scope| {
-        let searches = SCENARIOS.map(|scenario| scope.spawn(move || search(scenario, seed)));
-        searches.map(|search| search.join().unwrap())
+        SCENARIOS
+            .map(|scenario| scope.spawn(move || search(scenario, seed)))
+            .map(|search| search.join().unwrap())
     });
     let mut missed = Vec::new();
     for (scenario, results) in SCENARIOS.iter().zip(results) {
@@ -51,17 +52,19 @@ fn a_history_with_a_randomly_corrupted_response_never_passes_the_checker() {
 }
 
 fn search(scenario: &str, seed: u64) -> Results {
-    let (original, mut changed) = (history(scenario), history(scenario));
+    let original = history(scenario);
+    let mut changed = history(scenario);
     assert_eq!(
         check_history(&original).verdict,
         Conclusion::Pass,
         "{scenario}"
     );
-    let kinds = answers(&original).into_iter();
-    let kinds: Vec<_> = kinds
+    let kinds: Vec<_> = answers(&original)
+        .into_iter()
         .map(|events| (one_of_each_shape(&events), events))
         .collect();
-    let (mut rng, mut results) = (StdRng::seed_from_u64(seed), Results::default());
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut results = Results::default();
     while results.caught + results.legal.values().sum::<usize>() + results.missed.len() < CASES {
         let (shapes, events) = kinds.choose(&mut rng).expect("brokers have answered");
         let others = if rng.random() { shapes } else { events };

@@ -163,13 +163,13 @@ async fn epochs(cluster: &Cluster, node: NodeId) -> Vec<i32> {
     };
     let request = fetch_request("orders", &[start], options);
     let answer = connection.unwrap().call(request, SOON).await.unwrap();
-    let found = answer
+    let records = answer
         .responses
         .into_iter()
-        .flat_map(|topic| topic.partitions);
-    let records = found.filter_map(|partition| partition.records);
-    let batches = records.flat_map(|records| split(records).unwrap());
-    batches
+        .flat_map(|topic| topic.partitions)
+        .filter_map(|partition| partition.records);
+    records
+        .flat_map(|records| split(records).unwrap())
         .map(|batch| BatchHeader::parse(&batch).unwrap().leader_epoch)
         .collect()
 }

@@ -105,7 +105,8 @@ async fn the_planted_bug_that_skips_a_fetched_batch_makes_a_consumer_miss_record
     for _ in 0..6 {
         sizes.push(consume::all(&cluster, "orders", 0).await.len());
     }
-    let (least, most) = (sizes.iter().min(), sizes.iter().max());
+    let least = sizes.iter().min();
+    let most = sizes.iter().max();
     assert!(least < most, "every read is whole: {sizes:?}");
     cluster.assert_no_panic();
 }
@@ -123,8 +124,10 @@ async fn the_planted_metadata_bug_makes_one_node_report_too_few_replicas() {
     let replicas = async |node: NodeId| {
         until("the node knows the topic", async || {
             let view = cluster.view(node).await?;
-            let found = view.topic("orders").and_then(|topic| topic.partition(0));
-            let found = found.ok_or("no such topic yet")?;
+            let found = view
+                .topic("orders")
+                .and_then(|topic| topic.partition(0))
+                .ok_or("no such topic yet")?;
             Ok(found.replicas.len())
         })
         .await

@@ -12,7 +12,8 @@ const LONGEST: Duration = Duration::from_mins(2);
 
 impl User {
     pub(crate) async fn call(&self, words: &[&str]) -> CommandResult {
-        let (line, mut command) = (words.join(" "), self.json_command(words));
+        let line = words.join(" ");
+        let mut command = self.json_command(words);
         let result = tokio::task::spawn_blocking(move || finish(&line, &mut command));
         result.await.expect("running a command does not panic")
     }

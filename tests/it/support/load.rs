@@ -171,8 +171,12 @@ impl<'a> Loaded<'a> {
     pub(crate) fn failures(&self) -> Vec<ProduceOutcome> {
         let failed = |one: &&ProduceAttempt| one.identity.is_none() && one.acked_offset().is_none();
         self.history(|history| {
-            let failed = history.attempts.iter().filter(failed);
-            failed.map(|attempt| attempt.outcome.clone()).collect()
+            history
+                .attempts
+                .iter()
+                .filter(failed)
+                .map(|attempt| attempt.outcome.clone())
+                .collect()
         })
     }
 
@@ -200,10 +204,12 @@ impl<'a> Loaded<'a> {
         let longest = self.history(|history| {
             let mut clients = measure_waits(history);
             clients.retain(|client| matches!(client.span.client, LoadClient::Producer { .. }));
-            let gaps = clients.into_iter().flat_map(|client| client.gaps);
-            let during =
-                gaps.filter(|gap| gap.during.end > load.acted && gap.during.start < load.stopped);
-            during.map(|gap| gap.length).max()
+            clients
+                .into_iter()
+                .flat_map(|client| client.gaps)
+                .filter(|gap| gap.during.end > load.acted && gap.during.start < load.stopped)
+                .map(|gap| gap.length)
+                .max()
         });
         longest.expect("records were sent")
     }
@@ -224,7 +230,8 @@ impl<'a> Loaded<'a> {
     pub(crate) fn print_gaps(&self, of: &str) {
         let mut gaps: Vec<Duration> = self.loads.iter().map(|load| self.gap(load)).collect();
         gaps.sort_unstable();
-        let (median, largest) = (gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
+        let median = gaps[gaps.len() / 2];
+        let largest = gaps[gaps.len() - 1];
         print_line(&format!(
             "{of}: {} gaps, median {median:?}, largest {largest:?}",
             gaps.len()
@@ -233,7 +240,8 @@ impl<'a> Loaded<'a> {
 
     /// Checks that every record was acked, and that every replica has exactly the sent records.
     pub(crate) async fn judge(self) {
-        let (cluster, unacked) = (self.cluster, self.unacked());
+        let cluster = self.cluster;
+        let unacked = self.unacked();
         assert!(unacked.is_empty(), "never acked: {unacked:?}");
         let report = self.check().await;
         let broken: Vec<_> = report.violations().collect();
@@ -271,7 +279,8 @@ impl<'a> Loaded<'a> {
                 recorder.record(Event::Replica(read));
             }
         }
-        let (at, how) = (self.now(), EndReason::Complete);
+        let at = self.now();
+        let how = EndReason::Complete;
         recorder.record(Event::End(ScenarioEnd { at, how }));
         let history = recorder.finish().expect("every event is valid");
         check_history(&history)
@@ -294,8 +303,8 @@ impl<'a> Loaded<'a> {
             for node in NODES {
                 let status = self.cluster.node_status(node).await?;
                 let found = (status.partitions.iter())
-                    .find(|found| found.topic == *self.topic.name && found.partition == partition);
-                let found = found.ok_or_else(|| format!("{node} has no such replica"))?;
+                    .find(|found| found.topic == *self.topic.name && found.partition == partition)
+                    .ok_or_else(|| format!("{node} has no such replica"))?;
                 ends.push((found.log_end, found.high_watermark));
             }
             let (first, _) = ends[0];

@@ -128,7 +128,8 @@ impl User {
         reason = "tests are users, and users spawn us"
     )]
     pub(crate) fn shell(&self, script: &str) -> Command {
-        let (ours, mut shell) = (self.command(&[]), Command::new("/bin/sh"));
+        let ours = self.command(&[]);
+        let mut shell = Command::new("/bin/sh");
         let directory = Path::new(ours.get_program()).parent().unwrap().display();
         shell.args(["-c", &format!("PATH='{directory}':$PATH; {script}")]);
         shell.envs(
@@ -242,8 +243,10 @@ pub(crate) fn base() -> String {
             .into_iter()
             .flat_map(move |node| base + node..base + node + 4)
     };
-    let base = bases.find(|base| ports(*base).all(is_free));
-    base.expect("no port base is free").to_string()
+    bases
+        .find(|base| ports(*base).all(is_free))
+        .expect("no port base is free")
+        .to_string()
 }
 
 /// Binds without listening. A child that another test is starting has a copy of the socket until its
@@ -310,10 +313,13 @@ pub(crate) fn processes_with(holds: impl Fn(&str, &str) -> bool) -> Vec<i32> {
         .with_environ(UpdateKind::Always);
     let text = |words: &[OsString]| words.join(" ".as_ref()).to_string_lossy().into_owned();
     let system = processes(ProcessesToUpdate::All, details);
-    let all = system.processes().values();
-    let found = all.filter(|process| holds(&text(process.cmd()), &text(process.environ())));
-    let pids = found.map(|process| process.pid().as_u32().cast_signed());
-    pids.filter(|pid| runs(*pid)).collect()
+    system
+        .processes()
+        .values()
+        .filter(|process| holds(&text(process.cmd()), &text(process.environ())))
+        .map(|process| process.pid().as_u32().cast_signed())
+        .filter(|pid| runs(*pid))
+        .collect()
 }
 
 /// The pids of nodes whose spec file is below a directory.

@@ -8,10 +8,10 @@ const MAX_CONTENTS: usize = 3;
 
 /// By length: the hashes of the contents. They never leave the memory.
 #[derive(Debug, Default)]
-pub struct IdleMessages(HashMap<usize, HashSet<u64>>);
+pub(super) struct IdleMessages(HashMap<usize, HashSet<u64>>);
 
 impl IdleMessages {
-    pub fn insert(&mut self, message: &[u8]) {
+    pub(super) fn insert(&mut self, message: &[u8]) {
         if !self.contains(message) {
             self.0
                 .entry(message.len())
@@ -20,9 +20,10 @@ impl IdleMessages {
         }
     }
 
-    pub fn contains(&self, message: &[u8]) -> bool {
-        let contents = self.0.get(&message.len());
-        contents.is_some_and(|known| known.len() >= MAX_CONTENTS || known.contains(&hash(message)))
+    pub(super) fn contains(&self, message: &[u8]) -> bool {
+        self.0
+            .get(&message.len())
+            .is_some_and(|known| known.len() >= MAX_CONTENTS || known.contains(&hash(message)))
     }
 }
 

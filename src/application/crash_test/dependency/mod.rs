@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use regex::Regex;
-pub use relay::{DependencyRelay, HeldMessage, HoldScope};
+pub(super) use relay::{DependencyRelay, HeldMessage, HoldScope};
 
 const LOCALHOST: &str = "localhost";
 const LOOPBACK: &str = "127.0.0.1";

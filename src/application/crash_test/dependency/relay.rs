@@ -34,7 +34,7 @@ const MAX_MESSAGE_TIMES: usize = 1 << 20;
 /// and its COMMIT.
 const MAX_MESSAGE_GAP: Duration = Duration::from_millis(50);
 
-pub struct DependencyRelay {
+pub(crate) struct DependencyRelay {
     /// The port on which the relay listens.
     pub port: u16,
     shared: Arc<SharedState>,
@@ -44,15 +44,15 @@ pub struct DependencyRelay {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HoldScope {
+pub(crate) enum HoldScope {
     /// Messages on other connections overtake the held one.
     OneConnection,
     AllConnections,
 }
 
-pub struct HeldMessage(oneshot::Sender<oneshot::Sender<HeldResponse>>);
+pub(crate) struct HeldMessage(oneshot::Sender<oneshot::Sender<HeldResponse>>);
 
-pub struct HeldResponse {
+pub(crate) struct HeldResponse {
     _reset_on_drop: oneshot::Sender<()>,
 }
 
@@ -107,7 +107,7 @@ fn is_recent(time: Option<Instant>) -> bool {
 
 impl DependencyRelay {
     /// Listens on loopback. Fails if the port is taken.
-    pub fn start(dependency: &Dependency) -> io::Result<Self> {
+    pub(crate) fn start(dependency: &Dependency) -> io::Result<Self> {
         let runtime = RelayRuntime::open("dependency-relay")?;
         let first = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, dependency.relay_port()))?;
         let port = first.local_addr()?.port();
@@ -116,12 +116,15 @@ impl DependencyRelay {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
             other => other.ok(),
         };
-        let listeners = second.into_iter().chain([first]).map(|listener| {
-            let _entered = runtime.handle().enter();
-            listener.set_nonblocking(true)?;
-            TcpListener::from_std(listener)
-        });
-        let listeners = listeners.collect::<io::Result<_>>()?;
+        let listeners = second
+            .into_iter()
+            .chain([first])
+            .map(|listener| {
+                let _entered = runtime.handle().enter();
+                listener.set_nonblocking(true)?;
+                TcpListener::from_std(listener)
+            })
+            .collect::<io::Result<_>>()?;
         let shared = Arc::new(SharedState {
             upstream: dependency.address(),
             is_paused: watch::Sender::new(false),
@@ -137,22 +140,26 @@ impl DependencyRelay {
         })
     }
 
-    pub fn message_count(&self) -> u64 {
+    pub(crate) fn message_count(&self) -> u64 {
         lock(&self.shared.state).message_count
     }
 
     /// The Unix times in ms of the messages so far.
-    pub fn message_times(&self) -> Vec<i64> {
+    pub(crate) fn message_times(&self) -> Vec<i64> {
         lock(&self.shared.state).message_times.clone()
     }
 
     /// Until [`Self::heal`], takes each message for one that the service sends without any input.
-    pub fn learn_idle_messages(&self) {
+    pub(crate) fn learn_idle_messages(&self) {
         lock(&self.shared.state).mode = RelayMode::LearnIdle;
     }
 
     /// Holds the message with this number, counted from 1 and from now on, without those of an idle service.
-    pub fn hold_message(&self, number: u32, scope: HoldScope) -> oneshot::Receiver<HeldMessage> {
+    pub(crate) fn hold_message(
+        &self,
+        number: u32,
+        scope: HoldScope,
+    ) -> oneshot::Receiver<HeldMessage> {
         let (reply, held) = oneshot::channel();
         lock(&self.shared.state).mode = RelayMode::Count {
             left: number,
@@ -163,18 +170,18 @@ impl DependencyRelay {
     }
 
     /// Delays all messages until [`Self::heal`].
-    pub fn pause(&self) {
+    pub(crate) fn pause(&self) {
         self.shared.is_paused.send_replace(true);
     }
 
     /// Resets all connections, and new ones until [`Self::heal`]. Delayed messages never arrive.
-    pub fn cut_off(&self) {
+    pub(crate) fn cut_off(&self) {
         let mut state = lock(&self.shared.state);
         state.mode = RelayMode::Down;
         std::mem::take(&mut state.reset).cancel();
     }
 
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         lock(&self.shared.state).mode = RelayMode::Forward;
         self.shared.is_paused.send_replace(false);
     }
@@ -182,7 +189,7 @@ impl DependencyRelay {
 
 impl HeldMessage {
     /// Delivers the message, and holds its response. The channel closes if the connection ends without one.
-    pub fn forward(self) -> oneshot::Receiver<HeldResponse> {
+    pub(crate) fn forward(self) -> oneshot::Receiver<HeldResponse> {
         let (reply, response) = oneshot::channel();
         drop(self.0.send(reply));
         response

@@ -12,7 +12,7 @@ use crate::topics::run_command;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-pub struct FeedCommand<'a> {
+pub(super) struct FeedCommand<'a> {
     text: &'a str,
     variables: Vec<(&'static str, String)>,
     /// The last number of the runs that have ended.
@@ -29,7 +29,7 @@ struct FeedRun<'a> {
 }
 
 impl<'a> FeedCommand<'a> {
-    pub fn new(text: &'a str, variables: Vec<(&'static str, String)>) -> Self {
+    pub(super) fn new(text: &'a str, variables: Vec<(&'static str, String)>) -> Self {
         Self {
             text,
             variables,
@@ -40,7 +40,7 @@ impl<'a> FeedCommand<'a> {
         }
     }
 
-    pub fn has_written(&self, number: u64) -> bool {
+    pub(super) fn has_written(&self, number: u64) -> bool {
         self.last >= number
     }
 
@@ -48,7 +48,7 @@ impl<'a> FeedCommand<'a> {
     ///
     /// After a failure, `wanted` is set so that the next run has new numbers: the service may have stored some of the
     /// old ones, and would refuse or repeat them.
-    pub async fn run_up_to(&mut self, wanted: &mut u64) {
+    pub(super) async fn run_up_to(&mut self, wanted: &mut u64) {
         if self.running.is_none() && self.last < *wanted && Instant::now() >= self.not_before {
             self.running = Some(self.start(*wanted - self.last));
         }

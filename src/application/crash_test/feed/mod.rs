@@ -27,7 +27,7 @@ pub struct FeedPlan {
     pub command: Option<String>,
 }
 
-pub struct Feed<'a> {
+pub(super) struct Feed<'a> {
     topics: Vec<FedTopic<'a>>,
     command: Option<FeedCommand<'a>>,
     next_transaction: TransactionSize,
@@ -39,7 +39,7 @@ pub struct Feed<'a> {
 impl<'a> Feed<'a> {
     /// Creates the source of input records for a crash test, with one producer per input topic. Fails if a producer
     /// cannot be opened.
-    pub async fn open(plan: &'a CrashTestPlan, reader: &TopicReader) -> Result<Self> {
+    pub(super) async fn open(plan: &'a CrashTestPlan, reader: &TopicReader) -> Result<Self> {
         let mut topics = Vec::new();
         for name in plan.feed.topics.keys() {
             topics.push(FedTopic::open(name, plan, reader).await?);
@@ -58,17 +58,17 @@ impl<'a> Feed<'a> {
     }
 
     /// The error of the user's command, if its last run has failed.
-    pub fn take_failure(&mut self) -> Option<CheckError> {
+    pub(super) fn take_failure(&mut self) -> Option<CheckError> {
         self.command.as_mut()?.failure.take()
     }
 
     /// Whether the values of an input topic have a schema in the registry.
-    pub fn has_schema(&self) -> bool {
+    pub(super) fn has_schema(&self) -> bool {
         self.topics.iter().any(FedTopic::has_schema)
     }
 
     /// Whether all input records queued so far for the application under test have been written.
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.topics.iter().all(|topic| !topic.producer.is_busy())
             && self
                 .command
@@ -78,7 +78,7 @@ impl<'a> Feed<'a> {
 
     /// Queues `count` numbered records for each input topic. All topics get the same record numbers, so that an
     /// application that joins the topics finds matching records. Fails if a producer's buffer is full.
-    pub fn push(&mut self, count: u64) -> Result<()> {
+    pub(super) fn push(&mut self, count: u64) -> Result<()> {
         for _ in 0..count {
             self.last += 1;
             for topic in &mut self.topics {
@@ -90,12 +90,12 @@ impl<'a> Feed<'a> {
 
     /// Queues input records for the application under test, enough to send each of the user's sample values at least
     /// once. Fails if a producer's buffer is full.
-    pub fn push_each_sample(&mut self) -> Result<()> {
+    pub(super) fn push_each_sample(&mut self) -> Result<()> {
         self.push(self.sample_count())
     }
 
     /// The number of samples of the topic that has the most; 1 without any.
-    pub fn sample_count(&self) -> u64 {
+    pub(super) fn sample_count(&self) -> u64 {
         self.topics
             .iter()
             .map(|topic| topic.samples.len() as u64)
@@ -103,13 +103,15 @@ impl<'a> Feed<'a> {
     }
 
     /// A field of a sample that the feed takes for the id of the event.
-    pub fn event_id_path(&self) -> Option<String> {
-        let mut samples = self.topics.iter().flat_map(|topic| &topic.samples);
-        samples.find_map(|sample| sample.event_id_paths().pop())
+    pub(super) fn event_id_path(&self) -> Option<String> {
+        self.topics
+            .iter()
+            .flat_map(|topic| &topic.samples)
+            .find_map(|sample| sample.event_id_paths().pop())
     }
 
     /// Queues one record of the sample with this index. Fails if a producer's buffer is full.
-    pub fn push_sample(&mut self, index: u64) -> Result<()> {
+    pub(super) fn push_sample(&mut self, index: u64) -> Result<()> {
         // Each topic takes its samples in turn, so all begin again at a common multiple.
         let counts: BTreeSet<_> = self
             .topics
@@ -122,7 +124,7 @@ impl<'a> Feed<'a> {
 
     /// Queues enough records that every partition of every input topic gets at least one. Fails if a producer's buffer
     /// is full.
-    pub fn push_to_each_partition(&mut self) -> Result<()> {
+    pub(super) fn push_to_each_partition(&mut self) -> Result<()> {
         self.push(
             self.topics
                 .iter()
@@ -134,7 +136,7 @@ impl<'a> Feed<'a> {
 
     /// Queues one record for each partition, or a few if the topics differ in their partitions, and returns their numbers.
     /// Fails if a producer's buffer is full.
-    pub fn push_one_to_each_partition(&mut self) -> Result<BTreeSet<u64>> {
+    pub(super) fn push_one_to_each_partition(&mut self) -> Result<BTreeSet<u64>> {
         let numbers = self.take_number_for_each_partition();
         for topic in &mut self.topics {
             numbers.iter().try_for_each(|number| topic.push(*number))?;
@@ -143,7 +145,11 @@ impl<'a> Feed<'a> {
     }
 
     /// Queues a bad record for each partition. [`InputFault::Repeated`] repeats the records with the numbers `earlier`.
-    pub fn push_bad_records(&mut self, fault: InputFault, earlier: BTreeSet<u64>) -> Result<()> {
+    pub(super) fn push_bad_records(
+        &mut self,
+        fault: InputFault,
+        earlier: BTreeSet<u64>,
+    ) -> Result<()> {
         let numbers = match fault {
             InputFault::Repeated => earlier,
             _ => self.take_number_for_each_partition(),
@@ -169,7 +175,7 @@ impl<'a> Feed<'a> {
 
     /// Sends the queued input records to the application under test. Meant to run in a `select!` beside other work, so
     /// it returns only if sending fails, and stays pending after success. It is cancel safe.
-    pub async fn send(&mut self) -> CrashTestError {
+    pub(super) async fn send(&mut self) -> CrashTestError {
         let sent = match &mut self.command {
             Some(command) => {
                 command.run_up_to(&mut self.last).await;
@@ -188,7 +194,7 @@ impl<'a> Feed<'a> {
     /// Writes a record to each input partition, each in a transaction that is then aborted. `reader`
     /// supplies the broker addresses and the timeout. Returns when the abort markers are in the logs, so that they leave
     /// a gap before the next records. Fails if that takes longer than the timeout.
-    pub async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
+    pub(super) async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
         for number in self.take_number_for_each_partition() {
             let size = std::mem::replace(&mut self.next_transaction, TransactionSize::OneRecord);
             for topic in &self.topics {

@@ -13,7 +13,7 @@ const MIN_RANDOM_ID: usize = 20;
 /// In other nested objects, an event id refers to another event.
 const ENVELOPES: [&str; 5] = ["meta", "metadata", "header", "headers", "envelope"];
 
-pub struct Sample {
+pub(super) struct Sample {
     record: InputRecord,
     /// The value, if it is a JSON object.
     object: Option<Value>,
@@ -21,7 +21,7 @@ pub struct Sample {
 
 impl Sample {
     /// A line is a value, unless it is a record with a key or headers as `consume --format json` prints it.
-    pub fn parse(line: &str) -> Self {
+    pub(super) fn parse(line: &str) -> Self {
         let has_key = serde_json::from_str(line).is_ok_and(|json: Value| json.get("key").is_some());
         let record = InputRecord::from_json(line.as_bytes())
             .ok()
@@ -40,7 +40,7 @@ impl Sample {
     }
 
     /// A key in the shape of the sample's key, or else of the string in `id_field`. `None` without either.
-    pub fn key(&self, id_field: Option<&str>, number: u64) -> Option<Bytes> {
+    pub(super) fn key(&self, id_field: Option<&str>, number: u64) -> Option<Bytes> {
         let Some(key) = &self.record.key else {
             return Some(with_number(self.text_at(id_field?)?, number).into());
         };
@@ -61,7 +61,7 @@ impl Sample {
 
     /// The value and the headers, with `number` in these fields and in each header that repeats one of them or the key,
     /// or that is the id of the event.
-    pub fn record(&self, fields: &[&str], number: u64) -> InputRecord {
+    pub(super) fn record(&self, fields: &[&str], number: u64) -> InputRecord {
         let key = self.record.key.iter().flat_map(|key| str::from_utf8(key));
         let ids: Vec<_> = fields
             .iter()
@@ -95,7 +95,7 @@ impl Sample {
     }
 
     /// The fields that get the number although no rule names them.
-    pub fn event_id_paths(&self) -> Vec<String> {
+    pub(super) fn event_id_paths(&self) -> Vec<String> {
         self.object.as_ref().map(event_id_paths).unwrap_or_default()
     }
 

@@ -33,13 +33,13 @@ const MALFORMED: &[u8] = br#"{"id": "#;
 const UNKNOWN_SCHEMA: &[u8] = &[0, 0x7f, 0, 0, 0, 0];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum TransactionSize {
+pub(super) enum TransactionSize {
     OneRecord,
     /// Some clients stall at a fetch response that has only aborted records.
     AboveOneFetch,
 }
 
-pub struct FedTopic<'a> {
+pub(super) struct FedTopic<'a> {
     name: &'a str,
     pub samples: Vec<Sample>,
     /// The paths of the JSON fields that get the record's number.
@@ -52,7 +52,7 @@ pub struct FedTopic<'a> {
 
 /// Each method fails if a record does not fit the topic's schema, or the cluster does not take it.
 impl<'a> FedTopic<'a> {
-    pub async fn open(
+    pub(super) async fn open(
         name: &'a str,
         plan: &'a CrashTestPlan,
         reader: &TopicReader,
@@ -94,16 +94,16 @@ impl<'a> FedTopic<'a> {
         Ok(topic)
     }
 
-    pub fn has_schema(&self) -> bool {
+    pub(super) fn has_schema(&self) -> bool {
         self.encoder.value.is_some()
     }
 
     /// A key that no other number has. A number fits the schemas of both strings and numbers.
     fn own_key(&self, number: u64) -> Bytes {
         let id_field = self.fields.first().filter(|_| self.encoder.key.is_none());
-        let shaped =
-            in_turn(&self.samples, number).and_then(|sample| sample.key(id_field.copied(), number));
-        shaped.unwrap_or_else(|| number.to_string().into())
+        in_turn(&self.samples, number)
+            .and_then(|sample| sample.key(id_field.copied(), number))
+            .unwrap_or_else(|| number.to_string().into())
     }
 
     fn key(&self, number: u64) -> Bytes {
@@ -125,7 +125,7 @@ impl<'a> FedTopic<'a> {
     }
 
     /// For each partition, the first number after `last` whose record goes there.
-    pub fn next_number_of_each_partition(&self, last: u64) -> Vec<u64> {
+    pub(super) fn next_number_of_each_partition(&self, last: u64) -> Vec<u64> {
         let mut reached = BTreeSet::new();
         let partitions = self.producer.partition_count() as usize;
         (last + 1..u64::MAX)
@@ -148,11 +148,11 @@ impl<'a> FedTopic<'a> {
             .or_else(|first| with_id(number.to_string().into()).map_err(|_| first))
     }
 
-    pub fn push(&mut self, number: u64) -> Result<()> {
+    pub(super) fn push(&mut self, number: u64) -> Result<()> {
         self.queue(number, &self.record(number)?)
     }
 
-    pub fn push_bad(&mut self, number: u64, fault: InputFault) -> Result<()> {
+    pub(super) fn push_bad(&mut self, number: u64, fault: InputFault) -> Result<()> {
         let value = match fault {
             InputFault::Repeated => return self.push(number),
             InputFault::Malformed => Some(MALFORMED.into()),
@@ -178,7 +178,7 @@ impl<'a> FedTopic<'a> {
         Ok(())
     }
 
-    pub async fn send(&mut self) -> Result<()> {
+    pub(super) async fn send(&mut self) -> Result<()> {
         while let Some(event) = self.producer.next().await {
             if let ProducerEvent::GaveUp(range) = event {
                 return Err(
@@ -204,7 +204,7 @@ impl<'a> FedTopic<'a> {
     }
 
     /// Writes the record `number` in a transaction, aborts that, and waits for the marker.
-    pub async fn abort_transaction(
+    pub(super) async fn abort_transaction(
         &self,
         number: u64,
         size: TransactionSize,

@@ -6,8 +6,11 @@ use super::*;
 
 fn words(line: &str) -> Vec<OsString> {
     let words = shlex::split(&format!("chronik-dev {line}"));
-    let words = words.unwrap_or_else(|| panic!("a quote is open: {line}"));
-    words.into_iter().map(OsString::from).collect()
+    words
+        .unwrap_or_else(|| panic!("a quote is open: {line}"))
+        .into_iter()
+        .map(OsString::from)
+        .collect()
 }
 
 fn error_of(line: &str) -> String {
@@ -45,10 +48,11 @@ fn the_long_help_of_every_command_includes_an_example_and_the_exit_codes() {
 #[test]
 fn every_visible_command_is_in_exactly_one_group() {
     let root = Arguments::command();
-    let visible = root
+    let mut visible: Vec<&str> = root
         .get_subcommands()
-        .filter(|command| !command.is_hide_set());
-    let mut visible: Vec<&str> = visible.map(clap::Command::get_name).collect();
+        .filter(|command| !command.is_hide_set())
+        .map(clap::Command::get_name)
+        .collect();
     let mut grouped: Vec<&str> = help::GROUPS
         .iter()
         .flat_map(|(_, names)| names.split(' '))

@@ -18,7 +18,12 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Joins the consumer group `group` and prints the records of the assigned partitions. Then commits their offsets and
 /// leaves. Fails if the topic in `args` does not exist or cannot be read.
-pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) -> CommandResult {
+pub(super) async fn read(
+    printer: &Printer,
+    args: &Args,
+    target: &Target,
+    group: &str,
+) -> CommandResult {
     check_topic(target, &args.topic).await?;
     if !args.from_beginning {
         printer.print_progress(
@@ -61,8 +66,10 @@ pub async fn read(printer: &Printer, args: &Args, target: &Target, group: &str) 
 async fn check_topic(target: &Target, topic: &str) -> Result<(), Failure> {
     let found = bootstrap::connect_any(&target.brokers, TIMEOUT).await;
     let (admin, _) = found.map_err(|error| target.unreachable(&error))?;
-    let view = admin.metadata(Some(&[topic])).await;
-    let view = view.map_err(|error| target.request_failure("look up the topic", &error))?;
+    let view = admin
+        .metadata(Some(&[topic]))
+        .await
+        .map_err(|error| target.request_failure("look up the topic", &error))?;
     match view.topic(topic) {
         Some(found) if !found.partitions.is_empty() => Ok(()),
         _ => Err(target.no_topic(topic)),

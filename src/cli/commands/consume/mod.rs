@@ -39,7 +39,7 @@ Exit codes:\n  0    ok\n  2    usage error\n  3    a partition had no leader for
 Example:\n  chronik-dev consume orders --offset 10 --max 5 --format '{partition}@{offset} {key}={value}'"
 )]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
-pub struct Args {
+pub(crate) struct Args {
     /// Topic name
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     topic: String,
@@ -111,7 +111,7 @@ impl Args {
 }
 
 /// Prints a topic's records. Fails if no broker responds, or the topic or partition does not exist.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(read(printer, args))
 }
 
@@ -175,7 +175,7 @@ async fn partitions(args: &Args, target: &Target) -> Result<Partitions, Failure>
         _ => return Ok(selected),
     };
     target.require_topic(&args.topic).await?;
-    let starts = target
+    let starts: BTreeMap<_, _> = target
         .run_admin("find the first offsets", async |admin| {
             let mut starts = position.offsets(admin, &args.topic, args.partition).await?;
             if let Some(count) = args.last {
@@ -190,8 +190,7 @@ async fn partitions(args: &Args, target: &Target) -> Result<Partitions, Failure>
             }
             Ok(starts)
         })
-        .await?;
-    let starts: BTreeMap<_, _> = starts
+        .await?
         .into_iter()
         .map(|(partition, offset)| (partition, Some(offset)))
         .collect();

@@ -16,7 +16,7 @@ use crate::cli::output::printer::{Format, Printer};
 /// Default of `--max` with `--json`, which keeps all records in memory until the end.
 const MAX_IN_ENVELOPE: u64 = 10_000;
 
-pub struct Sink<'a> {
+pub(super) struct Sink<'a> {
     topic: &'a str,
     format: Style,
     /// Number of records that may still be printed.
@@ -37,7 +37,7 @@ enum Style {
 impl<'a> Sink<'a> {
     /// Creates the output of the `consume` command, with the record format and record limit from `args`. If `printer`
     /// is in `--json` mode, the records are collected for a single JSON result.
-    pub fn new(printer: &Printer, args: &'a Args, target: &Target) -> Self {
+    pub(super) fn new(printer: &Printer, args: &'a Args, target: &Target) -> Self {
         let format = match (printer.format, args.format.as_str()) {
             (Format::Json, _) => Style::Envelope(Vec::new()),
             (Format::Text, "json") => Style::JsonLines,
@@ -62,14 +62,14 @@ impl<'a> Sink<'a> {
     }
 
     /// Whether the limit on the number of records is reached.
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.left == 0
     }
 
     /// Adds `records` to the output of the `consume` command, up to the command's record limit. They are printed at
     /// once or, with `--json`, kept for the final JSON document. Returns the offset after the last record added, or
     /// `None` if none was added. Fails if stdout cannot be written, or the Schema Registry does not answer.
-    pub async fn add_records(
+    pub(super) async fn add_records(
         &mut self,
         partition: u32,
         records: &[Record],
@@ -104,7 +104,7 @@ impl<'a> Sink<'a> {
 
     /// Builds the final result of the `consume` command: the record count, any records collected for `--json`, and
     /// `positions`. `positions` maps each partition to the next offset to read.
-    pub fn into_outcome(self, positions: &BTreeMap<u32, i64>) -> Outcome {
+    pub(super) fn into_outcome(self, positions: &BTreeMap<u32, i64>) -> Outcome {
         let position =
             |(partition, offset)| json!({ "partition": partition, "next_offset": offset });
         let positions: Vec<Value> = positions.iter().map(position).collect();
@@ -129,6 +129,8 @@ impl<'a> Sink<'a> {
 /// Writes raw bytes, because values need not be text.
 fn print(out: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
-    let printed = stdout.write_all(out).and_then(|()| stdout.flush());
-    printed.map_err(|error| Failure::from_stdout_error(&error))
+    stdout
+        .write_all(out)
+        .and_then(|()| stdout.flush())
+        .map_err(|error| Failure::from_stdout_error(&error))
 }

@@ -5,7 +5,7 @@ use regex::Regex;
 
 const FIELDS: &str = "{topic} {partition} {offset} {timestamp} {key} {value} {headers}";
 
-pub struct Template(Vec<Part>);
+pub(super) struct Template(Vec<Part>);
 
 #[derive(PartialEq, Eq)]
 enum Part {
@@ -42,7 +42,7 @@ impl Part {
 
 impl Template {
     /// `%` begins a field of kcat or rpk only if `text` has no field in braces.
-    pub fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Self {
         let with_braces = Self::split(text, r"\{[a-z]+\}|\\[tn\\]");
         if with_braces.has_field() || !text.contains('%') {
             return with_braces;
@@ -77,7 +77,7 @@ impl Template {
     }
 
     /// Names a likely mistake. It is no error, because any text is a valid template.
-    pub fn warning(&self) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<String> {
         let unknown = self.0.iter().find_map(|part| match part {
             Part::Unknown(name) => Some(format!("{name} is not a field")),
             _ => None,
@@ -88,7 +88,7 @@ impl Template {
     }
 
     /// Appends the text for one record, without a final newline.
-    pub fn fill(&self, out: &mut Vec<u8>, topic: &str, partition: u32, record: &Record) {
+    pub(super) fn fill(&self, out: &mut Vec<u8>, topic: &str, partition: u32, record: &Record) {
         for part in &self.0 {
             match part {
                 Part::Text(text) | Part::Unknown(text) => out.extend(text.as_bytes()),
@@ -106,11 +106,12 @@ impl Template {
 
 /// `a=1,b=2`, as in kcat.
 fn headers(record: &Record) -> Vec<u8> {
-    let pairs = record
+    record
         .headers
         .iter()
-        .map(|(key, value)| [&key[..], value.as_deref().unwrap_or_default()].join(&b'='));
-    pairs.collect::<Vec<_>>().join(&b',')
+        .map(|(key, value)| [&key[..], value.as_deref().unwrap_or_default()].join(&b'='))
+        .collect::<Vec<_>>()
+        .join(&b',')
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::cli::output::outcome::{Exit, Failure};
 /// An error shows this many of the last lines of the log.
 const OUTPUT_LINES: usize = 10;
 
-pub fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Failure {
+pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Failure {
     let hint = match error {
         CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) => {
             return error.into();
@@ -77,8 +77,9 @@ fn refusals(traffic: &Traffic) -> impl Iterator<Item = String> {
         .collect::<BTreeSet<_>>()
         .into_iter()
         .map(|code| format!("the broker answered with {}", ErrorCode(code).name()));
-    let requests = traffic.refused_requests.iter();
-    requests
+    traffic
+        .refused_requests
+        .iter()
         .map(|name| format!("the broker refused {name}: it does not support that version"))
         .chain(errors)
 }

@@ -65,7 +65,7 @@ Examples:
   chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service
   chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => exec:./ids.sh' --dependency DATABASE_URL --reset ./empty.sh -- npm start"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Write numbered records to this topic: {"id": N} with the key N, or the samples in FILE, one on each line
     #[arg(long, value_name = "TOPIC[=FILE]")]
     feed: Vec<String>,
@@ -111,7 +111,7 @@ fn topic(text: &str) -> Result<(String, u32), std::num::ParseIntError> {
 
 /// Runs the `crash-test` command: starts a cluster and tests the user's service against it under a series of faults.
 /// Fails if the cluster or the service does not start. A failed test is reported in the result, not as an error.
-pub fn run(printer: &Printer, mut args: Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, mut args: Args) -> CommandResult {
     args.verdict
         .report
         .get_or_insert_with(|| verdict::default_directory().to_owned());
@@ -238,11 +238,10 @@ impl Args {
     }
 
     fn dependencies(&self) -> Result<Vec<Dependency>, Failure> {
-        let parsed = self
+        self
             .dependency
             .iter()
-            .map(|text| Dependency::parse(text, environment::variable));
-        parsed.collect::<Result<_, _>>().map_err(|error| {
+            .map(|text| Dependency::parse(text, environment::variable)).collect::<Result<_, _>>().map_err(|error| {
             Failure::usage(error.to_string()).hint("export the variable and give its name, or let the service connect to port 5433 with --dependency 5433:5432")
         })
     }
@@ -282,9 +281,12 @@ impl Args {
                 .entry(name.clone())
                 .and_modify(|topic| topic.partitions = Some(*partitions));
         }
-        let sides = self.verdict.expect.iter().flat_map(Rule::sides);
-        let in_rules =
-            sides.filter_map(|side| side.topic(|name| project.topics.contains_key(name)));
+        let in_rules = self
+            .verdict
+            .expect
+            .iter()
+            .flat_map(Rule::sides)
+            .filter_map(|side| side.topic(|name| project.topics.contains_key(name)));
         for name in in_rules
             .map(str::to_owned)
             .chain(feed.topics.keys().cloned())

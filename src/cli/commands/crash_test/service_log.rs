@@ -10,14 +10,14 @@ const NAME: &str = "service.log";
 /// A report has this much of the end of the service's output.
 const OUTPUT_BYTES: u64 = 64 << 10;
 
-pub struct ServiceLog {
+pub(super) struct ServiceLog {
     pub path: PathBuf,
     pub file: File,
 }
 
 impl ServiceLog {
     /// Keeps the previous log, which belongs to a report that may stay. Fails if `directory` cannot be written.
-    pub fn create(directory: &Path) -> io::Result<Self> {
+    pub(super) fn create(directory: &Path) -> io::Result<Self> {
         let path = directory.join(NAME);
         fs::create_dir_all(directory)?;
         let modified = |name| {
@@ -44,7 +44,7 @@ impl ServiceLog {
     }
 
     /// The last lines, without colors.
-    pub fn tail(&self) -> io::Result<Vec<String>> {
+    pub(super) fn tail(&self) -> io::Result<Vec<String>> {
         let mut file = &self.file;
         let mut bytes = Vec::new();
         file.seek(SeekFrom::Start(

@@ -34,7 +34,7 @@ const LONGEST_NAME: &str = "abcdefghijklmnopqrstuvwx";
 
 /// The result of a check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub(super) struct Finding {
     /// The name of the check, in one or two words.
     pub check: &'static str,
     pub text: String,
@@ -43,14 +43,14 @@ pub struct Finding {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem {
+pub(super) struct Problem {
     pub severity: Severity,
     /// How to fix the problem; `None` if the check could not be done.
     pub fix: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Severity {
+pub(super) enum Severity {
     /// Clusters can run, but something may not work as expected.
     Poor,
     /// No cluster can run.
@@ -60,7 +60,7 @@ pub enum Severity {
 impl Finding {
     /// Creates the result of a `doctor` check that found no problem. `check` is its name, and `text` describes what it
     /// observed.
-    pub fn good(check: &'static str, text: impl Into<String>) -> Self {
+    pub(super) fn good(check: &'static str, text: impl Into<String>) -> Self {
         Self {
             check,
             text: text.into(),
@@ -69,15 +69,16 @@ impl Finding {
     }
 
     /// Marks the finding as a problem, with a hint on how to fix it.
-    pub fn with_problem(mut self, severity: Severity, fix: impl Into<String>) -> Self {
+    pub(super) fn with_problem(mut self, severity: Severity, fix: impl Into<String>) -> Self {
         let fix = Some(fix.into());
         self.problem = Some(Problem { severity, fix });
         self
     }
 
     /// A check that could not be done, and why.
-    pub fn unknown(check: &'static str, why: impl std::fmt::Display) -> Self {
-        let (severity, fix) = (Severity::Poor, None);
+    pub(super) fn unknown(check: &'static str, why: impl std::fmt::Display) -> Self {
+        let severity = Severity::Poor;
+        let fix = None;
         Self {
             problem: Some(Problem { severity, fix }),
             ..Self::good(check, format!("cannot check {check}: {why}"))
@@ -87,7 +88,7 @@ impl Finding {
 
 /// Which cluster a port plan belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PortPlanOwner<'a> {
+pub(super) enum PortPlanOwner<'a> {
     New,
     /// A stored cluster that is not running.
     Stopped(&'a ClusterName),
@@ -98,7 +99,7 @@ pub enum PortPlanOwner<'a> {
 /// Checks whether this machine can run a cluster, and returns the result of every check. `plan` lists the cluster's
 /// ports and must not be empty. `owner` says whether the cluster is new, stopped or running. The ports of a running
 /// cluster are not tested.
-pub fn check_machine(
+pub(super) fn check_machine(
     user_dirs: &UserDirs,
     plan: &PortPlan,
     owner: PortPlanOwner<'_>,
@@ -133,7 +134,7 @@ fn containers() -> Finding {
 
 /// Checks all running clusters of this user. Reports nodes that exited unexpectedly, partitions without a leader, and
 /// operations that keep being retried. If a cluster's status cannot be read, reports that the check could not be done.
-pub async fn outages(user_dirs: &UserDirs) -> Vec<Finding> {
+pub(super) async fn outages(user_dirs: &UserDirs) -> Vec<Finding> {
     let mut findings = Vec::new();
     // If the clusters cannot be listed, the check for leftovers reports the error.
     let clusters = list(user_dirs).unwrap_or_default();
@@ -160,10 +161,8 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
         let text = format!("{} of cluster {cluster} died: {how}", node.name);
         Finding::good("nodes", text).with_problem(Severity::Poor, fix)
     });
-    let (start, logs) = (
-        command(cluster, "start all"),
-        command(cluster, "logs --errors"),
-    );
+    let start = command(cluster, "start all");
+    let logs = command(cluster, "logs --errors");
     let fix = format!("{start} starts replicas that are down; {logs} shows errors");
     let leaderless = status.leaderless_partitions.iter().map(|partition| {
         let fix = format!(
@@ -270,13 +269,16 @@ fn port_plan(user_dirs: &UserDirs, plan: &PortPlan, stored: Option<&ClusterName>
         Err(error) => return vec![Finding::unknown("ports", error)],
     };
     if taken.is_empty() {
-        let (nodes, base) = (plan.0.len(), plan.ports_of(NodeId(1)).kafka);
+        let nodes = plan.0.len();
+        let base = plan.ports_of(NodeId(1)).kafka;
         let text = format!("the ports of {nodes} nodes from {base} are free");
         return vec![Finding::good("ports", text)];
     }
-    let conflicts = taken.into_iter();
-    let conflicts = conflicts.map(|taken| PortConflict::new(user_dirs, stored.cloned(), taken));
-    let mut findings: Vec<Finding> = conflicts.map(|conflict| taken_port(&conflict)).collect();
+    let mut findings: Vec<Finding> = taken
+        .into_iter()
+        .map(|taken| PortConflict::new(user_dirs, stored.cloned(), taken))
+        .map(|conflict| taken_port(&conflict))
+        .collect();
     findings.dedup();
     findings
 }

@@ -26,8 +26,9 @@ const BLOCK: [u8; 4096] = [0; 4096];
 
 /// Checks free space and fsync once for each disk that holds one of `directories`. Returns the results, including I/O
 /// errors, as findings for the `doctor` command. If a directory does not exist yet, checks its nearest existing parent.
-pub fn examine(directories: &[PathBuf]) -> Vec<Finding> {
-    let (mut seen, mut findings) = (BTreeSet::new(), Vec::new());
+pub(super) fn examine(directories: &[PathBuf]) -> Vec<Finding> {
+    let mut seen = BTreeSet::new();
+    let mut findings = Vec::new();
     for place in directories.iter().map(|directory| existing(directory)) {
         // A directory that cannot be read counts as a separate disk, and its finding reports the
         // error.

@@ -9,9 +9,11 @@ use crate::cli::context::engine::{self, EnginePaths};
 const MIN_MAJOR_VERSION: u32 = 17;
 const FIX: &str = "for --engine kafka, install Java 17 or later, and set JAVA_HOME";
 
-pub fn check() -> Finding {
-    let lookup = engine::read("kafka").ok().and_then(|kafka| kafka.file.bin);
-    let lookup = lookup.expect("the built-in engine file has [bin]");
+pub(super) fn check() -> Finding {
+    let lookup = engine::read("kafka")
+        .ok()
+        .and_then(|kafka| kafka.file.bin)
+        .expect("the built-in engine file has [bin]");
     match EnginePaths::default().program("kafka", &lookup) {
         Ok(java) => describe(
             &java.display().to_string(),

@@ -28,14 +28,14 @@ Exit codes:
 Example:
   chronik-dev doctor --json"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
 }
 
 /// Runs the `doctor` command, which checks whether this machine can run a cluster. A serious problem results in a
 /// nonzero exit code. Returns `Err` only if the checks cannot start.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args
         .cluster
         .choose(printer)
@@ -45,8 +45,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
         Some(_) => PortPlanOwner::Stopped(&cluster.name),
         None => PortPlanOwner::New,
     };
-    let plan = cluster.spec().map(|spec| spec.ports);
-    let plan = plan.or_else(|_none| default_plan())?;
+    let plan = cluster
+        .spec()
+        .map(|spec| spec.ports)
+        .or_else(|_none| default_plan())?;
     let mut findings = check_machine(&user_dirs(), &plan, plan_of);
     findings.push(java::check());
     findings.extend(block_on(async { Ok(outages(&user_dirs()).await) })?);

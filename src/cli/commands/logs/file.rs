@@ -9,11 +9,11 @@ use chronik_model::NodeId;
 use super::line::Line;
 
 /// Maximum number of bytes read from one file at a time.
-pub const MAX_READ: u64 = 64 << 20;
+pub(super) const MAX_READ: u64 = 64 << 20;
 
 /// A node's log and the read position in it.
 #[derive(Debug)]
-pub struct LogFile {
+pub(crate) struct LogFile {
     node: NodeId,
     path: PathBuf,
     read: u64,
@@ -31,7 +31,7 @@ enum FirstLine {
 
 impl LogFile {
     /// Creates a reader for the log file of `node`. Reading starts at the beginning of the file.
-    pub fn new(node: NodeId, path: PathBuf) -> Self {
+    pub(crate) fn new(node: NodeId, path: PathBuf) -> Self {
         Self {
             node,
             path,
@@ -43,7 +43,7 @@ impl LogFile {
 
     /// Creates a reader for the end of a node's log file. It skips all but the last `max_bytes` of the existing
     /// content.
-    pub fn tail(node: NodeId, path: PathBuf, max_bytes: u64) -> Self {
+    pub(crate) fn tail(node: NodeId, path: PathBuf, max_bytes: u64) -> Self {
         let length = std::fs::metadata(&path).map_or(0, |file| file.len());
         let mut log = Self::new(node, path);
         if length > max_bytes {
@@ -56,7 +56,7 @@ impl LogFile {
 
     /// Returns the complete lines that were added to the log file since the last call. Returns no lines if the file is
     /// missing or unreadable.
-    pub fn read_new_lines(&mut self) -> Vec<Line> {
+    pub(crate) fn read_new_lines(&mut self) -> Vec<Line> {
         let bytes = self.added().unwrap_or_default();
         let Some(end) = bytes.iter().rposition(|byte| *byte == b'\n') else {
             return Vec::new();

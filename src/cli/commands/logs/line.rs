@@ -9,7 +9,7 @@ use crate::cli::output::render::Style;
 const STAMP: usize = 19;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line {
+pub(crate) struct Line {
     pub node: NodeId,
     pub text: String,
     /// The timestamp as text. A line without a timestamp gets that of the previous line.
@@ -18,7 +18,7 @@ pub struct Line {
 
 impl Line {
     /// Wraps a line of a node's log. If `text` has no timestamp, the line gets `previous_timestamp`.
-    pub fn new(node: NodeId, text: &str, previous_timestamp: &str) -> Self {
+    pub(crate) fn new(node: NodeId, text: &str, previous_timestamp: &str) -> Self {
         let own = text.split_whitespace().next().filter(|word| is_stamp(word));
         Self {
             node,
@@ -28,12 +28,12 @@ impl Line {
     }
 
     /// The timestamp. Timestamps can be compared as text.
-    pub fn time(&self) -> &str {
+    pub(crate) fn time(&self) -> &str {
         &self.stamp
     }
 
     /// The line for printing: prefixed with the node, control characters escaped.
-    pub fn show(&self, style: Style) -> String {
+    pub(crate) fn show(&self, style: Style) -> String {
         let text = escape(&self.text);
         let text = if is_error(&self.text) {
             style.red(&text)

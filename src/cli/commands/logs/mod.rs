@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use chronik_model::parse_duration;
 use chronik_supervisor::{Selector, find, is_error};
-pub use file::LogFile;
-pub use line::Line;
+pub(crate) use file::LogFile;
+pub(crate) use line::Line;
 use regex::Regex;
 use serde_json::json;
 
@@ -36,7 +36,7 @@ Exit codes:
 Example:
   chronik-dev logs all --errors --since 30s"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Nodes to show [default: all]
     #[arg(value_name = "SEL")]
     select: Option<Selector>,
@@ -60,7 +60,7 @@ pub struct Args {
 }
 
 /// Prints the nodes' logs, merged by time. Fails if the cluster or a selected node does not exist.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let spec = cluster.spec()?;
     let dir = find(&user_dirs(), &cluster.name).expect("its spec was just read");
@@ -92,7 +92,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 /// Returns the lines added to the log `files` since they were last read, sorted by timestamp. Skips files that are
 /// missing or unreadable.
-pub fn read_new_lines<'a>(files: impl IntoIterator<Item = &'a mut LogFile>) -> Vec<Line> {
+pub(crate) fn read_new_lines<'a>(files: impl IntoIterator<Item = &'a mut LogFile>) -> Vec<Line> {
     let mut lines: Vec<Line> = files
         .into_iter()
         .flat_map(LogFile::read_new_lines)

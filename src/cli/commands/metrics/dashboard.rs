@@ -47,7 +47,7 @@ Open files | none | {{node}} | sum by (node) (process_open_fds{$all})
 "#;
 
 /// The dashboard as JSON, for import in Grafana.
-pub fn dashboard() -> Value {
+pub(super) fn dashboard() -> Value {
     json!({
         "title": "chronik-dev",
         "uid": "chronik-dev",

@@ -13,7 +13,7 @@ use super::histogram::Quantile;
 use super::scrape::{LabelFilter, Scrape};
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct TimedScrape {
+pub(crate) struct TimedScrape {
     /// Time since the start of the measurement.
     pub at: Duration,
     pub scrape: Scrape,
@@ -21,7 +21,7 @@ pub struct TimedScrape {
 
 /// A node's figures. The fields have the same names in the JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct NodeFigures {
+pub(crate) struct NodeFigures {
     #[serde(skip)]
     pub ready: bool,
     pub role: Option<String>,
@@ -52,7 +52,7 @@ pub struct NodeFigures {
 
 /// Throughput and latency of one kind of operation.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct OperationFigures {
+pub(crate) struct OperationFigures {
     pub bytes_per_s: Option<f64>,
     pub per_s: Option<f64>,
     /// Bytes per second between each scrape and the next.
@@ -63,7 +63,7 @@ pub struct OperationFigures {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct Latency {
+pub(crate) struct Latency {
     /// In seconds.
     pub p50: Quantile,
     /// In seconds.
@@ -75,7 +75,7 @@ pub struct Latency {
 
 /// The time that a latency covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LatencyScope {
+pub(crate) enum LatencyScope {
     Window,
     /// The latency covers all operations since the node's start, because there was none during the
     /// measurement.
@@ -107,7 +107,7 @@ const SYNC: Source<'static> = Source {
 
 /// Computes a node's state, rates and latencies from its scrapes (oldest first) since its last start. `None` if
 /// there are no scrapes.
-pub fn digest(scrapes: &[TimedScrape]) -> Option<NodeFigures> {
+pub(crate) fn digest(scrapes: &[TimedScrape]) -> Option<NodeFigures> {
     let incarnation = since_last_start(scrapes);
     let now = &incarnation.last()?.scrape;
     let number = |name| now.sum(name, &[]);
@@ -136,8 +136,8 @@ pub fn digest(scrapes: &[TimedScrape]) -> Option<NodeFigures> {
 }
 
 fn in_role(now: &Scrape, role: &str) -> usize {
-    let led = now.sum("chronik_partition_role", &[("role", role)]);
-    led.unwrap_or(0.0) as usize
+    now.sum("chronik_partition_role", &[("role", role)])
+        .unwrap_or(0.0) as usize
 }
 
 fn lag(now: &Scrape, partitions: usize) -> Option<f64> {
@@ -160,7 +160,8 @@ fn since_last_start(shots: &[TimedScrape]) -> &[TimedScrape] {
 
 /// Increase of a counter per second.
 fn rate(incarnation: &[TimedScrape], name: &str) -> Option<f64> {
-    let (first, last) = (incarnation.first()?, incarnation.last()?);
+    let first = incarnation.first()?;
+    let last = incarnation.last()?;
     between(first, last, |scrape| scrape.sum(name, &[]))
 }
 
@@ -220,8 +221,9 @@ impl Serialize for Latency {
         let ms = |quantile| match quantile {
             Quantile::About(seconds) | Quantile::MoreThan(seconds) => rounded(seconds * 1e3),
         };
-        let quantiles = [("p50", self.p50), ("p99", self.p99)].into_iter();
-        let exceeds = quantiles.filter(|(_, quantile)| matches!(quantile, Quantile::MoreThan(_)));
+        let exceeds = [("p50", self.p50), ("p99", self.p99)]
+            .into_iter()
+            .filter(|(_, quantile)| matches!(quantile, Quantile::MoreThan(_)));
         let over = match self.over {
             LatencyScope::Window => "window",
             LatencyScope::SinceStart => "life",

@@ -28,7 +28,7 @@ type Manifest = BTreeMap<String, u32>;
 
 /// Writes a Prometheus config that scrapes `nodes`, a Grafana dashboard and a README to `directory`. Fails on an I/O
 /// error, or if it would overwrite a file that the user created or edited.
-pub fn run(directory: &Path, cluster: &str, nodes: &[(NodeId, NodePorts)]) -> CommandResult {
+pub(super) fn run(directory: &Path, cluster: &str, nodes: &[(NodeId, NodePorts)]) -> CommandResult {
     let files = files(cluster, nodes);
     let manifest = read_manifest(directory)?;
     for (name, text) in &files {
@@ -131,9 +131,10 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    let parent = path.parent().map_or(Ok(()), fs::create_dir_all);
-    let written = parent.and_then(|()| fs::write(path, text));
-    written.map_err(|error| refused("write", path, &error))
+    path.parent()
+        .map_or(Ok(()), fs::create_dir_all)
+        .and_then(|()| fs::write(path, text))
+        .map_err(|error| refused("write", path, &error))
 }
 
 fn refused(doing: &str, path: &Path, error: &io::Error) -> Failure {

@@ -2,13 +2,13 @@
 
 /// Buckets by upper bound, smallest first. The last bound is infinite.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Histogram {
+pub(super) struct Histogram {
     /// `(upper bound, cumulative count)`, both ascending.
     cumulated: Vec<(f64, f64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Quantile {
+pub(crate) enum Quantile {
     /// The quantile, estimated within its bucket.
     About(f64),
     /// The quantile is above the largest finite bucket bound. The value is that bound.
@@ -18,7 +18,7 @@ pub enum Quantile {
 impl Histogram {
     /// Builds a histogram from buckets given as (upper bound, cumulative count). Returns `None` if the counts decrease
     /// or the highest bound is not infinite.
-    pub fn new(mut cumulative_buckets: Vec<(f64, f64)>) -> Option<Self> {
+    pub(super) fn new(mut cumulative_buckets: Vec<(f64, f64)>) -> Option<Self> {
         cumulative_buckets.sort_by(|(one, _), (other, _)| one.total_cmp(other));
         let grows = cumulative_buckets.is_sorted_by(|(_, one), (_, other)| one <= other);
         let (last, _) = cumulative_buckets.last()?;
@@ -28,13 +28,13 @@ impl Histogram {
     }
 
     /// The number of observed values in all buckets together.
-    pub fn count(&self) -> f64 {
+    pub(super) fn count(&self) -> f64 {
         self.cumulated.last().map_or(0.0, |(_, count)| *count)
     }
 
     /// Returns a histogram of only the observations made since `earlier`, an older reading of the same metric. Returns
     /// `None` if their bucket bounds differ or a count has decreased, as after a node restart.
-    pub fn since(&self, earlier: &Self) -> Option<Self> {
+    pub(super) fn since(&self, earlier: &Self) -> Option<Self> {
         let pairs = self.cumulated.iter().zip(&earlier.cumulated);
         let same = pairs
             .clone()
@@ -48,15 +48,18 @@ impl Histogram {
 
     /// Returns the number of values in each bucket. Unlike the counts that Prometheus reports, these are not
     /// cumulative.
-    pub fn counts(&self) -> Vec<f64> {
+    pub(super) fn counts(&self) -> Vec<f64> {
         let before = std::iter::once(0.0).chain(self.cumulated.iter().map(|(_, count)| *count));
-        let pairs = self.cumulated.iter().zip(before);
-        pairs.map(|((_, count), before)| count - before).collect()
+        self.cumulated
+            .iter()
+            .zip(before)
+            .map(|((_, count), before)| count - before)
+            .collect()
     }
 
     /// The quantile for `share` (such as 0.99), computed like Prometheus' `histogram_quantile`:
     /// values are assumed to be spread evenly within a bucket. `None` if the histogram is empty.
-    pub fn quantile(&self, share: f64) -> Option<Quantile> {
+    pub(super) fn quantile(&self, share: f64) -> Option<Quantile> {
         let rank = share * self.count();
         if self.count() <= 0.0 {
             return None;
@@ -145,7 +148,8 @@ mod tests {
                 Quantile::About(value) => value,
                 Quantile::MoreThan(bound) => bound + 1.0,
             });
-            let (low, high) = (shares.0.min(shares.1), shares.0.max(shares.1));
+            let low = shares.0.min(shares.1);
+            let high = shares.0.max(shares.1);
             prop_assert!(place(low) <= place(high));
         }
     }

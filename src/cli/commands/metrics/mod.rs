@@ -6,7 +6,7 @@ mod digest;
 mod export;
 mod histogram;
 #[cfg(test)]
-pub mod samples;
+pub(crate) mod samples;
 mod scrape;
 mod tables;
 mod watch;
@@ -17,11 +17,11 @@ use std::time::Duration;
 use chronik_model::{Capability, NodeId, NodePorts, parse_duration, show_duration};
 use chronik_supervisor::Selector;
 #[cfg(test)]
-pub use digest::{Latency, digest};
-pub use digest::{LatencyScope, NodeFigures, OperationFigures};
-pub use histogram::Quantile;
+pub(crate) use digest::{Latency, digest};
+pub(crate) use digest::{LatencyScope, NodeFigures, OperationFigures};
+pub(crate) use histogram::Quantile;
 use serde_json::json;
-pub use watch::NodeDigest;
+pub(crate) use watch::NodeDigest;
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::millis;
@@ -57,7 +57,7 @@ Exit codes:
 Example:
   chronik-dev metrics --export monitoring"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Nodes to measure [default: all]
     #[arg(value_name = "SEL")]
     select: Option<Selector>,
@@ -81,7 +81,7 @@ fn parse_over(text: &str) -> Result<Duration, String> {
 
 /// Runs the `metrics` command, which prints the nodes' metrics. With `--export`, writes a Prometheus configuration and
 /// a Grafana dashboard instead. Fails if the engine has no metrics. Printing also fails if the cluster is not running.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let spec = cluster.load_spec_requiring(Capability::Metrics, "metrics")?;
     block_on(async {
@@ -89,11 +89,10 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
             // If the cluster is stopped, `connect` returns a better error than "no node answers".
             cluster.connect().await?;
         }
-        let nodes = cluster
+        let nodes: Vec<(NodeId, NodePorts)> = cluster
             .nodes(&spec, args.select.as_ref())
             .await?
-            .into_iter();
-        let nodes: Vec<(NodeId, NodePorts)> = nodes
+            .into_iter()
             .map(|node| (node, spec.ports.ports_of(node)))
             .collect();
         if let Some(directory) = &args.export {

@@ -7,7 +7,7 @@ use super::scrape::Scrape;
 
 /// Builds a metrics scrape for tests from Prometheus `text`. `seconds` is the time since the first scrape. Panics if
 /// the text is invalid.
-pub fn timed_scrape(seconds: f64, text: &str) -> TimedScrape {
+pub(crate) fn timed_scrape(seconds: f64, text: &str) -> TimedScrape {
     TimedScrape {
         at: Duration::from_secs_f64(seconds),
         scrape: Scrape::parse(text).unwrap(),
@@ -16,7 +16,7 @@ pub fn timed_scrape(seconds: f64, text: &str) -> TimedScrape {
 
 /// Returns test data: three scrapes of a node's metrics, taken one second apart. In that time the node receives 2,000
 /// bytes in ten Produce requests, and serves no Fetch request.
-pub fn three_scrapes() -> Vec<TimedScrape> {
+pub(crate) fn three_scrapes() -> Vec<TimedScrape> {
     let scrape = |produced: u32, requests: u32, cpu: f64| {
         format!(
             "\

@@ -11,14 +11,14 @@ use super::histogram::Histogram;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {number} is not in Prometheus' text format: {line:?}")]
-pub struct BadLine {
+pub(super) struct BadLine {
     number: usize,
     line: String,
 }
 
 /// The samples of one scrape by metric name.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Scrape(HashMap<String, Vec<Sample>>);
+pub(super) struct Scrape(HashMap<String, Vec<Sample>>);
 
 #[derive(Debug, Clone, PartialEq)]
 struct Sample {
@@ -27,23 +27,26 @@ struct Sample {
 }
 
 /// A label and its required value.
-pub type LabelFilter<'a> = (&'a str, &'a str);
+pub(super) type LabelFilter<'a> = (&'a str, &'a str);
 
 impl Sample {
     fn label(&self, name: &str) -> Option<&str> {
-        let found = self.labels.iter().find(|(label, _)| label == name);
-        found.map(|(_, value)| value.as_str())
+        self.labels
+            .iter()
+            .find(|(label, _)| label == name)
+            .map(|(_, value)| value.as_str())
     }
 
     fn has(&self, wanted: &[LabelFilter<'_>]) -> bool {
-        let mut wanted = wanted.iter();
-        wanted.all(|(name, value)| self.label(name) == Some(value))
+        wanted
+            .iter()
+            .all(|(name, value)| self.label(name) == Some(value))
     }
 }
 
 impl Scrape {
     /// Parses the Prometheus text format. Fails at the first line that is not a sample, a comment or blank.
-    pub fn parse(text: &str) -> Result<Self, BadLine> {
+    pub(super) fn parse(text: &str) -> Result<Self, BadLine> {
         let mut samples: HashMap<String, Vec<Sample>> = HashMap::new();
         for (position, line) in text.lines().enumerate() {
             let line = line.trim();
@@ -60,27 +63,27 @@ impl Scrape {
     }
 
     /// Sums the samples of the metric `name` whose labels match `filters`. `None` if no sample matches.
-    pub fn sum(&self, name: &str, filters: &[LabelFilter<'_>]) -> Option<f64> {
+    pub(super) fn sum(&self, name: &str, filters: &[LabelFilter<'_>]) -> Option<f64> {
         let mut found = self.samples(name, filters).map(|sample| sample.value);
         let first = found.next()?;
         Some(found.fold(first, |sum, value| sum + value))
     }
 
     /// The number of samples of the metric `name` whose labels match `filters`.
-    pub fn count(&self, name: &str, filters: &[LabelFilter<'_>]) -> usize {
+    pub(super) fn count(&self, name: &str, filters: &[LabelFilter<'_>]) -> usize {
         self.samples(name, filters).count()
     }
 
     /// The value of `label` in the first positive sample of the metric `name`; `None` if there is none.
     ///
     /// Use it for a metric such as `chronik_metadata_role`, where only the sample of the current state is 1.
-    pub fn active_label_value(&self, name: &str, label: &str) -> Option<&str> {
+    pub(super) fn active_label_value(&self, name: &str, label: &str) -> Option<&str> {
         let mut found = self.samples(name, &[]);
         found.find(|sample| sample.value > 0.0)?.label(label)
     }
 
     /// The histogram with this name and these labels; `None` if it is missing or its buckets are invalid.
-    pub fn histogram(&self, name: &str, labels: &[LabelFilter<'_>]) -> Option<Histogram> {
+    pub(super) fn histogram(&self, name: &str, labels: &[LabelFilter<'_>]) -> Option<Histogram> {
         let buckets = format!("{name}_bucket");
         let bound = |sample: &Sample| Some((sample.label("le")?.parse().ok()?, sample.value));
         let buckets: Vec<(f64, f64)> = self
@@ -95,8 +98,11 @@ impl Scrape {
         name: &str,
         wanted: &'a [LabelFilter<'a>],
     ) -> impl Iterator<Item = &'a Sample> {
-        let all = self.0.get(name).into_iter().flatten();
-        all.filter(move |sample| sample.has(wanted))
+        self.0
+            .get(name)
+            .into_iter()
+            .flatten()
+            .filter(move |sample| sample.has(wanted))
     }
 }
 

@@ -12,7 +12,7 @@ const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 const BAR: usize = 10;
 
 /// Formats the output of `metrics`: the headline, a summary table of the nodes, and a traffic table.
-pub fn render(headline: &str, nodes: &[NodeDigest], style: Style) -> String {
+pub(super) fn render(headline: &str, nodes: &[NodeDigest], style: Style) -> String {
     let mut parts = vec![
         headline.to_owned(),
         String::new(),
@@ -178,7 +178,7 @@ fn whole(number: Option<f64>) -> String {
 }
 
 /// Returns a node's state and metrics summary as JSON. Unknown values are null.
-pub fn json(node: &NodeDigest) -> Value {
+pub(super) fn json(node: &NodeDigest) -> Value {
     let (mut data, state, reason) = match &node.figures {
         Ok(figures) if figures.ready => (to_json(figures), "ready", None),
         Ok(figures) => (to_json(figures), "not ready", None),

@@ -18,14 +18,14 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A node's figures, or the reason why the last scrape failed.
 #[derive(Debug)]
-pub struct NodeDigest {
+pub(crate) struct NodeDigest {
     pub node: NodeId,
     pub figures: Result<NodeFigures, String>,
 }
 
 /// Scrapes the nodes' metrics repeatedly for `duration`, and returns a summary for each node. If a node's last scrape
 /// fails or times out, its summary holds the error.
-pub async fn watch(nodes: &[(NodeId, NodePorts)], duration: Duration) -> Vec<NodeDigest> {
+pub(super) async fn watch(nodes: &[(NodeId, NodePorts)], duration: Duration) -> Vec<NodeDigest> {
     let began = Instant::now();
     join_all(nodes.iter().map(|node| watch_one(*node, began, duration))).await
 }
@@ -35,7 +35,8 @@ async fn watch_one(
     began: Instant,
     over: Duration,
 ) -> NodeDigest {
-    let (mut scrapes, mut error) = (Vec::new(), None);
+    let mut scrapes = Vec::new();
+    let mut error = None;
     let mut step = 0;
     while step <= STEPS {
         sleep_until(began + over * step / STEPS).await;

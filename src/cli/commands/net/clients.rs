@@ -9,14 +9,14 @@ use crate::cli::output::outcome::Failure;
 /// Kafka's error codes are below this.
 const ERROR_CODES: i16 = 256;
 
-pub struct ClientEnds {
+pub(super) struct ClientEnds {
     client: Option<String>,
     /// A node selector.
     nodes: String,
 }
 
 #[derive(Debug, clap::Args)]
-pub struct RequestArgs {
+pub(super) struct RequestArgs {
     /// The kind of request
     #[arg(value_name = "API", ignore_case = true)]
     api: FaultApi,
@@ -34,7 +34,7 @@ pub struct RequestArgs {
 impl RequestArgs {
     /// The clients and requests that the fault applies to. Fails if `--topic` is given for an API without
     /// topics.
-    pub fn parse(&self) -> Result<(ClientEnds, RequestFilter), Failure> {
+    pub(super) fn parse(&self) -> Result<(ClientEnds, RequestFilter), Failure> {
         if self.topic.is_some() && !self.api.has_topics() {
             return Err(
                 Failure::usage(format!("{} requests have no topic", self.api))
@@ -59,7 +59,7 @@ impl RequestArgs {
 impl ClientEnds {
     /// Parses the two ends of a client-to-node link, such as `client..2` with the separator `..`. One end is `client`
     /// or `client:NAME`, and the other selects nodes. Returns `None` if `ends` does not have this form.
-    pub fn parse(ends: &str, separator: &str) -> Option<Self> {
+    pub(super) fn parse(ends: &str, separator: &str) -> Option<Self> {
         let (client, nodes) = if ends.starts_with("client") {
             ends.rsplit_once(separator)?
         } else {
@@ -78,7 +78,7 @@ impl ClientEnds {
 
     /// Builds a fault that applies `effect` to connections between the selected clients and nodes. A node selector such
     /// as `leader` is resolved once, during this call. Fails if the selector is invalid or cannot be resolved.
-    pub async fn resolve(
+    pub(super) async fn resolve(
         self,
         cluster: &Cluster,
         effect: ClientEffect,
@@ -100,7 +100,7 @@ impl ClientEnds {
 }
 
 /// Parses a Kafka error code by name or number. Fails for an unknown one, and suggests a name.
-pub fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
+pub(super) fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
     let wanted = text.to_uppercase();
     let known = || (-1..ERROR_CODES).filter_map(ErrorCode::of);
     let found = known().find(|code| code.name() == wanted || code.0.to_string() == wanted);
@@ -115,6 +115,6 @@ pub fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a Kafka error such as {example}")]
-pub struct UnknownErrorCode {
+pub(super) struct UnknownErrorCode {
     example: String,
 }

@@ -56,7 +56,7 @@ Examples:
   chronik-dev net fail produce NOT_ENOUGH_REPLICAS --topic orders --count 5
   chronik-dev net heal"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     what: NetCommand,
 }
@@ -164,7 +164,7 @@ enum RequestedFault {
 
 /// Runs the `net` command, which injects or heals network faults. Fails if the arguments cannot be parsed, the fault
 /// does not take effect, or the cluster is not running.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let (fault, common) = match &args.what {
         NetCommand::Partition { groups, common } => {
             (parse_partition(groups).map(RequestedFault::Nodes), common)
@@ -277,7 +277,7 @@ fn heal(printer: &Printer, cluster: &ClusterNameArgs) -> CommandResult {
 
 /// A syntax error in an argument. [`LinkFault::check`] later checks whether the nodes exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FaultSyntaxError {
+pub(crate) enum FaultSyntaxError {
     /// The text is not a node id. Node ids start at 1.
     #[error("{0:?} is not a node: expected a number such as 2, or node-2")]
     Node(String),
@@ -293,7 +293,7 @@ pub enum FaultSyntaxError {
 
 /// Parses a network partition from groups of node ids, such as `1,2` and `3`. Nodes in different groups cannot reach
 /// each other. Fails if `groups` is empty or a node id cannot be parsed.
-pub fn parse_partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxError> {
+pub(crate) fn parse_partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSyntaxError> {
     if groups.is_empty() {
         return Err(FaultSyntaxError::NoGroups);
     }
@@ -303,7 +303,7 @@ pub fn parse_partition<S: AsRef<str>>(groups: &[S]) -> Result<LinkFault, FaultSy
 
 /// Parses a one-way link cut. For example, `1..3` drops all traffic from node 1 to node 3. Fails if `ends` does not
 /// have this form.
-pub fn parse_cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
+pub(crate) fn parse_cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
     let wrong = || FaultSyntaxError::Cut(ends.to_owned());
     let (from, to) = ends.split_once("..").ok_or_else(wrong)?;
     Ok(LinkFault::Cut {
@@ -314,8 +314,12 @@ pub fn parse_cut(ends: &str) -> Result<LinkFault, FaultSyntaxError> {
 
 /// Builds a fault that delays all traffic between two nodes. `node_pair` names the nodes, such as `1=2`, and `delay` is
 /// a duration, such as `200ms`. Fails if either is malformed.
-pub fn parse_delay_fault(node_pair: &str, delay: &str) -> Result<LinkFault, FaultSyntaxError> {
-    let ((a, b), delay) = (pair(node_pair)?, parse_duration(delay)?);
+pub(crate) fn parse_delay_fault(
+    node_pair: &str,
+    delay: &str,
+) -> Result<LinkFault, FaultSyntaxError> {
+    let (a, b) = pair(node_pair)?;
+    let delay = parse_duration(delay)?;
     Ok(LinkFault::Slow { a, b, delay })
 }
 

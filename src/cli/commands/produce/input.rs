@@ -5,10 +5,10 @@ use std::io::{BufRead, Read};
 use tokio::sync::mpsc;
 
 /// Maximum length of a line. No topic takes a larger record.
-pub const MAX_LINE: u64 = chronik_model::defaults::MAX_BATCH_BYTES as u64;
+pub(super) const MAX_LINE: u64 = chronik_model::defaults::MAX_BATCH_BYTES as u64;
 const READ_AHEAD: usize = 256;
 
-pub enum Source {
+pub(super) enum Source {
     Lines(mpsc::Receiver<std::io::Result<Line>>),
     Count { left: u64, size: usize },
 }
@@ -16,7 +16,7 @@ pub enum Source {
 impl Source {
     /// Creates a source that generates `count` records of `record_size` bytes each. If `count` is `None`, the source
     /// reads lines from stdin instead.
-    pub fn new(count: Option<u64>, record_size: usize) -> Self {
+    pub(super) fn new(count: Option<u64>, record_size: usize) -> Self {
         match count {
             Some(left) => Self::Count {
                 left,
@@ -30,7 +30,7 @@ impl Source {
     ///
     /// `number` is used only if this source generates its lines instead of reading stdin. The line is then that number,
     /// cut or padded with dots to the configured record size.
-    pub async fn next(&mut self, number: u64) -> std::io::Result<Option<Line>> {
+    pub(super) async fn next(&mut self, number: u64) -> std::io::Result<Option<Line>> {
         match self {
             Self::Lines(lines) => lines.recv().await.transpose(),
             Self::Count { left: 0, .. } => Ok(None),
@@ -45,7 +45,7 @@ impl Source {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Line {
+pub(super) enum Line {
     Whole(Vec<u8>),
     /// Length of a line that is longer than [`MAX_LINE`]. Its content was skipped.
     TooLong(u64),

@@ -56,7 +56,7 @@ A batch that is too large for the topic is split. A single record that is too la
 Exit codes:\n  0    all records were acked\n  1    some records were not acked\n  2    usage error\n  5    no such topic or partition\n  6    no such cluster, or not running\n  130  interrupted\n\n\
 Example:\n  chronik-dev produce orders --count 1000 --size 512"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Topic name; the topic must exist
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     topic: String,
@@ -79,7 +79,7 @@ pub struct Args {
 }
 
 /// Produces stdin or generated records. Fails if the input cannot be read, or a record is not delivered.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let target = args.target.resolve(printer).await?;
         let sent = send(printer, args, &target).await;
@@ -108,7 +108,8 @@ async fn send(printer: &Printer, args: &Args, target: &Target) -> CommandResult 
 /// Opens a producer. Retries while the brokers do not answer or have no majority, because only a
 /// majority can allocate a producer id.
 async fn open(printer: &Printer, args: &Args, target: &Target) -> Result<Producer, Failure> {
-    let (begun, settings) = (Instant::now(), settings(args, target));
+    let begun = Instant::now();
+    let settings = settings(args, target);
     loop {
         let error = match Producer::open(settings.clone(), ANSWER_TIMEOUT).await {
             Ok(producer) => return Ok(producer),
@@ -256,7 +257,8 @@ impl ProduceRun {
             if self.too_large.is_some() || self.invalid_line.is_some() {
                 // Read no more input, but wait for the acks of the records before the one that is
                 // too large or invalid.
-                (ended, held) = (true, None);
+                ended = true;
+                held = None;
             }
             if let Some(line) = held.take()
                 && !self.push(args, &line)
@@ -353,7 +355,8 @@ impl ProduceRun {
 
     fn note_failure(&mut self, printer: &Printer, failed: &Failed) {
         self.failed_attempts += 1;
-        let (partition, bytes) = (failed.range.partition, failed.bytes);
+        let partition = failed.range.partition;
+        let bytes = failed.bytes;
         match (&failed.error, failed.range.records) {
             (AttemptError::Code(code), 1) if code.is_too_large() => {
                 let large = TooLarge::Record { partition, bytes };
@@ -419,7 +422,8 @@ impl ProduceRun {
                 .with_data(data));
         }
         if self.given_up > 0 || !self.leaderless.is_empty() {
-            let (lost, of) = (self.number - self.acked(), self.number);
+            let lost = self.number - self.acked();
+            let of = self.number;
             let message = format!(
                 "{lost} of {of} messages were not acked by topic {:?}",
                 args.topic

@@ -7,7 +7,7 @@ use chronik_registry::client::Encoder;
 use clap::builder::{StringValueParser, TypedValueParser};
 
 #[derive(Debug, clap::Args)]
-pub struct RecordArgs {
+pub(super) struct RecordArgs {
     /// Format of a line
     #[arg(long, value_enum, default_value_t = LineFormat::Text, conflicts_with = "count")]
     pub format: LineFormat,
@@ -32,7 +32,7 @@ pub struct RecordArgs {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum LineFormat {
+pub(super) enum LineFormat {
     /// The value
     Text,
     /// An object with key, value, headers, timestamp and partition, as `consume --format json` prints
@@ -51,7 +51,7 @@ fn header(text: &str) -> Result<Header, &'static str> {
 impl RecordArgs {
     /// Converts one input line of the `produce` command to a record. With `--format json`, returns `None` for a blank
     /// line, and fails if the line does not describe a record. Also fails if the record does not fit its schemas.
-    pub fn parse_record(
+    pub(super) fn parse_record(
         &self,
         line: &Bytes,
         encoder: &Encoder,

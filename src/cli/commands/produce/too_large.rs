@@ -5,7 +5,7 @@ use crate::cli::output::outcome::{Exit, Failure};
 
 /// A record that is too large, so retries do not help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TooLarge {
+pub(super) enum TooLarge {
     /// A line that is longer than [`super::MAX_LINE`], or than the topic allows.
     Line { number: u64, bytes: u64, limit: u64 },
     /// A record that exceeds the topic's `max.message.bytes`, even alone in a batch. `bytes` is the
@@ -14,7 +14,7 @@ pub enum TooLarge {
 }
 
 impl TooLarge {
-    pub fn failure(self, topic: &str, limit: Option<&str>) -> Failure {
+    pub(super) fn failure(self, topic: &str, limit: Option<&str>) -> Failure {
         let refused = |message| Failure::new(Exit::Failed, "NOT_DELIVERED", message);
         match self {
             Self::Line {

@@ -29,7 +29,7 @@ const SMALL_SEGMENTS: &str = "1048576";
 
 /// Record and segment sizes of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SizeChoice {
+pub(crate) enum SizeChoice {
     /// The record size and the segment size from the command line, or their defaults.
     Asked,
     /// Large records and small segments, so that each partition fills several segments.
@@ -39,7 +39,7 @@ pub enum SizeChoice {
 impl SizeChoice {
     /// If this choice is `Small`, makes the scenario run in `plan` use small records and small log segments. Otherwise
     /// returns `plan` unchanged.
-    pub fn apply(self, mut plan: RunPlan) -> RunPlan {
+    pub(crate) fn apply(self, mut plan: RunPlan) -> RunPlan {
         if self == Self::Small {
             plan.size = SMALL_SIZE as usize;
             let set = plan.settings.set(SEGMENTS, SMALL_SEGMENTS);
@@ -75,7 +75,7 @@ Examples:
   chronik-dev scenario leader-failover --runs 20 --report out
   chronik-dev scenario topic-replication --bootstrap localhost:9092"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Scenario names, or all
     #[arg(value_name = "NAME", required_unless_present = "list")]
     names: Vec<String>,
@@ -135,8 +135,10 @@ fn unknown(name: &str, error: &impl ToString) -> Failure {
     let failure = Failure::usage(error.to_string());
     let names = catalog::ALL.iter().map(|scenario| scenario.name);
     let suggestion = closest_match(name, names.chain(["all"]));
-    let suggestion = suggestion.map(|name| format!("did you mean {name}?"));
-    suggestion.into_iter().fold(failure, Failure::hint)
+    suggestion
+        .map(|name| format!("did you mean {name}?"))
+        .into_iter()
+        .fold(failure, Failure::hint)
 }
 
 fn cannot_write(path: &Path, source: &std::io::Error) -> Failure {
@@ -156,7 +158,7 @@ fn check_file(file: &Path) -> std::io::Result<()> {
 impl Args {
     /// Returns the scenarios named on the command line, without duplicates. The name `all` expands to the scenarios
     /// that can run with the cluster and options in `plan`. Fails on an unknown name.
-    pub fn selected_scenarios(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
+    pub(crate) fn selected_scenarios(&self, plan: &RunPlan) -> Result<Vec<Scenario>, Failure> {
         let mut chosen = Vec::new();
         for name in &self.names {
             match name.as_str() {
@@ -176,7 +178,7 @@ impl Args {
     }
 
     /// The scenarios that `scenario all` skips because this cluster cannot run them. Empty without `all`.
-    pub fn skipped(&self, plan: &RunPlan) -> Vec<SkippedScenario> {
+    pub(crate) fn skipped(&self, plan: &RunPlan) -> Vec<SkippedScenario> {
         if !self.names.iter().any(|name| name == "all") {
             return Vec::new();
         }
@@ -190,12 +192,14 @@ impl Args {
     }
 
     fn all(&self) -> impl Iterator<Item = Scenario> {
-        let all = catalog::ALL.iter().copied();
-        all.filter(|scenario| self.extended || !scenario.is_extended)
+        catalog::ALL
+            .iter()
+            .copied()
+            .filter(|scenario| self.extended || !scenario.is_extended)
     }
 
     /// How many runs execute at the same time. Repeated runs measure a spread, so by default they do not share the machine.
-    pub fn jobs(&self, plan: &RunPlan) -> usize {
+    pub(crate) fn jobs(&self, plan: &RunPlan) -> usize {
         let Target::Fresh(nodes) = plan.target else {
             return 1;
         };
@@ -215,7 +219,7 @@ impl Args {
     }
 
     /// How long the scenario `chaos` runs. Fails if `--for` is given and `scenarios` includes another scenario.
-    pub fn chaos_duration(&self, scenarios: &[Scenario]) -> Result<Duration, Failure> {
+    pub(crate) fn chaos_duration(&self, scenarios: &[Scenario]) -> Result<Duration, Failure> {
         let other = scenarios
             .iter()
             .find(|one| **one != catalog::chaos::SCENARIO);
@@ -236,7 +240,7 @@ impl Args {
     /// - Other extended scenarios run only with small sizes.
     /// - `clean-startup` runs only with the default sizes.
     /// - All other scenarios run with both.
-    pub fn sizes(&self, scenario: Scenario) -> Vec<SizeChoice> {
+    pub(crate) fn sizes(&self, scenario: Scenario) -> Vec<SizeChoice> {
         let chosen = self.size != defaults::SCENARIO_SIZE
             || self.options.set.iter().any(|set| set.starts_with(SEGMENTS))
             || scenario.settings.iter().any(|(key, _)| *key == SEGMENTS);
@@ -259,7 +263,7 @@ impl Args {
     }
 
     /// Removes earlier verdicts from `--report` and `--junit`. If one of them fails, the other is still removed.
-    pub fn remove_old_reports(&self) -> Result<(), Failure> {
+    pub(crate) fn remove_old_reports(&self) -> Result<(), Failure> {
         let removed = remove_old_report(self.report.as_deref(), &REPORT_FILES);
         // The path may be a link or a mount point, so the file is only emptied.
         if let Some(file) = self.junit.as_ref().filter(|path| path.is_file()) {
@@ -270,7 +274,7 @@ impl Args {
 
     /// Checks in advance that the paths given by `--report` and `--junit` are writable, and fails if one is not.
     /// Creates the `--report` directory if it is missing.
-    pub fn check_outputs(&self) -> Result<(), Failure> {
+    pub(crate) fn check_outputs(&self) -> Result<(), Failure> {
         if let Some(directory) = &self.report {
             let made = DirBuilder::new()
                 .recursive(true)
@@ -286,7 +290,7 @@ impl Args {
     }
 
     /// Builds the `chronik-dev scenario` command line that runs `scenario` again with the same seed and options.
-    pub fn rerun_command(&self, scenario: Scenario, seed: u64, sizes: SizeChoice) -> String {
+    pub(crate) fn rerun_command(&self, scenario: Scenario, seed: u64, sizes: SizeChoice) -> String {
         let mut words = format!("chronik-dev scenario {} --seed {seed}", scenario.name);
         let mut add = |flag: &str, value: &dyn std::fmt::Display| {
             words.extend([" ", flag, " ", &value.to_string()]);
@@ -360,7 +364,8 @@ mod tests {
     #[test]
     fn the_extended_flag_adds_scenario_runs_with_small_log_segments() {
         let sizes = |words: &str, scenario| args(words).sizes(scenario);
-        let (asked, small) = (SizeChoice::Asked, SizeChoice::Small);
+        let asked = SizeChoice::Asked;
+        let small = SizeChoice::Small;
         let all = "all --extended";
         assert_eq!(sizes(all, catalog::clean_startup::SCENARIO), [asked]);
         assert_eq!(

@@ -13,7 +13,7 @@ const FRAME: Duration = Duration::from_millis(50);
 /// Period over which the ack rate is computed.
 const RATE_OVER: Duration = Duration::from_millis(500);
 
-pub struct ProgressLine {
+pub(super) struct ProgressLine {
     printer: Printer,
     live: Option<ProgressBar>,
     title: String,
@@ -24,7 +24,7 @@ pub struct ProgressLine {
 
 impl ProgressLine {
     /// Creates the status line that shows a running scenario's current step and ack rate.
-    pub fn new(printer: &Printer) -> Self {
+    pub(super) fn new(printer: &Printer) -> Self {
         Self {
             printer: printer.clone(),
             live: printer.draws_progress().then(spinner),
@@ -36,7 +36,7 @@ impl ProgressLine {
     }
 
     /// Resets the progress line for a new scenario run, and sets its title.
-    pub fn reset(&mut self, title: String) {
+    pub(super) fn reset(&mut self, title: String) {
         self.title = title;
         self.step.clear();
         self.counted = (Duration::ZERO, 0);
@@ -44,13 +44,13 @@ impl ProgressLine {
     }
 
     /// Waits until the next [`show`](Self::show) is due.
-    pub async fn tick() {
+    pub(super) async fn tick() {
         tokio::time::sleep(FRAME).await;
     }
 
     /// Redraws the progress line with the scenario's current step, elapsed time and ack rate. If live updates are off,
     /// as when the output is not a terminal, prints the step as plain text instead.
-    pub fn show(&mut self, snapshot: &ProgressSnapshot) {
+    pub(super) fn show(&mut self, snapshot: &ProgressSnapshot) {
         self.count(snapshot);
         let Some(live) = &self.live else {
             return self.say_step(snapshot);
@@ -90,7 +90,7 @@ impl ProgressLine {
     }
 
     /// Prints a permanent line of text above the progress indicator.
-    pub fn print_above(&self, text: &str) {
+    pub(super) fn print_above(&self, text: &str) {
         match &self.live {
             Some(live) => live.suspend(|| self.printer.print_progress(text)),
             None => self.printer.print_progress(text),

@@ -46,7 +46,7 @@ Exit codes: those of `scenario`, for the worst result.
 Example:
   chronik-dev compare leader-failover --engine chronik,kafka --engine-home ~/kafka_2.13-4.1.1"
 )]
-pub struct Args {
+pub(crate) struct Args {
     /// Name of the scenario
     #[arg(value_name = "NAME", value_parser = catalog::find)]
     scenario: Scenario,
@@ -72,7 +72,7 @@ struct EngineResult {
 }
 
 /// Runs one scenario on each engine. Fails if an engine is not installed or cannot run the scenario.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let mut plans = Vec::new();
     for name in &args.engine {
         let engine = args.paths.load_engine(name)?;
@@ -88,7 +88,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
     // Removes the clusters of killed runs. An error is ignored, because old clusters do no harm.
     drop(remove_abandoned(&user_dirs()));
     let results = block_on(async {
-        let (mut signals, mut results) = (termination_signals()?, Vec::new());
+        let mut signals = termination_signals()?;
+        let mut results = Vec::new();
         for plan in plans {
             results.push(measure(printer, args.scenario, plan, &mut signals).await?);
         }
@@ -115,7 +116,8 @@ async fn measure(
     (mut plan, options): (RunPlan, String),
     signals: &mut TerminationSignals,
 ) -> Result<EngineResult, Failure> {
-    let (name, seed) = (plan.engine.name().to_owned(), plan.seed);
+    let name = plan.engine.name().to_owned();
+    let seed = plan.seed;
     let mut chosen = vec![scenario, catalog::graceful_shutdown::SCENARIO];
     chosen.dedup();
     let mut scenarios = Vec::new();
@@ -124,10 +126,8 @@ async fn measure(
             "chronik-dev scenario {} --seed {seed}{options}",
             scenario.name
         );
-        let (title, mut bar) = (
-            format!("{name}: {}", scenario.name),
-            ProgressLine::new(printer),
-        );
+        let title = format!("{name}: {}", scenario.name);
+        let mut bar = ProgressLine::new(printer);
         let stop = watch::Sender::new(false);
         let ran = RunThread::start(plan.clone(), scenario, stop.clone())?
             .finish(&title, &mut bar, signals, || Ok(()))
@@ -167,10 +167,8 @@ async fn rate_and_memory(printer: &Printer, engine: Engine) -> Result<(f64, Opti
     };
     let mut launched = launch::start(&request).await?;
     let status = launched.wait_ready(|_| ()).await?;
-    let (target, mut best) = (
-        target::Target::from_cluster(Cluster { name }).await?,
-        0.0_f64,
-    );
+    let target = target::Target::from_cluster(Cluster { name }).await?;
+    let mut best = 0.0_f64;
     for _ in 0..BENCH_RUNS {
         best = best.max(
             bench::run_with_defaults(printer, &target)
@@ -191,8 +189,10 @@ async fn rate_and_memory(printer: &Printer, engine: Engine) -> Result<(f64, Opti
 impl EngineResult {
     /// The value of the first scenario that measured it.
     fn millis(&self, metric: Metric) -> Option<f64> {
-        let mut scenarios = self.report.scenarios.iter();
-        scenarios.find_map(|report| report.reported_run().metrics.value(metric))
+        self.report
+            .scenarios
+            .iter()
+            .find_map(|report| report.reported_run().metrics.value(metric))
     }
 
     fn json(&self) -> Value {

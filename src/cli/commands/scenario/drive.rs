@@ -27,7 +27,7 @@ struct StartedRun {
 }
 
 /// Runs the scenarios. Fails if a run cannot be completed, or a report cannot be written.
-pub async fn run_scenarios(
+pub(super) async fn run_scenarios(
     printer: &Printer,
     args: &Args,
     plan: RunPlan,
@@ -44,7 +44,8 @@ pub async fn run_scenarios(
             .enumerate()
             .map(move |(number, sizes)| (scenario, number, sizes))
     });
-    let (jobs, stop) = (args.jobs(&plan), watch::Sender::new(false));
+    let jobs = args.jobs(&plan);
+    let stop = watch::Sender::new(false);
     let mut started = VecDeque::new();
     let mut start_up_to = |limit: usize, started: &mut VecDeque<StartedRun>| {
         let running = started.iter().filter(|run| !run.thread.has_ended()).count();
@@ -135,7 +136,7 @@ fn no_broker_hint(target: &Target) -> String {
 }
 
 /// Converts the error that aborted a scenario into a CLI error with an exit code and hints.
-pub fn to_failure(target: &Target, error: ScenarioError) -> Failure {
+pub(super) fn to_failure(target: &Target, error: ScenarioError) -> Failure {
     match error {
         ScenarioError::Control(error) => error.into(),
         ScenarioError::Unsupported(why) => Failure::usage(why),

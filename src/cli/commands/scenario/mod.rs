@@ -2,7 +2,7 @@
 
 mod arguments;
 mod bar;
-pub mod compare;
+pub(crate) mod compare;
 mod drive;
 mod result_collector;
 mod run_thread;
@@ -10,7 +10,7 @@ mod run_thread;
 use std::path::Path;
 use std::sync::Arc;
 
-pub use arguments::Args;
+pub(crate) use arguments::Args;
 use chronik_client::{BrokerProfile, bootstrap};
 use chronik_model::{Capability, Engine, Settings};
 use chronik_platform::sync_time;
@@ -28,7 +28,7 @@ use crate::cli::output::render::Style;
 
 /// Runs the selected scenarios, or lists all with `--list`. Fails if the arguments do not fit the cluster, a
 /// run cannot be completed, or a report cannot be written.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     if args.list {
         return Ok(list(printer.stdout));
     }
@@ -129,8 +129,9 @@ async fn target(printer: &Printer, args: &Args, engine: &Engine) -> Result<Targe
     };
     let mut profile = BrokerProfile::anonymous();
     profile.max_versions = engine.max_versions();
-    let addrs = bootstrap::parse(list, &profile).await;
-    let addrs = addrs.map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
+    let addrs = bootstrap::parse(list, &profile)
+        .await
+        .map_err(|error| Failure::usage(format!("--bootstrap: {error}")))?;
     let commands = args
         .fault_commands
         .as_deref()

@@ -13,7 +13,7 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
 
 #[derive(Debug)]
-pub struct ResultCollector {
+pub(super) struct ResultCollector {
     report: Report,
     warnings: Vec<String>,
 }
@@ -21,7 +21,7 @@ pub struct ResultCollector {
 impl ResultCollector {
     /// Creates an empty collector of scenario results. Its report will show the random `seed` of the runs, and list the
     /// `skipped` scenarios.
-    pub fn new(seed: u64, skipped: Vec<SkippedScenario>) -> Self {
+    pub(super) fn new(seed: u64, skipped: Vec<SkippedScenario>) -> Self {
         Self {
             report: Report {
                 seed,
@@ -36,7 +36,7 @@ impl ResultCollector {
 
     /// Adds a run's result, and rewrites the report and the JUnit file if they were requested. Fails on a write
     /// error.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         args: &Args,
         scenario: Scenario,
@@ -51,7 +51,7 @@ impl ResultCollector {
     }
 
     /// Writes the report and the JUnit file if they were requested. Fails on a write error.
-    pub fn write(&self, args: &Args) -> Result<(), Failure> {
+    pub(super) fn write(&self, args: &Args) -> Result<(), Failure> {
         if let Some(directory) = &args.report {
             let written = report::write(directory, &self.report);
             let doing = || format!("cannot write the report in {}", directory.display());
@@ -76,7 +76,7 @@ impl ResultCollector {
     }
 
     /// Notes in the reports that all runs have ended, of which up to `jobs` ran at the same time. Fails on a write error.
-    pub fn complete(&mut self, args: &Args, jobs: usize) -> Result<(), Failure> {
+    pub(super) fn complete(&mut self, args: &Args, jobs: usize) -> Result<(), Failure> {
         self.report.interrupted = false;
         let runs: usize = self
             .report
@@ -93,7 +93,11 @@ impl ResultCollector {
     }
 
     /// Ends the command with an error, after the summary of the runs that have ended. Fails if there are none.
-    pub fn end_with(mut self, printer: &Printer, failure: Failure) -> Result<Outcome, Failure> {
+    pub(super) fn end_with(
+        mut self,
+        printer: &Printer,
+        failure: Failure,
+    ) -> Result<Outcome, Failure> {
         if self.report.scenarios.is_empty() {
             return Err(failure);
         }
@@ -114,7 +118,7 @@ impl ResultCollector {
 
     /// Returns the outcome of the `scenario` command: the summary of all runs, the warnings and any failure. Prints
     /// nothing; `printer` only supplies the text style.
-    pub fn into_outcome(self, printer: &Printer) -> Outcome {
+    pub(super) fn into_outcome(self, printer: &Printer) -> Outcome {
         let report = &self.report;
         let text = render::summary::text(report, printer.stdout);
         let outcome = Outcome::new(json_summary(report)).with_text(text);
@@ -127,13 +131,15 @@ impl ResultCollector {
 }
 
 /// The CLI error for the report's conclusion, with commands that repeat the runs. `None` if all scenarios passed.
-pub fn failure_of(report: &Report) -> Option<Failure> {
+pub(super) fn failure_of(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
     // bug (70) has already ended the command with a [`Failure`].
     let (exit, code) = error_of(conclusion, "SCENARIO_FAILED")?;
-    let reported = report.scenarios.iter();
-    let reported = reported.filter(|one| one.conclusion() == conclusion);
+    let reported = report
+        .scenarios
+        .iter()
+        .filter(|one| one.conclusion() == conclusion);
     let message = match conclusion {
         Conclusion::Interrupted => String::from("interrupted"),
         _ => reported.clone().map(why).collect::<Vec<_>>().join("\n"),
@@ -150,9 +156,12 @@ pub fn failure_of(report: &Report) -> Option<Failure> {
 }
 
 fn names(report: &Report, conclusion: Conclusion) -> Vec<&str> {
-    let all = report.scenarios.iter();
-    let such = all.filter(|one| one.conclusion() == conclusion);
-    such.map(|one| one.name.as_str()).collect()
+    report
+        .scenarios
+        .iter()
+        .filter(|one| one.conclusion() == conclusion)
+        .map(|one| one.name.as_str())
+        .collect()
 }
 
 /// A scenario's name with the first reason for its result.
@@ -163,7 +172,7 @@ fn why(scenario: &ScenarioReport) -> String {
 }
 
 /// Formats the result, title and duration of a scenario run as one line.
-pub fn result_line(title: &str, run: &RunReport) -> String {
+pub(super) fn result_line(title: &str, run: &RunReport) -> String {
     let conclusion = run.conclusion;
     format!(
         "{} {} {title} ({:.2}s)",
@@ -174,7 +183,7 @@ pub fn result_line(title: &str, run: &RunReport) -> String {
 }
 
 /// The faults of a run, one per line, with start and duration.
-pub fn timeline(run: &RunReport) -> String {
+pub(super) fn timeline(run: &RunReport) -> String {
     let lines = run.faults.iter().map(|fault| {
         let began = fault.began.at;
         let lasted = fault.ended.map_or_else(String::new, |ended| {

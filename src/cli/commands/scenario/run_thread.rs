@@ -16,7 +16,7 @@ use crate::cli::output::outcome::{Exit, Failure};
 const STACK_BYTES: usize = 8 << 20;
 
 /// Dropping it before its end interrupts all runs, and blocks until this one has cleaned up.
-pub struct RunThread {
+pub(super) struct RunThread {
     stop: watch::Sender<bool>,
     recorder: CurrentRecorder,
     result: oneshot::Receiver<Result<RunResult, Failure>>,
@@ -25,7 +25,7 @@ pub struct RunThread {
 
 impl RunThread {
     /// All runs share `stop`, which interrupts them. Fails if no thread can be started.
-    pub fn start(
+    pub(super) fn start(
         plan: RunPlan,
         scenario: Scenario,
         stop: watch::Sender<bool>,
@@ -43,8 +43,8 @@ impl RunThread {
                         .map_err(|error| to_failure(&plan.target, error))
                 };
                 drop(ended.send(block_on(running)));
-            });
-        let thread = thread.map_err(|error| Failure::system("cannot start a thread", &error))?;
+            })
+            .map_err(|error| Failure::system("cannot start a thread", &error))?;
         Ok(Self {
             stop,
             recorder,
@@ -53,7 +53,7 @@ impl RunThread {
         })
     }
 
-    pub fn has_ended(&self) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
         !self.result.is_empty()
     }
 
@@ -63,7 +63,7 @@ impl RunThread {
 
     /// Shows the progress in `bar` under `title` until the run ends. Calls `on_tick` with each update.
     /// Fails if the run cannot be set up or recorded.
-    pub async fn finish(
+    pub(super) async fn finish(
         mut self,
         title: &str,
         bar: &mut ProgressLine,

@@ -24,7 +24,7 @@ const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
     after_help = "Example:\n  chronik-dev topic create orders --partitions 3",
     after_long_help = "Exit codes:\n  0  ok\n  2  usage error\n  5  no such topic, or the broker returned an error\n  6  no such cluster, or not running\n\nExample:\n  chronik-dev topic describe orders"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(subcommand)]
     action: Action,
 }
@@ -145,7 +145,7 @@ struct DeleteArgs {
 
 /// The JSON output of `topic delete` and `group delete`.
 #[derive(Serialize)]
-pub struct Deletion<'a> {
+pub(crate) struct Deletion<'a> {
     /// The first name on the command line.
     pub name: &'a str,
     pub deleted: IndexSet<&'a String>,
@@ -159,7 +159,7 @@ fn key_value(text: &str) -> Result<(String, String), String> {
 }
 
 /// Creates, lists, describes, alters or deletes topics. Fails if no broker responds, or the broker rejects the request.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         match &args.action {
             Action::Create(args) => create(printer, args).await,
@@ -176,7 +176,8 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 async fn create(printer: &Printer, args: &CreateArgs) -> CommandResult {
     let target = args.target.resolve(printer).await?;
     let admin = controller(&target).await?;
-    let (mut topics, mut failures) = (Vec::new(), Vec::new());
+    let mut topics = Vec::new();
+    let mut failures = Vec::new();
     for name in &args.names {
         let topic = NewTopic {
             name: name.clone(),
@@ -238,7 +239,8 @@ fn config_notes(configs: &[(String, String)], target: &Target) -> impl Iterator<
 }
 
 async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
-    let (target, name) = (args.target.resolve_named(printer).await?, &args.name);
+    let target = args.target.resolve_named(printer).await?;
+    let name = &args.name;
     target
         .suggest_topic(name, target.require_topic(name).await)
         .await?;
@@ -320,8 +322,10 @@ async fn change(target: &Target, admin: &Admin, args: &AlterArgs) -> Result<(), 
         check_reset(reset, &known)?;
     }
     if !(config.is_empty() && reset.is_empty()) {
-        let set = config.iter().cloned();
-        let set = set.map(|(key, value)| (key, Some(value)));
+        let set = config
+            .iter()
+            .cloned()
+            .map(|(key, value)| (key, Some(value)));
         let configs = set.chain(reset.iter().map(|key| (key.clone(), None)));
         let altered = admin.alter_configs(&args.name, configs).await;
         altered.map_err(refused)?;

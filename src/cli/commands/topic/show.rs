@@ -17,8 +17,11 @@ use crate::cli::output::render::Table;
 /// Lists all topics. Fails if no broker answers.
 pub(super) async fn list(printer: &Printer, args: &List) -> CommandResult {
     let target = args.target.resolve(printer).await?;
-    let view = any(&target).await?.metadata(None).await;
-    let view = view.map_err(|error| target.request_failure("list the topics", &error))?;
+    let view = any(&target)
+        .await?
+        .metadata(None)
+        .await
+        .map_err(|error| target.request_failure("list the topics", &error))?;
     if view.topics.is_empty() {
         let create = target.command_line("topic create NAME");
         printer.print_progress(format!("no topics; {create} creates one"));
@@ -28,11 +31,12 @@ pub(super) async fn list(printer: &Printer, args: &List) -> CommandResult {
 }
 
 fn replicas(topic: &TopicView) -> usize {
-    let counts = topic
+    topic
         .partitions
         .iter()
-        .map(|partition| partition.replicas.len());
-    counts.max().unwrap_or(0)
+        .map(|partition| partition.replicas.len())
+        .max()
+        .unwrap_or(0)
 }
 
 fn summary(topic: &TopicView) -> Value {
@@ -69,8 +73,9 @@ pub(super) async fn describe(printer: &Printer, args: &TopicArg) -> CommandResul
     let refused = |error: CallError| target.request_failure("describe the topic", &error);
     let view = admin.metadata(Some(&[&args.name])).await.map_err(refused)?;
     let topic = view.topic(&args.name);
-    let topic = topic.filter(|topic| topic.error.is_none());
-    let topic = topic.ok_or_else(|| target.no_topic(&args.name));
+    let topic = topic
+        .filter(|topic| topic.error.is_none())
+        .ok_or_else(|| target.no_topic(&args.name));
     let topic = target.suggest_topic(&args.name, topic).await?;
     let configs = admin.topic_configs(&args.name).await.map_err(refused)?;
     let extents = extents(&view, topic).await;

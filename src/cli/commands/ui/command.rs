@@ -7,7 +7,7 @@ use chronik_supervisor::NodeAction;
 use crate::cli::output::advice::command;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DashboardCommand {
+pub(crate) enum DashboardCommand {
     Act(NodeAction, NodeId),
     /// A network partition between one node and all others.
     Isolate {
@@ -20,7 +20,7 @@ pub enum DashboardCommand {
 
 impl DashboardCommand {
     /// The arguments of the equivalent `chronik-dev` command, without `--cluster`.
-    pub fn cli_arguments(&self) -> String {
+    pub(crate) fn cli_arguments(&self) -> String {
         match self {
             Self::Act(action, node) => format!("{action} {}", node.0),
             Self::Isolate { node, others } => {
@@ -33,7 +33,7 @@ impl DashboardCommand {
     }
 
     /// The equivalent `chronik-dev` command line.
-    pub fn command_line(&self, cluster: &str) -> String {
+    pub(crate) fn command_line(&self, cluster: &str) -> String {
         match self {
             // Without `--cluster`, `chronik-dev scenario` starts a new cluster. So the option is
             // needed even for `dev`.

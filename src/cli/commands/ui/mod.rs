@@ -6,7 +6,7 @@
 //! their log files. The screen is redrawn only after a change.
 
 mod command;
-pub mod model;
+pub(crate) mod model;
 mod shell;
 mod view;
 
@@ -37,13 +37,13 @@ Exit codes:
 Example:
   chronik-dev ui --cluster orders"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
 }
 
 /// Shows the dashboard. Fails without a terminal, or if the cluster is not running.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     require_terminal(printer, &cluster)?;
     open_dashboard(printer, &cluster)
@@ -51,7 +51,7 @@ pub fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 /// Checks that the dashboard can be drawn. Fails unless stdout is a terminal that supports control codes and the output
 /// format is text. `cluster` is used only for the error's hint.
-pub fn require_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure> {
+pub(crate) fn require_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Failure> {
     if printer.stdout.can_redraw() && printer.format == Format::Text {
         return Ok(());
     }
@@ -61,7 +61,7 @@ pub fn require_terminal(printer: &Printer, cluster: &Cluster) -> Result<(), Fail
 
 /// Opens the terminal dashboard for a running cluster. Closing the dashboard does not stop the cluster. Fails if the
 /// cluster is not running, or the terminal is unusable.
-pub fn open_dashboard(printer: &Printer, cluster: &Cluster) -> CommandResult {
+pub(crate) fn open_dashboard(printer: &Printer, cluster: &Cluster) -> CommandResult {
     block_on(async {
         // If the cluster is not running, fail before the dashboard takes over the screen.
         cluster.connect().await?;
@@ -72,7 +72,7 @@ pub fn open_dashboard(printer: &Printer, cluster: &Cluster) -> CommandResult {
 
 /// Opens the terminal dashboard for the cluster that the `up --ui` command has launched. On quitting, the user chooses
 /// whether to stop the cluster. Returns an error if the cluster fails, or the terminal is unusable.
-pub async fn run_after_launch(
+pub(crate) async fn run_after_launch(
     printer: &Printer,
     cluster: &Cluster,
     supervisor: SupervisorProcess,
@@ -99,7 +99,8 @@ fn theme(printer: &Printer) -> Theme {
 /// Detaches from the cluster, like `up -d`. Prints the READY line if the cluster was ready.
 async fn detach(printer: &Printer, cluster: &Cluster, owned: OwnedCluster) -> CommandResult {
     launch::detach(owned.launched).await?;
-    let (name, down) = (&cluster.name, cluster.command_line("down"));
+    let name = &cluster.name;
+    let down = cluster.command_line("down");
     printer.print_progress(format!("cluster {name} keeps running; {down} stops it"));
     let Some(status) = owned.ready else {
         let up = cluster.command_line("up -d");

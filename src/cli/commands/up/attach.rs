@@ -27,7 +27,7 @@ const DURING_FAULT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs `up` on a cluster that is already running: starts exited nodes, resumes paused ones, and waits until the
 /// cluster is ready. Fails if `request` conflicts with the cluster's stored configuration, or on a timeout.
-pub async fn attach(
+pub(super) async fn attach(
     printer: &Printer,
     args: &Args,
     request: &LaunchRequest,
@@ -155,14 +155,19 @@ async fn until_ready(
 }
 
 fn has_lasting_link_fault(status: &ClusterStatus) -> bool {
-    let mut faults = status.faults.iter();
-    faults.any(|fault| matches!(fault.fault, Fault::Link(_)) && fault.ends_in_ms.is_none())
+    status
+        .faults
+        .iter()
+        .any(|fault| matches!(fault.fault, Fault::Link(_)) && fault.ends_in_ms.is_none())
 }
 
 /// One line for each node that is not ready.
 fn not_ready(status: &ClusterStatus) -> impl Iterator<Item = String> {
-    let nodes = status.nodes.iter().filter(|node| !node.is_ready());
-    nodes.map(|node| format!("{}: {}", node.name, tables::node_state(node).1))
+    status
+        .nodes
+        .iter()
+        .filter(|node| !node.is_ready())
+        .map(|node| format!("{}: {}", node.name, tables::node_state(node).1))
 }
 
 async fn too_few_ready(status: &ClusterStatus) -> Failure {
@@ -202,7 +207,7 @@ fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
 }
 
 /// The settings, links and engine of `request` that the cluster lacks, as options of the command line.
-pub fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Vec<String> {
+pub(super) fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Vec<String> {
     let sets = request.settings.missing_in(&spec.settings);
     let mut words: Vec<String> = sets
         .map(|(key, value)| format!("--set {key}={value}"))

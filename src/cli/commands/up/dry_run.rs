@@ -10,7 +10,7 @@ use crate::cli::output::render::tables;
 
 /// Describes the cluster that `up` would start, without starting it. Fails if `request` conflicts with the saved
 /// configuration of an existing cluster of that name, or a port is taken.
-pub fn plan(request: &LaunchRequest) -> CommandResult {
+pub(super) fn plan(request: &LaunchRequest) -> CommandResult {
     let plan =
         dry_run(&user_dirs(), request).map_err(|error| with_advice(&error, &request.cluster))?;
     let data = json!({

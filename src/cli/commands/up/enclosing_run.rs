@@ -10,7 +10,7 @@ use crate::cli::context::cluster::user_dirs;
 use crate::cli::output::outcome::Failure;
 
 /// Fails if the cluster lacks an option of `request`, or was not set up from a project file although `project` has one.
-pub fn check(request: &LaunchRequest, project: &Project) -> Result<(), Failure> {
+pub(super) fn check(request: &LaunchRequest, project: &Project) -> Result<(), Failure> {
     let spec = load_spec(&user_dirs(), &request.cluster)?;
     let mut missing = missing_options(request, &spec);
     missing.extend(missing_features(&request.features, &spec));

@@ -65,7 +65,7 @@ Examples:
     clippy::struct_excessive_bools,
     reason = "each is a flag of the command line"
 )]
-pub struct Args {
+pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Run in the background; return when the cluster is ready
@@ -108,7 +108,7 @@ pub struct Args {
 
 /// Starts a cluster, or attaches to a running one. Fails if an option is invalid, or the cluster does not
 /// become ready.
-pub fn run(printer: &Printer, args: &Args) -> CommandResult {
+pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let project = Arc::new(args.load_project(printer)?);
     let cluster = args.cluster.named_cluster()?;
     let is_of_run = environment::is_cluster_of_run(&cluster.name);
@@ -291,7 +291,8 @@ fn foreground(
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     let spawner = Spawner::for_current_exe()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
-    let (stop, (failed, failure)) = (CancellationToken::new(), std::sync::mpsc::sync_channel(1));
+    let stop = CancellationToken::new();
+    let (failed, failure) = std::sync::mpsc::sync_channel(1);
     let setup = ForegroundSetup {
         printer: printer.clone(),
         project: Arc::clone(project),
@@ -379,7 +380,8 @@ async fn watch(setup: ForegroundSetup, mut events: broadcast::Receiver<ClusterEv
 
 fn print_ready(printer: &Printer, ready: ReadyCluster) -> Result<(), Failure> {
     ready.print_warnings(printer);
-    let (line, outcome) = (ready_line(&ready.status), ready.announce(printer));
+    let line = ready_line(&ready.status);
+    let outcome = ready.announce(printer);
     match printer.format {
         Format::Text => printer.line(line),
         Format::Json => Printer::raw(&render::envelope(&printer.command, &outcome)),

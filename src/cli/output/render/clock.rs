@@ -5,14 +5,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use time::OffsetDateTime;
 
 /// Formats a time as `2026-01-31T12:00:00.000Z`.
-pub fn timestamp(time: SystemTime) -> String {
+pub(crate) fn timestamp(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     timestamp_of(since.as_millis() as i64).unwrap_or_default()
 }
 
 /// Formats `ms`, in milliseconds since the Unix epoch, as a UTC timestamp such as `2024-01-31T12:00:00.000Z`. `None` if
 /// the year is before 1970 or after 9999.
-pub fn timestamp_of(ms: i64) -> Option<String> {
+pub(crate) fn timestamp_of(ms: i64) -> Option<String> {
     let nanos = i128::from(ms) * 1_000_000;
     let time = OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?;
     let (year, month, day) = time.to_calendar_date();
@@ -24,7 +24,7 @@ pub fn timestamp_of(ms: i64) -> Option<String> {
 }
 
 /// The current time of day in UTC, such as `12:00:00`.
-pub fn time_of_day() -> String {
+pub(crate) fn time_of_day() -> String {
     let timestamp = timestamp(SystemTime::now());
     timestamp.get(11..19).unwrap_or_default().to_owned()
 }

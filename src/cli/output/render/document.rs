@@ -16,10 +16,11 @@ const DEEPEST: usize = 128;
 type Highlights = BTreeMap<String, Vec<String>>;
 
 /// Removes the whitespace between the tokens of a JSON document.
-pub fn compact(document: &RawValue) -> Box<RawValue> {
+pub(super) fn compact(document: &RawValue) -> Box<RawValue> {
     let text = document.get();
     let mut out = String::with_capacity(text.len());
-    let (mut in_text, mut escaped) = (false, false);
+    let mut in_text = false;
+    let mut escaped = false;
     for c in text.chars() {
         let is_blank = !in_text && c.is_ascii_whitespace();
         if !is_blank {
@@ -33,7 +34,7 @@ pub fn compact(document: &RawValue) -> Box<RawValue> {
 
 /// Formats the JSON document of a search hit for display, and highlights the matches given in `highlights`. If the
 /// document's only field is `message`, returns just that field's text.
-pub fn format_highlighted(document: &RawValue, highlights: &Highlights) -> String {
+pub(super) fn format_highlighted(document: &RawValue, highlights: &Highlights) -> String {
     plain(document, highlights).unwrap_or_else(|| written("", document, (highlights, DEEPEST)))
 }
 
@@ -76,21 +77,26 @@ fn fields(path: &str, text: &str, below: (&Highlights, usize)) -> Option<String>
 
 fn values(path: &str, text: &str, below: (&Highlights, usize)) -> Option<String> {
     let values: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-    let values = values.into_iter();
-    let values: Vec<String> = values.map(|value| written(path, value, below)).collect();
+    let values: Vec<String> = values
+        .into_iter()
+        .map(|value| written(path, value, below))
+        .collect();
     Some(format!("[{}]", values.join(",")))
 }
 
 /// The text with its matches marked, if it has any.
 fn with_marks(path: &str, text: String, marks: &Highlights) -> String {
     let is_same = |marked: &&String| {
-        let bare = marked.chars().filter(|c| *c != OPEN && *c != CLOSE);
-        bare.eq(text.chars().filter(|c| *c != OPEN && *c != CLOSE))
+        marked
+            .chars()
+            .filter(|c| *c != OPEN && *c != CLOSE)
+            .eq(text.chars().filter(|c| *c != OPEN && *c != CLOSE))
     };
-    let marked = marks
+    marks
         .get(path)
-        .and_then(|marked| marked.iter().find(is_same));
-    marked.cloned().unwrap_or(text)
+        .and_then(|marked| marked.iter().find(is_same))
+        .cloned()
+        .unwrap_or(text)
 }
 
 #[cfg(test)]

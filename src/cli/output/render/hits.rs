@@ -16,9 +16,9 @@ use super::{Style, Table, clock, document, format_count, to_raw_json};
 
 /// Marks the start of a search match in a node's response. It is a private-use character, because
 /// normal text does not contain any.
-pub const OPEN: char = '\u{e000}';
+pub(crate) const OPEN: char = '\u{e000}';
 /// Marks the end of a search match in a node's response.
-pub const CLOSE: char = '\u{e001}';
+pub(crate) const CLOSE: char = '\u{e001}';
 /// Maximum width of a document if there is no terminal.
 const MOST: usize = 500;
 /// Maximum width of a key.
@@ -29,7 +29,7 @@ const TIME: usize = "1970-01-01T00:00:00.000Z".len();
 
 /// A `_search` response.
 #[derive(Debug, Deserialize)]
-pub struct SearchResponse {
+pub(crate) struct SearchResponse {
     #[serde(rename = "took")]
     pub took_ms: u64,
     pub hits: SearchHits,
@@ -41,13 +41,13 @@ pub struct SearchResponse {
 }
 
 #[derive(Debug, Deserialize)]
-pub struct SearchHits {
+pub(crate) struct SearchHits {
     pub total: Total,
     pub hits: Vec<Hit>,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct Total {
+pub(crate) struct Total {
     pub value: u64,
 }
 
@@ -59,7 +59,7 @@ struct Extension {
 
 /// A search hit, read from a node's response and written to the JSON output.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct Hit {
+pub(crate) struct Hit {
     #[serde(rename(deserialize = "_source"), deserialize_with = "compact")]
     document: Box<RawValue>,
     #[serde(rename(deserialize = "_headers"), default)]
@@ -102,7 +102,7 @@ struct Data<'a> {
 impl SearchResponse {
     /// Returns the hits and statistics of this search as JSON. `search --json` prints them as its `data` field, which
     /// also repeats `topic` and `query`.
-    pub fn to_json(&self, topic: &str, query: Option<&str>) -> Box<RawValue> {
+    pub(crate) fn to_json(&self, topic: &str, query: Option<&str>) -> Box<RawValue> {
         to_raw_json(&Data {
             hits: &self.hits.hits,
             lag: self.extension.unsearched,
@@ -121,7 +121,7 @@ impl SearchResponse {
     }
 
     /// Whether the total number of hits is exact, not a lower bound.
-    pub fn is_exact(&self) -> bool {
+    pub(crate) fn is_exact(&self) -> bool {
         !self.timed_out
     }
 
@@ -132,7 +132,7 @@ impl SearchResponse {
 
     /// Returns warnings about partitions that did not answer, about offsets that were not reached, and about a sort
     /// field that no hit has.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if let Some(first) = self.failures().first() {
             warnings.push(format!(
@@ -170,15 +170,15 @@ impl Hit {
 
 /// Formats search hits as a table, or as an empty string if there are none. A row shows its topic only if that differs
 /// from `searched_topic`. On a terminal, each row is shortened to fit in one line.
-pub fn table(hits: &[Hit], searched_topic: &str, style: Style) -> String {
+pub(crate) fn table(hits: &[Hit], searched_topic: &str, style: Style) -> String {
     if hits.is_empty() {
         return String::new();
     }
     let records: Vec<String> = hits.iter().map(|hit| hit.record(searched_topic)).collect();
-    let keys = hits
+    let keys: Vec<String> = hits
         .iter()
-        .map(|hit| or_dash(hit.key.as_deref().map(shown)));
-    let keys: Vec<String> = keys.collect();
+        .map(|hit| or_dash(hit.key.as_deref().map(shown)))
+        .collect();
     let (key_width, document_width) = widths(&records, &keys, style.columns());
     let mut table = Table::new(&["RECORD", "TIME", "KEY", "DOCUMENT"]);
     for ((hit, record), key) in hits.iter().zip(records).zip(keys) {
@@ -246,8 +246,7 @@ fn beginning(text: &str, width: usize) -> (usize, bool) {
         return (0, false);
     }
     let mut kept = 0;
-    let mut chars = before.char_indices().rev();
-    let first = chars.find(|(_, c)| {
+    let first = before.char_indices().rev().find(|(_, c)| {
         kept += wide(c.encode_utf8(&mut [0; 4]));
         kept > width / 3
     });

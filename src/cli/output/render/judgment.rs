@@ -17,7 +17,7 @@ use super::{Style, Table};
 const EXPLAINED: usize = 2;
 
 /// Formats a check report for the terminal: headline, table of invariants, counts and any violations.
-pub fn format_report(header: &Header, report: &CheckReport, style: Style) -> String {
+pub(crate) fn format_report(header: &Header, report: &CheckReport, style: Style) -> String {
     let mut parts = vec![
         headline(header, report, style),
         invariant_table(report, style),
@@ -25,8 +25,10 @@ pub fn format_report(header: &Header, report: &CheckReport, style: Style) -> Str
     ];
     parts.extend(gaps(report));
     if report.verdict != Conclusion::Pass {
-        let reasons = report.reasons.iter();
-        let reasons = reasons.map(|reason| format!("{} {}", style.yellow("why:"), escape(reason)));
+        let reasons = report
+            .reasons
+            .iter()
+            .map(|reason| format!("{} {}", style.yellow("why:"), escape(reason)));
         parts.push(reasons.collect::<Vec<_>>().join("\n"));
     }
     let broken = report
@@ -50,7 +52,8 @@ fn headline(header: &Header, judgment: &CheckReport, style: Style) -> String {
         Conclusion::Fail => style.red(&word),
         _ => style.yellow(&word),
     };
-    let (scenario, target) = (escape(&header.scenario), escape(&header.target));
+    let scenario = escape(&header.scenario);
+    let target = escape(&header.target);
     format!("{word}  {scenario}, seed {}, on {target}", header.seed)
 }
 
@@ -102,10 +105,10 @@ fn counts(counts: &Counts) -> String {
         ("reordered", counts.reordered),
         ("of unknown outcome", counts.unknown),
     ];
-    let seen = named
+    let seen: Vec<String> = named
         .iter()
-        .filter_map(|(name, count)| Some(format!("{} {name}", (*count)?)));
-    let seen: Vec<String> = seen.collect();
+        .filter_map(|(name, count)| Some(format!("{} {name}", (*count)?)))
+        .collect();
     if seen.is_empty() {
         return String::from("records: none were examined");
     }

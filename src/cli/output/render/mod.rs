@@ -1,21 +1,21 @@
 //! Turns the results of commands into text or JSON, and prints them.
 
-pub mod clock;
+pub(crate) mod clock;
 mod document;
-pub mod hits;
-pub mod judgment;
-pub mod progress;
+pub(crate) mod hits;
+pub(crate) mod judgment;
+pub(crate) mod progress;
 mod style;
-pub mod summary;
+pub(crate) mod summary;
 mod table;
-pub mod tables;
-pub mod usage;
+pub(crate) mod tables;
+pub(crate) mod usage;
 
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-pub use style::{ColorChoice, Style, Tone};
-pub use table::Table;
+pub(crate) use style::{ColorChoice, Style, Tone};
+pub(crate) use table::Table;
 
 use super::outcome::{CommandResult, Failure, Outcome};
 use super::printer::{Format, Printer};
@@ -23,7 +23,7 @@ use super::printer::{Format, Printer};
 const SCHEMA_VERSION: u32 = 1;
 
 /// A count with its noun: `1 node`, `3 nodes`.
-pub fn format_count(count: u64, noun: &str) -> String {
+pub(crate) fn format_count(count: u64, noun: &str) -> String {
     match count {
         1 => format!("1 {noun}"),
         _ => format!("{count} {noun}s"),
@@ -31,17 +31,17 @@ pub fn format_count(count: u64, noun: &str) -> String {
 }
 
 /// Converts `data` to a JSON value. Panics if it cannot be serialized.
-pub fn to_json<T: Serialize>(data: &T) -> Value {
+pub(crate) fn to_json<T: Serialize>(data: &T) -> Value {
     serde_json::to_value(data).expect("plain data has a JSON form")
 }
 
 /// Serializes `data` to JSON text. Panics if it cannot be serialized.
-pub fn to_raw_json<T: Serialize>(data: &T) -> Box<RawValue> {
+pub(crate) fn to_raw_json<T: Serialize>(data: &T) -> Box<RawValue> {
     serde_json::value::to_raw_value(data).expect("plain data has a JSON form")
 }
 
 /// Prints the result of a command and returns its exit code.
-pub fn print_result(printer: &Printer, result: CommandResult) -> u8 {
+pub(crate) fn print_result(printer: &Printer, result: CommandResult) -> u8 {
     let outcome = match result {
         Ok(outcome) => outcome,
         Err(failure) => return fail(printer, &failure),
@@ -83,7 +83,7 @@ fn fail(printer: &Printer, failure: &Failure) -> u8 {
 
 /// Formats a command's result as the JSON object that `--json` prints. The object can hold both data and an error, for
 /// example after a failed check.
-pub fn envelope(command: &str, outcome: &Outcome) -> String {
+pub(crate) fn envelope(command: &str, outcome: &Outcome) -> String {
     let error = outcome.error.as_deref();
     let exact = outcome.exact.clone();
     let envelope = Envelope {

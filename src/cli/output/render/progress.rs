@@ -24,7 +24,7 @@ const SHOW_LOG_AFTER: Duration = Duration::from_secs(5);
 /// The progress of a start that ends within this time is not printed.
 const SHOW_PROGRESS_AFTER: Duration = Duration::from_secs(1);
 
-pub struct StartProgress {
+pub(crate) struct StartProgress {
     printer: Printer,
     began: Instant,
     live: Option<ProgressLines>,
@@ -47,7 +47,7 @@ struct Line {
 
 impl StartProgress {
     /// Creates the progress display for a cluster that is starting now.
-    pub fn new(printer: &Printer) -> Self {
+    pub(crate) fn new(printer: &Printer) -> Self {
         let mut progress = Self {
             printer: printer.clone(),
             began: Instant::now(),
@@ -63,7 +63,7 @@ impl StartProgress {
 
     /// Waits one animation frame, then redraws the cluster's startup progress. Never returns if there is nothing to
     /// draw.
-    pub async fn tick(&mut self) {
+    pub(crate) async fn tick(&mut self) {
         if self.live.is_none() && self.held.is_none() {
             return std::future::pending().await;
         }
@@ -88,8 +88,11 @@ impl StartProgress {
         let Some(live) = &self.live else { return };
         let late = self.began.elapsed() > SHOW_LOG_AFTER;
         for (node, line) in &live.nodes {
-            let log = self.directory.as_ref().filter(|_| late);
-            let log = log.and_then(|dir| last_line(&dir.join(node.to_string()).join("node.log")));
+            let log = self
+                .directory
+                .as_ref()
+                .filter(|_| late)
+                .and_then(|dir| last_line(&dir.join(node.to_string()).join("node.log")));
             let log = log.map_or_else(String::new, |log| {
                 format!("  {}", self.printer.stderr.dim(&log))
             });
@@ -99,7 +102,7 @@ impl StartProgress {
     }
 
     /// Updates the progress display for an event.
-    pub fn on_event(&mut self, event: &ClusterEvent) {
+    pub(crate) fn on_event(&mut self, event: &ClusterEvent) {
         let lines = self.lines(event);
         self.print(&lines);
     }
@@ -162,7 +165,7 @@ impl StartProgress {
 
 /// Describes a cluster event in one line of progress output. Returns `None` for a `Stopping` event when no node is
 /// running, because there is nothing to stop.
-pub fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
+pub(crate) fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
     Some(match event {
         ClusterEvent::Starting { cluster, nodes, .. } => {
             format!(
@@ -273,7 +276,7 @@ fn bar(node: NodeId) -> ProgressBar {
 }
 
 /// Creates a one-line spinner with a message, drawn on stderr.
-pub fn spinner() -> ProgressBar {
+pub(crate) fn spinner() -> ProgressBar {
     let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is valid");
     let bar = ProgressBar::new_spinner().with_style(style);
     bar.set_draw_target(ProgressDrawTarget::stderr());
@@ -299,7 +302,8 @@ mod tests {
     }
 
     fn spawned() -> ClusterEvent {
-        let (node, pid) = (NodeId(1), 7);
+        let node = NodeId(1);
+        let pid = 7;
         ClusterEvent::NodeSpawned { node, pid }
     }
 

@@ -5,7 +5,7 @@ use console::{Style as Paint, Term};
 use crate::cli::output::environment;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum ColorChoice {
+pub(crate) enum ColorChoice {
     /// On a terminal, unless NO_COLOR is set
     #[default]
     Auto,
@@ -18,7 +18,7 @@ pub enum ColorChoice {
 /// The meaning of a text, which determines its color. The text also expresses the meaning by a
 /// word or a symbol, for output without color.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tone {
+pub(crate) enum Tone {
     /// Success.
     Good,
     /// In progress, or information.
@@ -35,7 +35,7 @@ pub enum Tone {
 
 /// The text style of stdout or stderr.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Style {
+pub(crate) struct Style {
     colored: bool,
     live: bool,
     /// Width of the terminal, if known.
@@ -44,7 +44,7 @@ pub struct Style {
 
 impl Style {
     /// Returns the output style for pipes and files. It uses no color, and does not update printed lines in place.
-    pub fn plain() -> Self {
+    pub(crate) fn plain() -> Self {
         Self {
             colored: false,
             live: false,
@@ -54,7 +54,7 @@ impl Style {
 
     /// A style for tests that prints in color. Live terminal updates, such as progress lines, are off.
     #[cfg(test)]
-    pub fn colored() -> Self {
+    pub(crate) fn colored() -> Self {
         Self {
             colored: true,
             live: false,
@@ -64,7 +64,7 @@ impl Style {
 
     /// The style of a terminal without color.
     #[cfg(test)]
-    pub fn on_a_terminal() -> Self {
+    pub(crate) fn on_a_terminal() -> Self {
         Self {
             colored: false,
             live: true,
@@ -74,7 +74,7 @@ impl Style {
 
     /// The style of a terminal that is `columns` wide, without color.
     #[cfg(test)]
-    pub fn on_a_terminal_of(columns: u16) -> Self {
+    pub(crate) fn on_a_terminal_of(columns: u16) -> Self {
         Self {
             columns: Some(columns),
             ..Self::on_a_terminal()
@@ -83,7 +83,7 @@ impl Style {
 
     /// Chooses the output style for `stream`. If `choice` is `Auto`, environment variables such as `NO_COLOR` decide
     /// whether to use color. Without them, color is used only on a terminal.
-    pub fn for_stream(choice: ColorChoice, stream: &Term) -> Self {
+    pub(crate) fn for_stream(choice: ColorChoice, stream: &Term) -> Self {
         let terminal = stream.is_term();
         let choice = match choice {
             ColorChoice::Auto => environment::color(),
@@ -101,21 +101,21 @@ impl Style {
     }
 
     /// Whether lines can be redrawn: the stream is a terminal that supports control codes.
-    pub fn can_redraw(self) -> bool {
+    pub(crate) fn can_redraw(self) -> bool {
         self.live
     }
 
     /// Width of the terminal; `None` if there is no terminal, or if its width is unknown.
-    pub fn columns(self) -> Option<u16> {
+    pub(crate) fn columns(self) -> Option<u16> {
         self.columns
     }
 
-    pub fn is_colored(self) -> bool {
+    pub(crate) fn is_colored(self) -> bool {
         self.colored
     }
 
     /// Returns `text` in the color for `tone`, or unchanged if color is off.
-    pub fn tone(self, (tone, text): (Tone, &str)) -> String {
+    pub(crate) fn tone(self, (tone, text): (Tone, &str)) -> String {
         match tone {
             Tone::Good => self.green(text),
             Tone::Notice => self.cyan(text),
@@ -126,40 +126,40 @@ impl Style {
         }
     }
 
-    pub fn red(self, text: &str) -> String {
+    pub(crate) fn red(self, text: &str) -> String {
         self.paint(text, Paint::new().red().bold())
     }
 
-    pub fn yellow(self, text: &str) -> String {
+    pub(crate) fn yellow(self, text: &str) -> String {
         self.paint(text, Paint::new().yellow())
     }
 
-    pub fn green(self, text: &str) -> String {
+    pub(crate) fn green(self, text: &str) -> String {
         self.paint(text, Paint::new().green())
     }
 
-    pub fn cyan(self, text: &str) -> String {
+    pub(crate) fn cyan(self, text: &str) -> String {
         self.paint(text, Paint::new().cyan())
     }
 
-    pub fn blue(self, text: &str) -> String {
+    pub(crate) fn blue(self, text: &str) -> String {
         self.paint(text, Paint::new().blue())
     }
 
-    pub fn magenta(self, text: &str) -> String {
+    pub(crate) fn magenta(self, text: &str) -> String {
         self.paint(text, Paint::new().magenta().bold())
     }
 
-    pub fn bold(self, text: &str) -> String {
+    pub(crate) fn bold(self, text: &str) -> String {
         self.paint(text, Paint::new().bold())
     }
 
-    pub fn dim(self, text: &str) -> String {
+    pub(crate) fn dim(self, text: &str) -> String {
         self.paint(text, Paint::new().dim())
     }
 
     /// Returns `text` highlighted as a search match: bold, or between « and » if color is off.
-    pub fn highlight(self, text: &str) -> String {
+    pub(crate) fn highlight(self, text: &str) -> String {
         if self.colored {
             self.bold(text)
         } else {

@@ -7,14 +7,14 @@ use chronik_scenarios::report::{Line, Report, SpanStyle, summary, title};
 use super::Style;
 
 /// Formats the summary of all scenario runs for the terminal.
-pub fn text(report: &Report, style: Style) -> String {
+pub(crate) fn text(report: &Report, style: Style) -> String {
     let lines = summary(report);
     let painted: Vec<String> = lines.iter().map(|line| paint(line, style)).collect();
     painted.join("\n")
 }
 
 /// Formats the title line that is printed above a scenario's progress output.
-pub fn header(scenario: &str, style: Style) -> String {
+pub(crate) fn header(scenario: &str, style: Style) -> String {
     style.magenta(&format!("── {} ──", title(scenario)))
 }
 

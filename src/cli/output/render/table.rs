@@ -5,17 +5,17 @@ use console::{Alignment, measure_text_width, pad_str};
 use super::Style;
 
 /// Spaces between two columns.
-pub const GAP: usize = 2;
+pub(super) const GAP: usize = 2;
 
 /// A row may have fewer cells than there are headers.
 #[derive(Debug)]
-pub struct Table {
+pub(crate) struct Table {
     /// The first row has the headers.
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    pub fn new(headers: &[&str]) -> Self {
+    pub(crate) fn new(headers: &[&str]) -> Self {
         let headers = headers.iter().map(ToString::to_string).collect();
         Self {
             rows: vec![headers],
@@ -23,18 +23,18 @@ impl Table {
     }
 
     /// Adds a row. No text may contain a line break.
-    pub fn add_row(&mut self, texts: impl IntoIterator<Item = String>) {
+    pub(crate) fn add_row(&mut self, texts: impl IntoIterator<Item = String>) {
         self.rows.push(texts.into_iter().collect());
     }
 
     /// The whole table, without trailing spaces.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.first(&self.widths())
     }
 
     /// The table for printing. On a terminal, the last columns are left out if they do not fit,
     /// because wrapped lines are unreadable.
-    pub fn render_to_fit(&self, style: Style) -> String {
+    pub(crate) fn render_to_fit(&self, style: Style) -> String {
         match style.columns() {
             Some(columns) => self.fitted(columns.into()),
             None => self.text(),
@@ -57,17 +57,23 @@ impl Table {
     fn widths(&self) -> Vec<usize> {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let widest = |column: usize| {
-            let texts = self.rows.iter().filter_map(|row| row.get(column));
-            let widths = texts.map(|text| measure_text_width(text));
-            widths.max().unwrap_or(0)
+            self.rows
+                .iter()
+                .filter_map(|row| row.get(column))
+                .map(|text| measure_text_width(text))
+                .max()
+                .unwrap_or(0)
         };
         (0..columns).map(widest).collect()
     }
 
     /// The first columns of the table, one for each of `widths`.
     fn first(&self, widths: &[usize]) -> String {
-        let lines = self.rows.iter().map(|row| line(row, widths));
-        lines.collect::<Vec<_>>().join("\n")
+        self.rows
+            .iter()
+            .map(|row| line(row, widths))
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 }
 

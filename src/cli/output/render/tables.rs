@@ -10,7 +10,7 @@ use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
 
 /// Describes a cluster: a headline, its nodes, and its faults and problems.
-pub fn status(status: &ClusterStatus, style: Style) -> String {
+pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
     let leader = leader(status);
     let links = if status.direct { ", links direct" } else { "" };
     let kind = if status.ephemeral { ", ephemeral" } else { "" };
@@ -72,7 +72,7 @@ pub fn status(status: &ClusterStatus, style: Style) -> String {
 }
 
 /// Formats the leader of the metadata Raft group as `leader node-1 (term 3)`, or `no leader`.
-pub fn leader(status: &ClusterStatus) -> String {
+pub(crate) fn leader(status: &ClusterStatus) -> String {
     match (&status.leader, status.term) {
         (Some(leader), Some(term)) => format!("leader {leader} (term {term})"),
         _ => String::from("no leader"),
@@ -93,7 +93,7 @@ fn death(cluster: &str, node: &NodeView, style: Style) -> String {
 
 /// Describes how long an injected fault lasts: `for another 2.0 s` if it has a time limit, otherwise `until COMMAND`,
 /// with the command that ends it.
-pub fn describe_fault_duration(cluster: &str, fault: &ActiveFault) -> String {
+pub(crate) fn describe_fault_duration(cluster: &str, fault: &ActiveFault) -> String {
     fault.ends_in_ms.map_or_else(
         || format!("until {}", ending_command(cluster, fault)),
         |ms| format!("for another {:.1} s", ms / 1e3),
@@ -101,7 +101,7 @@ pub fn describe_fault_duration(cluster: &str, fault: &ActiveFault) -> String {
 }
 
 /// Returns the `chronik-dev` command line that the user can run to end `fault`.
-pub fn ending_command(cluster: &str, fault: &ActiveFault) -> String {
+pub(crate) fn ending_command(cluster: &str, fault: &ActiveFault) -> String {
     let words = match fault.fault {
         Fault::Process(node, fault) => format!("{} {node}", fault.undo()),
         _ => format!("heal {}", fault.id),
@@ -137,7 +137,7 @@ fn nodes(status: &ClusterStatus, style: Style) -> String {
 }
 
 /// The color tone and the label, such as `◐ degraded`, that display a cluster's state.
-pub fn cluster_state(state: ClusterState) -> (Tone, &'static str) {
+pub(crate) fn cluster_state(state: ClusterState) -> (Tone, &'static str) {
     match state {
         ClusterState::Ready => (Tone::Good, "● ready"),
         ClusterState::Starting => (Tone::Notice, "◌ starting"),
@@ -147,7 +147,7 @@ pub fn cluster_state(state: ClusterState) -> (Tone, &'static str) {
 }
 
 /// The color tone and the label, such as `● ready`, that display a node's state.
-pub fn node_state(node: &NodeView) -> (Tone, &'static str) {
+pub(crate) fn node_state(node: &NodeView) -> (Tone, &'static str) {
     match node.state {
         NodeState::Ready if node.is_ready() => (Tone::Good, "● ready"),
         NodeState::Ready => (Tone::Doubt, "◐ not ready"),
@@ -161,7 +161,7 @@ pub fn node_state(node: &NodeView) -> (Tone, &'static str) {
 }
 
 /// The label for a node's role in the metadata Raft group, such as `follower`; `-` for `None`.
-pub fn role_label(role: Option<ReplicaRole>) -> String {
+pub(crate) fn role_label(role: Option<ReplicaRole>) -> String {
     or_dash(role.map(|role| match role {
         ReplicaRole::Leader => "leader",
         ReplicaRole::Follower => "follower",
@@ -170,12 +170,12 @@ pub fn role_label(role: Option<ReplicaRole>) -> String {
 }
 
 /// Returns the value as text, or `-` for `None`.
-pub fn or_dash<T: ToString>(value: Option<T>) -> String {
+pub(crate) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| String::from("-"), |value| value.to_string())
 }
 
 /// Formats each node's ports as the table that `up --dry-run` prints.
-pub fn plan(plan: &PortPlan) -> String {
+pub(crate) fn plan(plan: &PortPlan) -> String {
     let mut table = Table::new(&["NODE", "KAFKA", "RAFT", "METRICS", "SEARCH"]);
     for (position, ports) in plan.0.iter().enumerate() {
         table.add_row([
@@ -190,7 +190,7 @@ pub fn plan(plan: &PortPlan) -> String {
 }
 
 /// Formats the ports that a cluster would use as JSON, one object per port, for the `up --dry-run` command.
-pub fn port_plan_json(plan: &PortPlan) -> Value {
+pub(crate) fn port_plan_json(plan: &PortPlan) -> Value {
     let rows = plan.0.iter().enumerate().flat_map(|(position, ports)| {
         let node = position + 1;
         ports

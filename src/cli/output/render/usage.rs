@@ -10,7 +10,7 @@ use crate::cli::output::printer::Printer;
 
 /// Prints a usage error, or the help or version text, which clap also returns as an `error`. Returns the process exit
 /// code, which is 0 for help and version. With `--json`, usage errors are printed as JSON.
-pub fn print(error: &clap::Error) -> u8 {
+pub(crate) fn print(error: &clap::Error) -> u8 {
     let asked = matches!(
         error.kind(),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion

@@ -95,10 +95,8 @@ impl ClusterAdmin {
         partition: u32,
         producer_id: i64,
     ) -> Result<Option<i32>, CallError> {
-        let (leader, mut unread) = (
-            self.connect_to_leader(topic, partition).await?,
-            self.offset_range(topic, partition).await?,
-        );
+        let leader = self.connect_to_leader(topic, partition).await?;
+        let mut unread = self.offset_range(topic, partition).await?;
         let wanted = TopicRequest::default()
             .with_name(topic_name(topic))
             .with_partition_indexes(vec![partition.cast_signed()]);

@@ -213,8 +213,9 @@ impl Member {
         } else {
             BTreeMap::new()
         };
-        let assigned = self.call(sync(&self.group, &self.who, &shares), self.timeouts.join);
-        let assigned = assigned.await?;
+        let assigned = self
+            .call(sync(&self.group, &self.who, &shares), self.timeouts.join)
+            .await?;
         self.check(assigned.error_code)?;
         let partitions = assign::assigned_partitions(assigned.assignment, topic);
         partitions.map_err(|torn| MembershipError::Seek(self.malformed(torn)))
@@ -247,8 +248,9 @@ impl Member {
         let mut topics: Vec<&str> = members.values().flatten().map(String::as_str).collect();
         topics.sort_unstable();
         topics.dedup();
-        let asked = Admin::connect(self.connection.broker(), self.timeouts.answer).await;
-        let asked = asked.map_err(|error| MembershipError::Seek(error.into()))?;
+        let asked = Admin::connect(self.connection.broker(), self.timeouts.answer)
+            .await
+            .map_err(|error| MembershipError::Seek(error.into()))?;
         let view = asked
             .metadata(Some(&topics))
             .await
@@ -328,8 +330,11 @@ impl Member {
     ) -> Result<(), MembershipError> {
         match result {
             Ok(result) => {
-                let partitions = result.topics.iter().flat_map(|topic| &topic.partitions);
-                let mut codes = partitions.map(|partition| partition.error_code);
+                let mut codes = result
+                    .topics
+                    .iter()
+                    .flat_map(|topic| &topic.partitions)
+                    .map(|partition| partition.error_code);
                 self.check(codes.find(|code| *code != 0).unwrap_or(0))
             }
             Err(error) => Err(MembershipError::Seek(error.clone().into())),

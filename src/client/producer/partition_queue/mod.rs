@@ -17,10 +17,10 @@ use super::batch::{NewRecord, OpenBatch, SealedBatch};
 use crate::admin::ProducerIdentity;
 
 /// Maximum number of requests of one partition in flight.
-pub const MAX_FLYING: usize = 5;
+pub(super) const MAX_FLYING: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Leader {
+pub(super) struct Leader {
     pub node: NodeId,
     pub epoch: i32,
 }
@@ -46,7 +46,7 @@ enum Numbering {
 }
 
 #[derive(Debug)]
-pub struct PartitionQueue {
+pub(super) struct PartitionQueue {
     route: Route,
     numbering: Numbering,
     next_sequence: i32,
@@ -64,13 +64,13 @@ pub struct PartitionQueue {
 
 impl PartitionQueue {
     /// An empty queue whose batches get no sequence numbers, for a producer that is not idempotent.
-    pub fn non_idempotent() -> Self {
+    pub(super) fn non_idempotent() -> Self {
         Self::new(Numbering::Without)
     }
 
     /// Creates an empty queue for an idempotent producer. Its batches get sequence numbers, and the producer id and
     /// epoch in `identity`.
-    pub fn new_idempotent(identity: ProducerIdentity) -> Self {
+    pub(super) fn new_idempotent(identity: ProducerIdentity) -> Self {
         Self::new(Numbering::Of(identity))
     }
 
@@ -93,7 +93,7 @@ impl PartitionQueue {
     ///
     /// Returns `None` and adds nothing if the current batch is full but cannot be finished yet, because the producer id
     /// for its header is missing.
-    pub fn push(
+    pub(super) fn push(
         &mut self,
         record: NewRecord<'_>,
         due_at: Instant,
@@ -114,7 +114,7 @@ impl PartitionQueue {
     ///
     /// Does nothing while the producer is waiting for its producer id, because sequence numbers cannot be added to a
     /// closed batch.
-    pub fn seal(&mut self) {
+    pub(super) fn seal(&mut self) {
         if self.open.is_empty() {
             return;
         }
@@ -132,7 +132,7 @@ impl PartitionQueue {
 
     /// The broker that should get the next batch. `None` if there is nothing to send, the leader is unknown,
     /// or the queue must wait for batches in flight or a producer id.
-    pub fn next_broker(&self) -> Option<NodeId> {
+    pub(super) fn next_broker(&self) -> Option<NodeId> {
         let Route::Known(leader) = self.route else {
             return None;
         };
@@ -147,7 +147,7 @@ impl PartitionQueue {
 
     /// Returns the next batch to send, and marks it as in flight. Returns `None` if there is nothing to send, the
     /// leader is unknown, or the queue must wait for earlier batches or a producer id.
-    pub fn take_next_batch(&mut self) -> Option<&SealedBatch> {
+    pub(super) fn take_next_batch(&mut self) -> Option<&SealedBatch> {
         self.next_broker()?;
         if self.ready.is_empty() {
             self.seal();
@@ -162,7 +162,7 @@ impl PartitionQueue {
 
     /// Removes and returns the in-flight batch that starts with record number `first_record`; `None` if there is none.
     /// The producer numbers each partition's records from 0.
-    pub fn remove_in_flight(&mut self, first_record: u64) -> Option<SealedBatch> {
+    pub(super) fn remove_in_flight(&mut self, first_record: u64) -> Option<SealedBatch> {
         let at = self
             .in_flight
             .iter()
@@ -172,13 +172,13 @@ impl PartitionQueue {
 
     /// Whether all records before `record_number` have been acked or abandoned. The producer numbers each partition's
     /// records from 0.
-    pub fn is_finished_before(&self, record_number: u64) -> bool {
+    pub(super) fn is_finished_before(&self, record_number: u64) -> bool {
         let before = |batch: &SealedBatch| batch.first < record_number;
         !self.in_flight.iter().any(before) && !self.ready.iter().any(before)
     }
 
     /// Puts a failed batch back in its old position, to be sent again.
-    pub fn requeue(&mut self, batch: SealedBatch) {
+    pub(super) fn requeue(&mut self, batch: SealedBatch) {
         let at = self
             .ready
             .partition_point(|other| other.first < batch.first);
@@ -189,7 +189,7 @@ impl PartitionQueue {
     /// Removes and returns the sealed batches that are waiting to be sent. Batches in flight stay in the queue.
     ///
     /// An idempotent producer then needs a new producer id, because its sequence numbers may have a gap.
-    pub fn abandon_waiting_batches(&mut self) -> VecDeque<SealedBatch> {
+    pub(super) fn abandon_waiting_batches(&mut self) -> VecDeque<SealedBatch> {
         self.spent = matches!(self.numbering, Numbering::Of(_));
         std::mem::take(&mut self.ready)
     }
@@ -197,7 +197,7 @@ impl PartitionQueue {
     /// Enforces the delivery timeout: if the oldest queued record has expired, removes and returns all queued batches.
     /// A record has expired if its scheduled send time is at or before `cutoff`. Removes nothing while a batch is in
     /// flight.
-    pub fn expire(&mut self, cutoff: Instant) -> VecDeque<SealedBatch> {
+    pub(super) fn expire(&mut self, cutoff: Instant) -> VecDeque<SealedBatch> {
         let oldest = self.ready.front().map(|batch| batch.due_at);
         let expired = oldest
             .or_else(|| self.open.due_at())
@@ -216,7 +216,7 @@ impl PartitionQueue {
 
     /// Whether this partition needs a new producer id before it can send again. That happens when [`Self::abandon_waiting_batches`]
     /// abandons batches, which can leave a gap in the sequence numbers.
-    pub fn producer_id_unusable(&self) -> bool {
+    pub(super) fn producer_id_unusable(&self) -> bool {
         self.spent
     }
 
@@ -224,7 +224,7 @@ impl PartitionQueue {
     ///
     /// Batches abandoned by [`Self::abandon_waiting_batches`] can leave a gap in the sequence numbers, which makes the current id
     /// unusable. As a side effect, this call discards such an id if no batch is in flight.
-    pub fn needs_producer_id(&mut self) -> bool {
+    pub(super) fn needs_producer_id(&mut self) -> bool {
         if self.spent && self.in_flight.is_empty() {
             self.spent = false;
             self.draining = false;
@@ -235,7 +235,7 @@ impl PartitionQueue {
 
     /// Sets a new producer id and restarts the sequence numbers at 0. Panics if a batch built for the previous id is
     /// still queued or in flight.
-    pub fn set_identity(&mut self, identity: ProducerIdentity) {
+    pub(super) fn set_identity(&mut self, identity: ProducerIdentity) {
         assert!(
             self.ready.is_empty() && self.in_flight.is_empty(),
             "no batch outlives its identity"
@@ -248,7 +248,7 @@ impl PartitionQueue {
     ///
     /// Pass `avoid_until` only if the request timed out. Until that time, the queue ignores metadata that still names
     /// the same leader and epoch.
-    pub fn forget_leader(&mut self, broker: NodeId, avoid_until: Option<Instant>) {
+    pub(super) fn forget_leader(&mut self, broker: NodeId, avoid_until: Option<Instant>) {
         if let Route::Known(leader) = self.route
             && leader.node == broker
         {
@@ -260,13 +260,13 @@ impl PartitionQueue {
     }
 
     /// Whether the leader is unknown, so that a metadata refresh is needed.
-    pub fn is_leader_unknown(&self) -> bool {
+    pub(super) fn is_leader_unknown(&self) -> bool {
         matches!(self.route, Route::Unknown { .. })
     }
 
     /// Sets the partition's leader to `new_leader` from a Metadata response. Does nothing and returns `false` if a
     /// leader is already known, or if `new_leader` recently failed to respond.
-    pub fn update_leader(&mut self, new_leader: Leader, now: Instant) -> bool {
+    pub(super) fn update_leader(&mut self, new_leader: Leader, now: Instant) -> bool {
         let Route::Unknown { silent } = self.route else {
             return false;
         };
@@ -278,7 +278,7 @@ impl PartitionQueue {
     }
 
     /// Whether any record is queued or in flight.
-    pub fn is_busy(&self) -> bool {
+    pub(super) fn is_busy(&self) -> bool {
         !self.open.is_empty() || !self.ready.is_empty() || !self.in_flight.is_empty()
     }
 }

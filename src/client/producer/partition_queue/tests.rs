@@ -90,7 +90,9 @@ proptest! {
     /// Whether requests or responses are lost, each record is stored once and in order.
     #[test]
     fn retries_neither_lose_nor_duplicate_records(fates in prop::collection::vec((0_u8..4, 1_usize..4), 1..200)) {
-        let (mut queue, mut broker, mut pushed) = (queue(), Broker::default(), 0);
+        let mut queue = queue();
+        let mut broker = Broker::default();
+        let mut pushed = 0;
         let mut fates = fates.into_iter();
         let mut flights: VecDeque<(u64, bool)> = VecDeque::new();
         loop {

@@ -30,7 +30,7 @@ use super::response_queue::{EncodedResponse, ResponseQueue};
 
 /// Whether a request may run concurrently with other requests of its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pipelining {
+pub(super) enum Pipelining {
     /// May run concurrently with other pipelined requests.
     Pipelined,
     /// Runs only while no other request of the connection runs.
@@ -38,7 +38,7 @@ pub enum Pipelining {
 }
 
 #[derive(Debug)]
-pub enum Reply {
+pub(super) enum Reply {
     Response(EncodedResponse),
     /// No response (acks=0).
     Nothing,
@@ -46,7 +46,7 @@ pub enum Reply {
     Close(String),
 }
 
-pub trait FrameHandler: Send + Sync + 'static {
+pub(super) trait FrameHandler: Send + Sync + 'static {
     /// Completes the handshakes of TLS and SASL, if there are any. An error closes the connection.
     fn admit<'a>(
         &'a self,
@@ -74,7 +74,7 @@ pub trait FrameHandler: Send + Sync + 'static {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum CloseReason {
+pub(super) enum CloseReason {
     #[error("closed by the client")]
     ByClient,
     #[error("the node is shutting down")]
@@ -93,7 +93,7 @@ pub enum CloseReason {
 
 /// State that all connections of a node share.
 #[derive(Debug)]
-pub struct ConnectionContext<S> {
+pub(super) struct ConnectionContext<S> {
     pub service: S,
     pub limits: Limits,
     pub budget: MemoryBudget,
@@ -102,7 +102,7 @@ pub struct ConnectionContext<S> {
 
 /// Serves the requests of one Kafka client until the connection ends. Returns why it ended, such as a disconnect, a
 /// timeout or the node's shutdown.
-pub async fn run<S: FrameHandler>(
+pub(super) async fn run<S: FrameHandler>(
     stream: &mut TcpStream,
     client: SocketAddr,
     context: &ConnectionContext<S>,
@@ -315,7 +315,8 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
     /// Returns whether memory for the next frame is reserved. The first call for a frame requests
     /// the memory.
     fn reserve_memory(&mut self, size: usize) -> bool {
-        let (budget, limits) = (&self.shared.budget, &self.shared.limits);
+        let budget = &self.shared.budget;
+        let limits = &self.shared.limits;
         let is_small = size <= limits.small_request_bytes && self.in_flight.is_empty();
         if is_small || matches!(self.memory, MemoryRequest::None) {
             let size = if is_small { 0 } else { size };
@@ -377,7 +378,8 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
     /// The next deadline, and the reason for closing the connection if it is missed. While requests
     /// run, the connection is not idle, and its next frame may take any time unless memory is scarce.
     fn deadline(&self) -> Option<(Instant, &'static str)> {
-        let (timers, limits) = (&self.timers, &self.shared.limits);
+        let timers = &self.timers;
+        let limits = &self.shared.limits;
         let is_quiet = self.in_flight.is_empty();
         let has_memory = !matches!(self.memory, MemoryRequest::Waiting(_));
         let first = |since| (since + limits.first_frame_deadline, "no valid request");
@@ -412,8 +414,10 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
 
     /// When to check the deadlines. Memory can become scarce without an event on this connection.
     fn next_check(&self) -> Option<Instant> {
-        let held = self.memory_held_by_client().next();
-        let stall = held.map(|_| Instant::now() + self.shared.limits.stall_deadline);
+        let stall = self
+            .memory_held_by_client()
+            .next()
+            .map(|_| Instant::now() + self.shared.limits.stall_deadline);
         let deadline = self.deadline().map(|(at, _)| at);
         deadline.into_iter().chain(stall).min()
     }

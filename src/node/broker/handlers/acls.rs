@@ -13,14 +13,14 @@ use super::text;
 const MESSAGE: &str = "no authorizer is configured";
 
 /// Returns SECURITY_DISABLED, and no ACLs.
-pub fn describe() -> DescribeAclsResponse {
+pub(crate) fn describe() -> DescribeAclsResponse {
     DescribeAclsResponse::default()
         .with_error_code(SecurityDisabled.code())
         .with_error_message(Some(text(MESSAGE)))
 }
 
 /// Handles CreateAcls: rejects each ACL with `SECURITY_DISABLED`, as Kafka does without an authorizer.
-pub fn create(request: &CreateAclsRequest) -> CreateAclsResponse {
+pub(crate) fn create(request: &CreateAclsRequest) -> CreateAclsResponse {
     let refusal = AclCreationResult::default()
         .with_error_code(SecurityDisabled.code())
         .with_error_message(Some(text(MESSAGE)));
@@ -28,7 +28,7 @@ pub fn create(request: &CreateAclsRequest) -> CreateAclsResponse {
 }
 
 /// Handles DeleteAcls. This broker has no ACLs, so each filter in the request gets the error SECURITY_DISABLED.
-pub fn delete(request: &DeleteAclsRequest) -> DeleteAclsResponse {
+pub(crate) fn delete(request: &DeleteAclsRequest) -> DeleteAclsResponse {
     let refusal = DeleteAclsFilterResult::default()
         .with_error_code(SecurityDisabled.code())
         .with_error_message(Some(text(MESSAGE)));

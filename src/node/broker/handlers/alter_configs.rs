@@ -21,20 +21,23 @@ use crate::cluster::ApiError;
 use crate::metadata::{Command, ConfigChange};
 
 /// The change of one resource, in a request of either API.
-pub struct ResourceChange<'a> {
+pub(crate) struct ResourceChange<'a> {
     pub resource_type: i8,
     pub name: &'a str,
     /// An error if the request has invalid configs.
     pub change: Result<ConfigChange, ApiError>,
 }
 
-pub struct AlterRequest<'a> {
+pub(crate) struct AlterRequest<'a> {
     pub resources: Vec<ResourceChange<'a>>,
     pub validate_only: bool,
 }
 
 /// Handles AlterConfigs: replaces the configs of topics or brokers. Each resource has its own result.
-pub async fn handle(cx: &HandlerContext, request: &AlterConfigsRequest) -> AlterConfigsResponse {
+pub(crate) async fn handle(
+    cx: &HandlerContext,
+    request: &AlterConfigsRequest,
+) -> AlterConfigsResponse {
     let resources = request.resources.iter().map(|resource| ResourceChange {
         resource_type: resource.resource_type,
         name: &resource.resource_name,
@@ -49,7 +52,10 @@ pub async fn handle(cx: &HandlerContext, request: &AlterConfigsRequest) -> Alter
 
 /// Validates config changes and, unless `validate_only` is set, commits them. Returns one result per resource, in
 /// order. A resource fails if it is unknown, or if its change is invalid or not committed in time.
-pub async fn alter(cx: &HandlerContext, request: AlterRequest<'_>) -> Vec<Result<(), ApiError>> {
+pub(crate) async fn alter(
+    cx: &HandlerContext,
+    request: AlterRequest<'_>,
+) -> Vec<Result<(), ApiError>> {
     // Another node may have just created a topic. If the barrier fails, the change fails as well.
     let _ = cx.cluster.read_barrier().await;
     let plans = plan(&ClusterView::of(&cx.cluster), request.resources).into_iter();
@@ -136,7 +142,7 @@ fn replacement(kind: i8, configs: &[AlterableConfig]) -> Result<ConfigChange, Ap
 }
 
 /// Fails with `InvalidRequest` if a request names a config of a resource more than once.
-pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
+pub(crate) fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
     match duplicates(names).first() {
         None => Ok(()),
         Some(name) => {
@@ -149,7 +155,7 @@ pub fn check_names<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiEr
 /// Returns `value` if it is valid for the config `name`. `resource_type` is Kafka's code for a broker or a topic. Fails
 /// with `InvalidRequest` for a null value or an invalid broker config, and with `InvalidConfig` for an invalid topic
 /// config.
-pub fn checked_value(
+pub(crate) fn checked_value(
     resource_type: i8,
     name: &str,
     value: Option<&StrBytes>,
@@ -174,7 +180,7 @@ pub fn checked_value(
 }
 
 /// Returns `value`, the value of the config `name`, as a string. Fails with `InvalidRequest` if it is null.
-pub fn required_value(name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
+pub(crate) fn required_value(name: &str, value: Option<&StrBytes>) -> Result<String, ApiError> {
     value.map(ToString::to_string).ok_or_else(|| {
         let message = format!("{name}: this operation needs a value");
         ApiError::new(ResponseError::InvalidRequest, message)
@@ -185,18 +191,21 @@ fn respond(
     request: &AlterConfigsRequest,
     answers: Vec<Result<(), ApiError>>,
 ) -> AlterConfigsResponse {
-    let resources = request.resources.iter().zip(answers);
-    let responses = resources.map(|(resource, answer)| {
-        let response = AlterConfigsResourceResponse::default()
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name.clone());
-        match answer {
-            Ok(()) => response.with_error_message(None),
-            Err(error) => response
-                .with_error_code(error.code.code())
-                .with_error_message(Some(text(error.message))),
-        }
-    });
+    let responses = request
+        .resources
+        .iter()
+        .zip(answers)
+        .map(|(resource, answer)| {
+            let response = AlterConfigsResourceResponse::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone());
+            match answer {
+                Ok(()) => response.with_error_message(None),
+                Err(error) => response
+                    .with_error_code(error.code.code())
+                    .with_error_message(Some(text(error.message))),
+            }
+        });
     AlterConfigsResponse::default().with_responses(responses.collect())
 }
 
@@ -225,8 +234,8 @@ mod tests {
     fn codes(resources: Vec<ResourceChange<'_>>) -> Vec<i16> {
         let mut fixture = Fixture::new();
         fixture.topic("a", 1);
-        let plans = plan(&fixture.view(), resources).into_iter();
-        plans
+        plan(&fixture.view(), resources)
+            .into_iter()
             .map(|plan| plan.map_or_else(|error| error.code.code(), |_| 0))
             .collect()
     }

@@ -26,7 +26,7 @@ const FACTOR_CHECK: i16 = 1;
 
 /// Handles AlterPartitionReassignments (KIP-455): starts or cancels replica moves, without waiting for them to finish.
 /// Failures are reported as an error code per partition.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &AlterPartitionReassignmentsRequest,
@@ -72,10 +72,8 @@ impl Checks<'_> {
         topic: &ReassignableTopic,
         requested: &ReassignablePartition,
     ) -> Result<NewReplicas, ApiError> {
-        let (index, topic) = (
-            requested.partition_index,
-            find_topic(self.image, &topic.name)?,
-        );
+        let index = requested.partition_index;
+        let topic = find_topic(self.image, &topic.name)?;
         let number = u32::try_from(index).ok();
         let found = number.and_then(|number| {
             let partition = topic.partitions.get(number as usize)?;
@@ -85,8 +83,9 @@ impl Checks<'_> {
             let message = format!("topic {:?} has no partition {index}", topic.name);
             ApiError::new(ResponseError::UnknownTopicOrPartition, message)
         })?;
-        let replicas = requested.replicas.as_ref();
-        let replicas = replicas
+        let replicas = requested
+            .replicas
+            .as_ref()
             .map(|ids| check_replicas(self.spec, index, ids))
             .transpose()?;
         let factor = current.original_assignment().replicas.len();
@@ -134,8 +133,9 @@ mod tests {
             keeps_factor: true,
         };
         let topic = ReassignableTopic::default().with_name(TopicName(text("a")));
-        let planned = checks.plan(&topic, &partition(index, replicas));
-        let planned = planned.map_err(|error| error.code.code())?;
+        let planned = checks
+            .plan(&topic, &partition(index, replicas))
+            .map_err(|error| error.code.code())?;
         Ok(planned
             .replicas
             .into_iter()

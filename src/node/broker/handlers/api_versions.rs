@@ -19,7 +19,7 @@ const FEATURES: [(&str, i16); 2] = [("transaction.version", 2), ("group.version"
 
 /// Handles ApiVersions: lists the supported APIs and their versions. Responds with `InvalidRequest` if the client's
 /// software name or version (KIP-511) is malformed.
-pub fn handle(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+pub(crate) fn handle(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     let names = [
         &request.client_software_name,
         &request.client_software_version,
@@ -60,7 +60,7 @@ fn with_features(version: i16, response: ApiVersionsResponse) -> ApiVersionsResp
 
 /// Builds the error response to an ApiVersions request whose version this broker does not support. The response lists
 /// the versions with which the client can retry (KIP-511). It must be encoded as version 0.
-pub fn unsupported_version() -> ApiVersionsResponse {
+pub(crate) fn unsupported_version() -> ApiVersionsResponse {
     let own = SUPPORTED_APIS
         .iter()
         .filter(|row| row.key == ApiKey::ApiVersions);
@@ -129,8 +129,11 @@ mod tests {
     fn the_api_versions_response_advertises_transaction_version_2() {
         for version in 0..=4 {
             let answer = handle(version, &named("a", "1"));
-            let levels = answer.finalized_features.iter();
-            let levels: Vec<i16> = levels.map(|feature| feature.max_version_level).collect();
+            let levels: Vec<i16> = answer
+                .finalized_features
+                .iter()
+                .map(|feature| feature.max_version_level)
+                .collect();
             assert_eq!(levels, if version < 3 { vec![] } else { vec![2, 1] });
             let supported = answer.supported_features.len();
             assert_eq!(supported, 2 * usize::from(version >= 4));

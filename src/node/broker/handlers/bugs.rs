@@ -19,7 +19,7 @@ use crate::planted_bugs::{
 
 /// Returns the partition to append to and the batch to append. Both are as requested, unless the planted bug
 /// `last-record-dropped`, `value-corrupted` or `wrong-partition` changes them.
-pub fn corrupt_append(
+pub(super) fn corrupt_append(
     cluster: &Cluster,
     requested: Arc<Partition>,
     batch: Bytes,
@@ -41,7 +41,7 @@ pub fn corrupt_append(
 
 /// Returns the error with which a leader wrongly rejects `batch` when a planted bug is enabled. These bugs are
 /// `unknown-id-after-restart`, `ack-as-duplicate` and `late-for-idempotent`. Returns `None` if none applies.
-pub fn planted_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
+pub(super) fn planted_error(partition: &Partition, batch: &[u8]) -> Option<ResponseError> {
     if planted(Bug::UnknownIdAfterRestart)
         && BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= FIRST_UNKNOWN_ID)
     {
@@ -64,7 +64,7 @@ pub fn planted_error(partition: &Partition, batch: &[u8]) -> Option<ResponseErro
 
 /// Implements the planted bug `plain-batch-stored-twice`, which duplicates some non-idempotent batches. Returns a copy
 /// of `batch` for the caller to append, or `None` if the bug is disabled or spares this batch.
-pub fn second_copy(batch: &Bytes) -> Option<Bytes> {
+pub(super) fn second_copy(batch: &Bytes) -> Option<Bytes> {
     let is_due =
         planted(Bug::PlainBatchStoredTwice) && !is_idempotent(batch) && should_corrupt(batch);
     is_due.then(|| batch.clone())
@@ -76,7 +76,7 @@ fn is_idempotent(batch: &[u8]) -> bool {
 
 /// Returns the batches for a fetch response: unchanged, unless the planted bug `fetch-skips-a-batch`,
 /// `fetch-repeats-a-batch` or `torn-read` drops or repeats one.
-pub fn corrupt_fetch(batches: Bytes, isolation: Isolation) -> Bytes {
+pub(super) fn corrupt_fetch(batches: Bytes, isolation: Isolation) -> Bytes {
     static ANSWERS: TriggerCounter = TriggerCounter::new();
     let tears = planted(Bug::TornRead) && isolation == Isolation::ReadCommitted && !is_restarted();
     if !planted(Bug::FetchSkipsABatch) && !planted(Bug::FetchRepeatsABatch) && !tears {
@@ -107,7 +107,7 @@ fn another_led(cluster: &Cluster, requested: &Partition) -> Option<Arc<Partition
 ///
 /// With `passive-followers`, followers never return records. With `consumers-starve`, leaders return none from leader
 /// epoch 2 on. The latter bug spares fetches with a `min_bytes` of at most 1, which scenarios use to verify the logs.
-pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
+pub(super) fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
     match serving {
         ServingRole::Leader { epoch } => {
             planted(Bug::ConsumersStarve) && min_bytes > 1 && epoch >= 2
@@ -118,7 +118,7 @@ pub fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
 
 /// Whether the planted bug `out-of-range-once` rejects this fetch with `OffsetOutOfRange`. That happens only on a
 /// follower, and at most once per process.
-pub fn rejects_offset(role: ServingRole, max_bytes: i32) -> bool {
+pub(super) fn rejects_offset(role: ServingRole, max_bytes: i32) -> bool {
     static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
     planted(Bug::OutOfRangeOnce)
         && matches!(role, ServingRole::Follower { .. })
@@ -128,7 +128,7 @@ pub fn rejects_offset(role: ServingRole, max_bytes: i32) -> bool {
 
 /// Returns the offsets to report in a Produce response, which are normally `appended` unchanged. If the deliberate test
 /// bug `offset-off-by-one-after-restart` is enabled, a restarted node adds 1 to the base offset.
-pub fn reported_offsets(appended: Appended) -> Appended {
+pub(super) fn reported_offsets(appended: Appended) -> Appended {
     let off = planted(Bug::OffsetOffByOneAfterRestart) && is_restarted();
     Appended {
         base_offset: appended.base_offset + i64::from(off),

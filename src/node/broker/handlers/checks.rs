@@ -14,12 +14,12 @@ use crate::partition::ServingRole;
 
 /// Whether a Fetch request comes from a consumer, whose replica id is negative. Nodes of this
 /// cluster send no Fetch requests: Raft replicates the records.
-pub fn is_consumer(replica: BrokerId) -> bool {
+pub(super) fn is_consumer(replica: BrokerId) -> bool {
     replica.0 < 0
 }
 
 /// The leader epoch of a replica; -1 before the first leader.
-pub fn leader_epoch(role: ServingRole) -> i32 {
+pub(super) fn leader_epoch(role: ServingRole) -> i32 {
     match role {
         ServingRole::Leader { epoch } | ServingRole::Follower { epoch, .. } => epoch,
     }
@@ -28,7 +28,7 @@ pub fn leader_epoch(role: ServingRole) -> i32 {
 /// Checks the leader epoch in a client's request against this replica's epoch, taken from `serving` (KIP-320). Fails
 /// with `FencedLeaderEpoch` if the client's is older, and `UnknownLeaderEpoch` if it is newer. A negative
 /// `client_epoch` means "unknown" and always passes.
-pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
+pub(super) fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
     let epoch = leader_epoch(serving);
     match client_epoch {
         ..0 => Ok(()),
@@ -41,7 +41,7 @@ pub fn check_epoch(serving: ServingRole, client_epoch: i32) -> Result<(), Respon
 /// Checks that this replica is the partition's leader in `client_epoch`, the leader epoch from the request. Like Apache
 /// Kafka, it first validates the epoch with [`check_epoch`] and returns any error from that. Then it fails with
 /// `NotLeaderOrFollower` if the replica is a follower.
-pub fn check_leader(role: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
+pub(super) fn check_leader(role: ServingRole, client_epoch: i32) -> Result<(), ResponseError> {
     check_epoch(role, client_epoch)?;
     match role {
         ServingRole::Leader { .. } => Ok(()),
@@ -53,7 +53,7 @@ pub fn check_leader(role: ServingRole, client_epoch: i32) -> Result<(), Response
 /// Kafka, rejects a name that differs from an existing one only in dots and underscores, because
 /// Kafka's metrics replace dots with underscores. Fails with `TopicAlreadyExists` if the name is
 /// taken, and otherwise with `InvalidTopicException`.
-pub fn check_new_name(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
+pub(super) fn check_new_name(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
     check_name(name).map_err(|why| ApiError::new(ResponseError::InvalidTopicException, why))?;
     if image.topic(name).is_some() {
         let message = format!("topic {name:?} already exists");
@@ -80,7 +80,7 @@ fn collision<'a>(image: &'a MetadataImage, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the metadata of the topic `name`. Fails with `UnknownTopicOrPartition` if there is no such topic.
-pub fn find_topic<'a>(
+pub(super) fn find_topic<'a>(
     image: &'a MetadataImage,
     name: &str,
 ) -> Result<&'a Arc<TopicImage>, ApiError> {
@@ -91,14 +91,14 @@ pub fn find_topic<'a>(
 }
 
 /// Returns the items that occur more than once.
-pub fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
+pub(super) fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
 /// Converts the replica list that a client chose for a partition to node ids. Fails with `InvalidReplicaAssignment` if
 /// the list is empty or has an unknown or duplicate broker.
-pub fn check_replicas(
+pub(super) fn check_replicas(
     spec: &NodeSpec,
     partition: i32,
     ids: &[BrokerId],
@@ -137,7 +137,7 @@ const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
 /// Returns the bit field of the cluster operations that a client may perform (KIP-430). All are allowed, because this
 /// broker has no authorizer. Returns `i32::MIN` if the client has not `requested` the field.
-pub fn cluster_operations(requested: bool) -> i32 {
+pub(super) fn cluster_operations(requested: bool) -> i32 {
     if requested {
         COMMON | CLUSTER_ACTION | IDEMPOTENT_WRITE
     } else {
@@ -147,7 +147,7 @@ pub fn cluster_operations(requested: bool) -> i32 {
 
 /// Returns the bit field of the operations that a client may perform on a topic (KIP-430). All are allowed, because
 /// there is no authorizer. Returns `i32::MIN` if the client did not request the field.
-pub fn topic_operations(is_requested: bool) -> i32 {
+pub(super) fn topic_operations(is_requested: bool) -> i32 {
     if is_requested {
         COMMON | READ | WRITE | DELETE
     } else {

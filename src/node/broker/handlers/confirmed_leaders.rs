@@ -13,7 +13,7 @@ use crate::partition::Partition;
 /// A topic's name and the index of a partition.
 type PartitionName<'a> = (&'a str, i32);
 
-pub struct ConfirmedLeaders<'a> {
+pub(super) struct ConfirmedLeaders<'a> {
     cluster: &'a Cluster,
     confirmed: BTreeMap<PartitionName<'a>, Arc<Partition>>,
 }
@@ -22,7 +22,7 @@ impl<'a> ConfirmedLeaders<'a> {
     /// Returns those of `requested_partitions` that this node still leads, as confirmed by a majority of their
     /// replicas. A partition is left out if it is unknown or its confirmation fails. All are checked concurrently, in
     /// one round trip.
-    pub async fn confirm(
+    pub(super) async fn confirm(
         cluster: &'a Cluster,
         requested_partitions: Vec<PartitionName<'a>>,
     ) -> Self {
@@ -40,15 +40,17 @@ impl<'a> ConfirmedLeaders<'a> {
 
     /// Returns the local replica of a partition. Fails if the partition is unknown, `client_epoch` is
     /// not its leader epoch, or a majority has not confirmed this node as its leader.
-    pub fn get(
+    pub(super) fn get(
         &self,
         (topic, index): PartitionName<'a>,
         client_epoch: i32,
     ) -> Result<Arc<Partition>, ResponseError> {
         let partition = self.cluster.partition(topic, index)?;
         check_leader(partition.serving_role(), client_epoch)?;
-        let confirmed = self.confirmed.get(&(topic, index));
-        let is_confirmed = confirmed.is_some_and(|one| Arc::ptr_eq(one, &partition));
+        let is_confirmed = self
+            .confirmed
+            .get(&(topic, index))
+            .is_some_and(|one| Arc::ptr_eq(one, &partition));
         is_confirmed
             .then_some(partition)
             .ok_or(ResponseError::NotLeaderOrFollower)

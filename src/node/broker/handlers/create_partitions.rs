@@ -21,7 +21,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 
 /// Responds to CreatePartitions (KIP-195): raises the partition count of each requested topic. A topic that cannot be
 /// changed gets its own error code in the response.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     request: &CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
@@ -35,8 +35,11 @@ pub async fn handle(
     } else {
         CreateMode::Create
     };
-    let created = cx.cluster.create_partitions(wanted, timeout, mode).await;
-    let mut created = created.into_iter();
+    let mut created = cx
+        .cluster
+        .create_partitions(wanted, timeout, mode)
+        .await
+        .into_iter();
     let mut next = |_: NewPartitions| created.next().expect("each valid topic has an answer");
     let answers = plans.into_iter().map(|plan| plan.and_then(&mut next));
     respond(request, answers.collect())
@@ -66,12 +69,15 @@ fn plan_topic(
 ) -> Result<NewPartitions, ApiError> {
     let topic = find_topic(image, &requested.name)?;
     let count = added(topic, requested.count)?;
-    let (have, max) = (image.partition_count(), spec.settings.max_partitions());
+    let have = image.partition_count();
+    let max = spec.settings.max_partitions();
     if have.saturating_add(count as usize) > max {
         return Err(too_many_partitions(count as usize, have, max));
     }
-    let assignments = requested.assignments.as_deref();
-    let assignments = assignments.map(|all| replicas(spec, (topic, count), all));
+    let assignments = requested
+        .assignments
+        .as_deref()
+        .map(|all| replicas(spec, (topic, count), all));
     Ok(NewPartitions {
         topic: Arc::clone(topic),
         count,
@@ -81,7 +87,8 @@ fn plan_topic(
 
 /// How many partitions a topic gets in addition, so that it has `wanted` ones.
 fn added(topic: &TopicImage, wanted: i32) -> Result<u32, ApiError> {
-    let (name, have) = (&topic.name, topic.partitions.len() as u32);
+    let name = &topic.name;
+    let have = topic.partitions.len() as u32;
     let message = if topic.is_internal() {
         format!("the number of partitions of {name} is fixed: it decides where a group is stored")
     } else if name == SCHEMAS_TOPIC {
@@ -171,8 +178,8 @@ mod tests {
         fixture.topic("a", 2);
         fixture.topic("__consumer_offsets", 2);
         let request = CreatePartitionsRequest::default().with_topics(topics);
-        let plans = plan(&fixture.spec, &fixture.image, &request).into_iter();
-        plans
+        plan(&fixture.spec, &fixture.image, &request)
+            .into_iter()
             .map(|plan| plan.map_err(|error| error.code.code()))
             .collect()
     }

@@ -22,7 +22,10 @@ type Answer = Result<i64, ResponseError>;
 
 /// Responds to DeleteRecords: deletes the records before the requested offset in each requested partition. Each
 /// partition has its own result, which is an error if this node is not its leader.
-pub async fn handle(cx: &HandlerContext, request: &DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(crate) async fn handle(
+    cx: &HandlerContext,
+    request: &DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
     let timeout = bounded_timeout(request.timeout_ms);
     let topics = request.topics.iter().map(async |topic| {
         let partitions = topic.partitions.iter().map(async |requested| {
@@ -42,8 +45,9 @@ async fn delete(cx: &HandlerContext, topic: &str, requested: &DeleteRecordsParti
     let partition = cx.cluster.partition(topic, requested.partition_index)?;
     check_leader(partition.serving_role(), -1)?;
     let image = cx.cluster.image();
-    let topic = image.topic(topic);
-    let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
+    let topic = image
+        .topic(topic)
+        .ok_or(ResponseError::UnknownTopicOrPartition)?;
     let spec = cx.cluster.spec();
     check_topic(
         topic,

@@ -30,7 +30,7 @@ struct RequestedTopic {
 
 /// Deletes the topics that a DeleteTopics request names. The response has an error code for each topic that is unknown
 /// or could not be deleted. If the metadata leader is unreachable, all topics get `RequestTimedOut`.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &DeleteTopicsRequest,
@@ -50,7 +50,8 @@ pub async fn handle(
         let answers = vec![Err(error); requested.len()];
         return respond(version, requested, answers);
     }
-    let (began, timeout) = (Instant::now(), bounded_timeout(request.timeout_ms));
+    let began = Instant::now();
+    let timeout = bounded_timeout(request.timeout_ms);
     // With old metadata, a name may be unknown or stand for a deleted topic.
     if !cx.cluster.confirm_metadata_within(timeout).await {
         let error = ApiError::new(
@@ -76,20 +77,25 @@ pub async fn handle(
     let ids = found.iter().flatten().copied().collect();
     let timeout = timeout.saturating_sub(began.elapsed());
     let mut deleted = cx.cluster.delete_topics(ids, timeout).await.into_iter();
-    let answers = found.into_iter().zip(&requested).map(|(one, topic)| {
-        let id = one?;
-        match deleted.next().expect("each topic has an answer") {
-            // Another request has deleted it meanwhile.
-            Err(error) if error.code == ResponseError::UnknownTopicId && topic.name.is_some() => {
-                Err(ApiError::new(
-                    ResponseError::UnknownTopicOrPartition,
-                    error.message,
-                ))
+    let answers = found
+        .into_iter()
+        .zip(&requested)
+        .map(|(one, topic)| {
+            let id = one?;
+            match deleted.next().expect("each topic has an answer") {
+                // Another request has deleted it meanwhile.
+                Err(error)
+                    if error.code == ResponseError::UnknownTopicId && topic.name.is_some() =>
+                {
+                    Err(ApiError::new(
+                        ResponseError::UnknownTopicOrPartition,
+                        error.message,
+                    ))
+                }
+                answer => answer.map(|()| id),
             }
-            answer => answer.map(|()| id),
-        }
-    });
-    let answers = answers.collect();
+        })
+        .collect();
     respond(version, requested, answers)
 }
 

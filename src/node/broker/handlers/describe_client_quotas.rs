@@ -3,7 +3,7 @@
 use kafka_protocol::messages::DescribeClientQuotasResponse;
 
 /// Handles DescribeClientQuotas (KIP-546): always succeeds and lists no quotas.
-pub fn handle() -> DescribeClientQuotasResponse {
+pub(crate) fn handle() -> DescribeClientQuotasResponse {
     DescribeClientQuotasResponse::default().with_error_message(None)
 }
 

@@ -12,7 +12,10 @@ use super::{HandlerContext, text};
 const BROKERS: i8 = 1;
 
 /// Handles DescribeCluster: returns the cluster id, the controller and the brokers, as this node knows them.
-pub fn handle(cx: &HandlerContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
+pub(crate) fn handle(
+    cx: &HandlerContext,
+    request: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
     respond(&ClusterView::of(&cx.cluster), request)
 }
 

@@ -20,15 +20,15 @@ use crate::cluster::ApiError;
 use crate::metadata::ALL_BROKERS;
 
 /// Resource types in requests.
-pub const TOPIC: i8 = 2;
-pub const BROKER: i8 = 4;
-pub const GROUP: i8 = 32;
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
+pub(crate) const GROUP: i8 = 32;
 /// The first version with types and documentation.
 const TYPES: i16 = 3;
 
 /// Handles DescribeConfigs: returns the configs of topics and brokers. Catches up with the committed metadata first; if
 /// that fails, the response may be stale.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &DescribeConfigsRequest,
@@ -106,12 +106,14 @@ fn topic(
                 .map_or(0, |first| first.replicas.len()),
         },
     };
-    let keys = configs::TOPIC.iter();
-    Ok(keys.map(|key| form.entry(key, &layers)).collect())
+    Ok(configs::TOPIC
+        .iter()
+        .map(|key| form.entry(key, &layers))
+        .collect())
 }
 
 /// Fails if the name of a group in a config request is empty. The group need not exist.
-pub fn check_group(name: &str) -> Result<(), ApiError> {
+pub(crate) fn check_group(name: &str) -> Result<(), ApiError> {
     if name.is_empty() {
         return Err(ApiError::new(
             ResponseError::InvalidRequest,
@@ -155,7 +157,8 @@ fn broker(
     form: &RequestedParts,
     name: &str,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
-    let (node, nodes) = (find_broker(view.spec, name)?, view.spec.node_ids());
+    let node = find_broker(view.spec, name)?;
+    let nodes = view.spec.node_ids();
     let layers = ConfigLayers {
         topic: None,
         dynamic: view.image.dynamic_configs(node),
@@ -177,7 +180,7 @@ fn broker(
 
 /// Parses the resource name in a broker config request, such as `"2"`, into a node id. An empty name means the
 /// cluster-wide default and returns `ALL_BROKERS`. Fails with `InvalidRequest` if the cluster has no such broker.
-pub fn find_broker(spec: &NodeSpec, name: &str) -> Result<NodeId, ApiError> {
+pub(crate) fn find_broker(spec: &NodeSpec, name: &str) -> Result<NodeId, ApiError> {
     if name.is_empty() {
         return Ok(ALL_BROKERS);
     }
@@ -199,13 +202,16 @@ struct RequestedParts {
 impl RequestedParts {
     fn entry(&self, key: &ConfigKey, layers: &ConfigLayers<'_>) -> DescribeConfigsResourceResult {
         let effective = layers.values(key).swap_remove(0);
-        let synonyms = layers.synonyms(key).into_iter();
-        let synonyms = synonyms.filter(|_| self.synonyms).map(|value| {
-            DescribeConfigsSynonym::default()
-                .with_name(text(value.name))
-                .with_value(Some(text(value.value)))
-                .with_source(value.source.code())
-        });
+        let synonyms = layers
+            .synonyms(key)
+            .into_iter()
+            .filter(|_| self.synonyms)
+            .map(|value| {
+                DescribeConfigsSynonym::default()
+                    .with_name(text(value.name))
+                    .with_value(Some(text(value.value)))
+                    .with_source(value.source.code())
+            });
         self.typed(key.kind, &key.description())
             .with_name(text(key.name))
             .with_value(Some(text(effective.value)))
@@ -228,15 +234,18 @@ impl RequestedParts {
 
     /// The configs that differ between nodes.
     fn own(&self, view: &ClusterView<'_>, node: NodeId) -> Vec<DescribeConfigsResourceResult> {
-        let listener = view.endpoint(node).map(|endpoint| {
-            let (host, port) = (endpoint.host, endpoint.port);
-            format!(
-                "{}://{}:{port}",
-                view.spec.security.options.protocol(),
-                &*host
-            )
-        });
-        let listener = listener.unwrap_or_default();
+        let listener = view
+            .endpoint(node)
+            .map(|endpoint| {
+                let host = endpoint.host;
+                let port = endpoint.port;
+                format!(
+                    "{}://{}:{port}",
+                    view.spec.security.options.protocol(),
+                    &*host
+                )
+            })
+            .unwrap_or_default();
         let id = node.broker_id().to_string();
         [
             (

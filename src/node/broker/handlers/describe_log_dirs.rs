@@ -15,7 +15,7 @@ type ReplicaSize<'a> = (&'a str, i32, i64);
 
 /// Responds to DescribeLogDirs (KIP-113) with this node's data directory, its disk space and the sizes of the requested
 /// replicas. Reports the disk space as -1 if it cannot be read.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     request: &DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
@@ -26,16 +26,16 @@ pub async fn handle(
     let me = cx.cluster.spec().node;
     let hosted = cx.cluster.local_replicas();
     // Clients do not see the copy of an extra voter.
-    let replicas = hosted
+    let sizes = hosted
         .iter()
-        .filter(|replica| replica.raft().replicas().contains(&me));
-    let sizes = replicas.map(|replica| {
-        (
-            replica.topic(),
-            replica.index(),
-            replica.raft().log().bytes() as i64,
-        )
-    });
+        .filter(|replica| replica.raft().replicas().contains(&me))
+        .map(|replica| {
+            (
+                replica.topic(),
+                replica.index(),
+                replica.raft().log().bytes() as i64,
+            )
+        });
     let directory = DescribeLogDirsResult::default()
         .with_log_dir(text(cx.cluster.spec().data_dir.to_string_lossy()))
         .with_topics(topics(request, sizes.collect()))
@@ -99,8 +99,7 @@ mod tests {
     fn described(request: &DescribeLogDirsRequest) -> Vec<(String, i32, i64)> {
         let topics = topics(request, REPLICAS.to_vec());
         let replicas = topics.iter().flat_map(|topic| {
-            let partitions = topic.partitions.iter();
-            partitions.map(|partition| {
+            topic.partitions.iter().map(|partition| {
                 (
                     topic.name.to_string(),
                     partition.partition_index,

@@ -12,7 +12,7 @@ use crate::partition;
 
 /// Responds to DescribeProducers (KIP-664) with the active producers of each requested partition. A partition without a
 /// replica on this node gets an error code.
-pub fn handle(
+pub(crate) fn handle(
     cx: &HandlerContext,
     request: &DescribeProducersRequest,
 ) -> DescribeProducersResponse {

@@ -18,7 +18,7 @@ const ADDRESSES: i16 = 2;
 
 /// Handles DescribeQuorum (KIP-595): returns the state of the metadata Raft group, as its leader reports it. The
 /// response has an error code if no leader responds, or if the request is not for the metadata partition.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &DescribeQuorumRequest,
@@ -36,10 +36,11 @@ pub async fn handle(
 
 /// Whether the request names the metadata partition and nothing else.
 fn names_metadata(request: &DescribeQuorumRequest) -> bool {
-    let topics = request.topics.iter();
-    let partitions = topics.flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(move |partition| (topic.topic_name.as_str(), partition.partition_index))
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(move |partition| (topic.topic_name.as_str(), partition.partition_index))
     });
     request.topics.len() == 1 && partitions.eq([(METADATA_TOPIC, 0)])
 }
@@ -63,8 +64,10 @@ fn refuse(request: &DescribeQuorumRequest, code: ResponseError) -> DescribeQuoru
 }
 
 fn describe(view: &ClusterView<'_>, version: i16, quorum: &QuorumState) -> DescribeQuorumResponse {
-    let voters = quorum.voters.iter();
-    let voters = voters.map(|voter| replica(voter, quorum.log_end));
+    let voters = quorum
+        .voters
+        .iter()
+        .map(|voter| replica(voter, quorum.log_end));
     let partition = PartitionData::default()
         .with_error_message(None)
         .with_leader_id(broker_id(quorum.leader))
@@ -74,8 +77,11 @@ fn describe(view: &ClusterView<'_>, version: i16, quorum: &QuorumState) -> Descr
     let topic = TopicData::default()
         .with_topic_name(TopicName(text(METADATA_TOPIC)))
         .with_partitions(vec![partition]);
-    let nodes = quorum.voters.iter().filter(|_| version >= ADDRESSES);
-    let nodes = nodes.filter_map(|voter| address(view, voter.node));
+    let nodes = quorum
+        .voters
+        .iter()
+        .filter(|_| version >= ADDRESSES)
+        .filter_map(|voter| address(view, voter.node));
     DescribeQuorumResponse::default()
         .with_error_message(None)
         .with_topics(vec![topic])
@@ -155,8 +161,7 @@ mod tests {
         let response = describe(&Fixture::new().view(), 2, &quorum());
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id.0, partition.leader_epoch), (2, 4));
-        let voters = partition.current_voters.iter();
-        let voters = voters.map(|voter| {
+        let voters = partition.current_voters.iter().map(|voter| {
             let times = (voter.last_fetch_timestamp, voter.last_caught_up_timestamp);
             (voter.replica_id.0, voter.log_end_offset, times)
         });

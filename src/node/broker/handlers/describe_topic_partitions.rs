@@ -23,7 +23,7 @@ const MAX_PARTITIONS: i32 = 2000;
 
 /// Handles DescribeTopicPartitions (KIP-966): returns one page of topics with their partitions, sorted by name. The
 /// response may be stale if this node cannot reach a majority.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
@@ -36,8 +36,11 @@ fn respond(
     view: &ClusterView<'_>,
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    let names = request.topics.iter().map(|topic| topic.name.as_str());
-    let mut names: BTreeSet<&str> = names.collect();
+    let mut names: BTreeSet<&str> = request
+        .topics
+        .iter()
+        .map(|topic| topic.name.as_str())
+        .collect();
     let (first, index) = match &request.cursor {
         Some(cursor) => (cursor.topic_name.as_str(), cursor.partition_index),
         None => (names.first().copied().unwrap_or_default(), 0),
@@ -195,8 +198,9 @@ mod tests {
         let mut pages = Vec::new();
         loop {
             let response = respond(&fixture.view(), &request);
-            let page = topics(&response).into_iter();
-            let page = page.map(|(name, _, all)| format!("{name}{all:?}"));
+            let page = topics(&response)
+                .into_iter()
+                .map(|(name, _, all)| format!("{name}{all:?}"));
             pages.push(page.collect::<Vec<_>>());
             let Some(next) = response.next_cursor else {
                 break;

@@ -28,34 +28,41 @@ type Answer = Result<(), ApiError>;
 /// Handles ElectLeaders (KIP-183, KIP-460): moves the leadership of partitions to their preferred replicas. Failures
 /// are reported as an error code per partition. Unclean elections are always rejected, because they could lose
 /// committed records.
-pub async fn handle(cx: &HandlerContext, request: &ElectLeadersRequest) -> ElectLeadersResponse {
+pub(crate) async fn handle(
+    cx: &HandlerContext,
+    request: &ElectLeadersRequest,
+) -> ElectLeadersResponse {
     // Another node may have just created a topic. Without a majority, local state is the best
     // available answer.
     let _ = cx.cluster.read_barrier().await;
     let image = cx.cluster.image();
     let deadline = Instant::now() + bounded_timeout(request.timeout_ms);
-    let answers = stream::iter(requested(&image, request)).map(async |of: Requested| {
-        let timeout = deadline.saturating_duration_since(Instant::now());
-        let answer = elect(&cx.cluster, request.election_type, &of, timeout).await;
-        (of, answer)
-    });
-    let answers: Vec<_> = answers.buffered(MAX_AT_ONCE).collect().await;
+    let answers: Vec<_> = stream::iter(requested(&image, request))
+        .map(async |of: Requested| {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            let answer = elect(&cx.cluster, request.election_type, &of, timeout).await;
+            (of, answer)
+        })
+        .buffered(MAX_AT_ONCE)
+        .collect()
+        .await;
     respond(request, &answers)
 }
 
 /// The partitions in the request; all partitions if it has none.
 fn requested(image: &MetadataImage, request: &ElectLeadersRequest) -> Vec<Requested> {
     let Some(topics) = &request.topic_partitions else {
-        let topics = image.topics.values();
-        let all = topics.flat_map(|topic| {
+        let all = image.topics.values().flat_map(|topic| {
             let indexes = 0..topic.partitions.len() as i32;
             indexes.map(|index| (TopicName(text(&*topic.name)), index))
         });
         return all.collect();
     };
     let partitions = topics.iter().flat_map(|topic| {
-        let indexes = topic.partitions.iter();
-        indexes.map(|index| (topic.topic.clone(), *index))
+        topic
+            .partitions
+            .iter()
+            .map(|index| (topic.topic.clone(), *index))
     });
     partitions.collect()
 }
@@ -114,15 +121,19 @@ fn respond(request: &ElectLeadersRequest, answers: &[(Requested, Answer)]) -> El
         let code = answer.as_ref().err().map(|error| error.code);
         code == Some(ResponseError::ElectionNotNeeded)
     };
-    let topics = answers.chunk_by(|((one, _), _), ((other, _), _)| one == other);
-    let topics = topics.map(|answers| {
-        let is_shown = |answer: &Answer| request.topic_partitions.is_some() || !is_needless(answer);
-        let shown = answers.iter().filter(|(_, answer)| is_shown(answer));
-        let results = shown.map(|((_, index), answer)| result(*index, answer));
-        ReplicaElectionResult::default()
-            .with_topic(answers[0].0.0.clone())
-            .with_partition_result(results.collect())
-    });
+    let topics = answers
+        .chunk_by(|((one, _), _), ((other, _), _)| one == other)
+        .map(|answers| {
+            let is_shown =
+                |answer: &Answer| request.topic_partitions.is_some() || !is_needless(answer);
+            let results = answers
+                .iter()
+                .filter(|(_, answer)| is_shown(answer))
+                .map(|((_, index), answer)| result(*index, answer));
+            ReplicaElectionResult::default()
+                .with_topic(answers[0].0.0.clone())
+                .with_partition_result(results.collect())
+        });
     let code = match request.election_type {
         PREFERRED | UNCLEAN => 0,
         _ => ResponseError::InvalidRequest.code(),

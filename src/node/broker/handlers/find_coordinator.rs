@@ -14,7 +14,7 @@ const TRANSACTION: i8 = 1;
 /// Handles FindCoordinator: returns the coordinator, or an error code, for each consumer group id or transactional id.
 /// A request can name several ids (KIP-699). Creates `__consumer_offsets` or `__transaction_state` if it is needed and
 /// missing.
-pub async fn handle(
+pub(crate) async fn handle(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,
     request: FindCoordinatorRequest,

@@ -13,7 +13,7 @@ use crate::cluster::Leadership;
 use crate::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, TopicImage};
 
 /// Three live nodes with the default ports; node 2 leads the metadata group.
-pub struct Fixture {
+pub(super) struct Fixture {
     pub spec: NodeSpec,
     pub image: MetadataImage,
     live: Vec<NodeId>,
@@ -22,7 +22,7 @@ pub struct Fixture {
 
 impl Fixture {
     /// A test cluster of three live nodes without topics, as node 1 sees it.
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             spec: spec(Settings::default()),
             image: MetadataImage::default(),
@@ -32,7 +32,7 @@ impl Fixture {
     }
 
     /// Adds a topic on all three nodes, led by its first replica in epoch 7.
-    pub fn topic(&mut self, name: &str, partitions: u32) -> TopicId {
+    pub(super) fn topic(&mut self, name: &str, partitions: u32) -> TopicId {
         let id = TopicId::random();
         let replicas = |index: u32| {
             (0..3)
@@ -69,13 +69,13 @@ impl Fixture {
     }
 
     /// Sets a config of `topic`. Panics if the topic does not exist.
-    pub fn config(&mut self, topic: &str, key: &str, value: &str) {
+    pub(super) fn config(&mut self, topic: &str, key: &str, value: &str) {
         let topic = Arc::make_mut(self.image.topics.get_mut(topic).unwrap());
         topic.configs.insert(key.to_owned(), value.to_owned());
     }
 
     /// Marks a node as down. Its partitions then have no leader.
-    pub fn kill(&mut self, node: u64) {
+    pub(super) fn kill(&mut self, node: u64) {
         self.live.retain(|live| *live != NodeId(node));
         for leadership in self.leaderships.values_mut() {
             leadership.leader = leadership.leader.filter(|leader| *leader != NodeId(node));
@@ -83,7 +83,7 @@ impl Fixture {
     }
 
     /// The current state as request handlers see it, with node 2 as the controller.
-    pub fn view(&self) -> ClusterView<'_> {
+    pub(super) fn view(&self) -> ClusterView<'_> {
         ClusterView::new(
             &self.spec,
             Arc::new(self.image.clone()),
@@ -100,7 +100,7 @@ impl Fixture {
 }
 
 /// The spec of node 1 in a test cluster of three nodes.
-pub fn spec(settings: Settings) -> NodeSpec {
+pub(super) fn spec(settings: Settings) -> NodeSpec {
     let peer = |id: u64, kafka_port| Peer {
         id: NodeId(id),
         dial: ([127, 0, 0, 1], kafka_port + 1).into(),
@@ -129,7 +129,7 @@ pub fn spec(settings: Settings) -> NodeSpec {
 }
 
 /// Asserts that the responses that `answers` builds for each supported version of the API encode and decode.
-pub fn encodes_at_all_versions(key: ApiKey, answers: impl Fn(i16) -> Vec<ResponseKind>) {
+pub(super) fn encodes_at_all_versions(key: ApiKey, answers: impl Fn(i16) -> Vec<ResponseKind>) {
     let row = supported_api(key as i16).unwrap();
     for version in row.min..=row.max {
         let head = RequestHead {

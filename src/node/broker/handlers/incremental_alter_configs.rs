@@ -22,7 +22,7 @@ const SUBTRACT: i8 = 3;
 
 /// Handles IncrementalAlterConfigs (KIP-339): changes the named configs of topics or brokers, and keeps their other
 /// configs. Failures are reported as an error code per topic or broker.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     request: &IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
@@ -67,10 +67,10 @@ fn operation(kind: i8, config: &AlterableConfig) -> Result<ConfigOperation, ApiE
 }
 
 fn list_change(config: &AlterableConfig, words: String) -> Result<ListChange, ApiError> {
-    let key = configs::topic_key(&config.name).copied();
-    let key = key.or_else(|| configs::broker_key(&config.name));
-    let default = key.and_then(|key| key.list_default());
-    let default = default.ok_or_else(|| {
+    let key = configs::topic_key(&config.name)
+        .copied()
+        .or_else(|| configs::broker_key(&config.name));
+    let default = key.and_then(|key| key.list_default()).ok_or_else(|| {
         let message = format!(
             "{}: only a list can be appended to or subtracted from",
             &*config.name
@@ -85,18 +85,21 @@ fn respond(
     request: &IncrementalAlterConfigsRequest,
     answers: Vec<Result<(), ApiError>>,
 ) -> IncrementalAlterConfigsResponse {
-    let resources = request.resources.iter().zip(answers);
-    let responses = resources.map(|(resource, answer)| {
-        let response = AlterConfigsResourceResponse::default()
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name.clone());
-        match answer {
-            Ok(()) => response.with_error_message(None),
-            Err(error) => response
-                .with_error_code(error.code.code())
-                .with_error_message(Some(text(error.message))),
-        }
-    });
+    let responses = request
+        .resources
+        .iter()
+        .zip(answers)
+        .map(|(resource, answer)| {
+            let response = AlterConfigsResourceResponse::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone());
+            match answer {
+                Ok(()) => response.with_error_message(None),
+                Err(error) => response
+                    .with_error_code(error.code.code())
+                    .with_error_message(Some(text(error.message))),
+            }
+        });
     IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 

@@ -10,7 +10,7 @@ use crate::transactions::Producer;
 
 /// Responds to InitProducerId (KIP-98). A new producer gets an unused producer id. A producer with a known
 /// transactional id gets its existing producer id with the next epoch. A failure becomes the response's error code.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &InitProducerIdRequest,

@@ -16,7 +16,7 @@ const CLIENT_METRICS: i8 = 16;
 
 /// Handles ListConfigResources (KIP-1142): lists the topics and brokers as config resources. The response may be stale
 /// if this node cannot reach a majority.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &ListConfigResourcesRequest,
@@ -47,10 +47,15 @@ fn respond(
         let resource = ConfigResource::default().with_resource_name(text(name));
         resource.with_resource_type(kind)
     };
-    let topics = view.image.topics.keys();
-    let topics = topics.map(|name| resource(TOPIC, name.clone()));
-    let brokers = view.brokers().into_iter();
-    let brokers = brokers.map(|broker| resource(BROKER, broker.id.0.to_string()));
+    let topics = view
+        .image
+        .topics
+        .keys()
+        .map(|name| resource(TOPIC, name.clone()));
+    let brokers = view
+        .brokers()
+        .into_iter()
+        .map(|broker| resource(BROKER, broker.id.0.to_string()));
     let is_wanted =
         |resource: &ConfigResource| types.is_empty() || types.contains(&resource.resource_type);
     response.with_config_resources(topics.chain(brokers).filter(is_wanted).collect())
@@ -72,8 +77,9 @@ mod tests {
     }
 
     fn names(types: &[i8]) -> Vec<String> {
-        let resources = list(1, types).config_resources.into_iter();
-        resources
+        list(1, types)
+            .config_resources
+            .into_iter()
             .map(|resource| format!("{} {}", resource.resource_type, &*resource.resource_name))
             .collect()
     }

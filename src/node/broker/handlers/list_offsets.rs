@@ -55,7 +55,7 @@ impl OffsetQuery {
 ///
 /// Treats every sender as a consumer, and so reveals no offset beyond the high watermark. The request's replica id
 /// cannot tell consumers from replicas, because kafka-python consumers send 0 instead of -1.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &ListOffsetsRequest,

@@ -15,7 +15,7 @@ use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 
 /// Handles ListPartitionReassignments (KIP-455): lists the replica moves in progress. If this node cannot reach a
 /// majority, it responds from its local metadata, which may be stale.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
@@ -30,18 +30,18 @@ fn respond(
 ) -> ListPartitionReassignmentsResponse {
     let is_requested = |topic: &TopicImage, index: i32| {
         request.topics.as_ref().is_none_or(|topics| {
-            let mut topics = topics
+            topics
                 .iter()
-                .filter(|requested| requested.name.as_str() == topic.name);
-            topics.any(|requested| requested.partition_indexes.contains(&index))
+                .filter(|requested| requested.name.as_str() == topic.name)
+                .any(|requested| requested.partition_indexes.contains(&index))
         })
     };
     let topics = image.topics.values().filter_map(|topic| {
-        let partitions = (0..).zip(&topic.partitions);
-        let moving = partitions.filter(|(index, partition)| {
-            partition.reassignment.is_active() && is_requested(topic, *index)
-        });
-        let moving: Vec<_> = moving
+        let moving: Vec<_> = (0..)
+            .zip(&topic.partitions)
+            .filter(|(index, partition)| {
+                partition.reassignment.is_active() && is_requested(topic, *index)
+            })
             .map(|(index, partition)| ongoing(index, partition))
             .collect();
         let name = TopicName(text(&*topic.name));
@@ -55,8 +55,10 @@ fn respond(
 
 fn ongoing(index: i32, partition: &PartitionImage) -> OngoingPartitionReassignment {
     let ids = |nodes: &[NodeId]| {
-        let ids = nodes.iter().map(|node| BrokerId(node.broker_id()));
-        ids.collect()
+        nodes
+            .iter()
+            .map(|node| BrokerId(node.broker_id()))
+            .collect()
     };
     OngoingPartitionReassignment::default()
         .with_partition_index(index)

@@ -37,7 +37,7 @@ type Created = BTreeMap<String, ResponseError>;
 
 /// Handles Metadata: returns the brokers and topics that this node knows. First auto-creates missing topics, if that is
 /// allowed. A topic that is still missing gets an error code.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &MetadataRequest,
@@ -54,16 +54,16 @@ pub async fn handle(
 
 /// Empty for a request for all topics. Tools poll with that, and want to see a partition without a leader.
 fn named_partitions(image: &MetadataImage, request: &MetadataRequest) -> Vec<GroupId> {
-    let topics =
-        request
-            .topics
-            .iter()
-            .flatten()
-            .filter_map(|requested| match requested_name(requested) {
-                Some(name) => image.topic(name),
-                None => image.topic_by_id(TopicId(requested.topic_id)),
-            });
-    let topics: BTreeMap<_, _> = topics.map(|topic| (topic.id, topic)).collect();
+    let topics: BTreeMap<_, _> = request
+        .topics
+        .iter()
+        .flatten()
+        .filter_map(|requested| match requested_name(requested) {
+            Some(name) => image.topic(name),
+            None => image.topic_by_id(TopicId(requested.topic_id)),
+        })
+        .map(|topic| (topic.id, topic))
+        .collect();
     topics
         .values()
         .flat_map(|topic| (0..topic.partitions.len() as u32).map(|index| topic.group(index)))
@@ -80,9 +80,11 @@ fn to_create(cx: &HandlerContext, request: &MetadataRequest) -> BTreeSet<String>
 
 /// The requested topics that do not exist and may be created.
 fn missing(image: &MetadataImage, request: &MetadataRequest) -> BTreeSet<String> {
-    let requested = request.topics.iter().flatten();
-    let names = requested.filter_map(|topic| Some(requested_name(topic)?.to_string()));
-    names
+    request
+        .topics
+        .iter()
+        .flatten()
+        .filter_map(|topic| Some(requested_name(topic)?.to_string()))
         .filter(|name| !name.starts_with("__"))
         .filter(|name| image.topic(name).is_none() && check_name(name).is_ok())
         .collect()
@@ -95,7 +97,8 @@ fn requested_name(topic: &MetadataRequestTopic) -> Option<&TopicName> {
 
 async fn create(cx: &HandlerContext, names: BTreeSet<String>) -> Created {
     let image = cx.cluster.image();
-    let (mut created, mut wanted) = (Created::new(), Vec::new());
+    let mut created = Created::new();
+    let mut wanted = Vec::new();
     for name in names {
         match check_new_name(&image, &name) {
             Ok(()) => wanted.push(name),
@@ -107,13 +110,14 @@ async fn create(cx: &HandlerContext, names: BTreeSet<String>) -> Created {
     let answers = cx
         .cluster
         .create_topics(topics, wait, CreateMode::Create)
-        .await;
-    let answers = answers.into_iter().map(|answer| {
-        answer.map_or_else(
-            |error| retriable(&error),
-            |_| ResponseError::UnknownTopicOrPartition,
-        )
-    });
+        .await
+        .into_iter()
+        .map(|answer| {
+            answer.map_or_else(
+                |error| retriable(&error),
+                |_| ResponseError::UnknownTopicOrPartition,
+            )
+        });
     created.extend(wanted.into_iter().zip(answers));
     created
 }
@@ -190,10 +194,13 @@ impl TopicResponseBuilder<'_> {
                     .map(|requested| self.one(requested, created))
                     .collect()
             }
-            _ => {
-                let every = self.view.image.topics.values();
-                every.map(|topic| self.found(topic)).collect()
-            }
+            _ => self
+                .view
+                .image
+                .topics
+                .values()
+                .map(|topic| self.found(topic))
+                .collect(),
         }
     }
 

@@ -4,40 +4,40 @@
 //! tests. The rest calls the cluster and waits. Responses are built for the version of the request,
 //! because the encoder rejects a field that a version lacks.
 
-pub mod acls;
-pub mod alter_configs;
-pub mod alter_partition_reassignments;
-pub mod api_versions;
+pub(super) mod acls;
+pub(super) mod alter_configs;
+pub(super) mod alter_partition_reassignments;
+pub(super) mod api_versions;
 mod bugs;
 mod checks;
 mod confirmed_leaders;
-pub mod create_partitions;
-pub mod create_topics;
-pub mod delete_records;
-pub mod delete_topics;
-pub mod describe_client_quotas;
-pub mod describe_cluster;
-pub mod describe_configs;
-pub mod describe_log_dirs;
-pub mod describe_producers;
-pub mod describe_quorum;
-pub mod describe_topic_partitions;
-pub mod elect_leaders;
-pub mod fetch;
-pub mod find_coordinator;
-pub mod incremental_alter_configs;
-pub mod init_producer_id;
-pub mod list_config_resources;
-pub mod list_offsets;
-pub mod list_partition_reassignments;
-pub mod metadata;
-pub mod offset_for_leader_epoch;
-pub mod produce;
-pub mod scram_credentials;
-pub mod telemetry;
-pub mod transactional_offsets;
+pub(super) mod create_partitions;
+pub(super) mod create_topics;
+pub(super) mod delete_records;
+pub(super) mod delete_topics;
+pub(super) mod describe_client_quotas;
+pub(super) mod describe_cluster;
+pub(super) mod describe_configs;
+pub(super) mod describe_log_dirs;
+pub(super) mod describe_producers;
+pub(super) mod describe_quorum;
+pub(super) mod describe_topic_partitions;
+pub(super) mod elect_leaders;
+pub(super) mod fetch;
+pub(super) mod find_coordinator;
+pub(super) mod incremental_alter_configs;
+pub(super) mod init_producer_id;
+pub(super) mod list_config_resources;
+pub(super) mod list_offsets;
+pub(super) mod list_partition_reassignments;
+pub(super) mod metadata;
+pub(super) mod offset_for_leader_epoch;
+pub(super) mod produce;
+pub(super) mod scram_credentials;
+pub(super) mod telemetry;
+pub(super) mod transactional_offsets;
 mod view;
-pub mod write_txn_markers;
+pub(super) mod write_txn_markers;
 
 #[cfg(test)]
 mod fixture;
@@ -54,7 +54,7 @@ use crate::transactions::TransactionCoordinators;
 
 /// State that the handlers share.
 #[derive(Clone)]
-pub struct HandlerContext {
+pub(super) struct HandlerContext {
     pub cluster: Cluster,
     pub transactions: TransactionCoordinators,
     pub stats: Arc<BrokerStats>,

@@ -19,7 +19,7 @@ const UNKNOWN: (i32, i64) = (-1, -1);
 /// Handles OffsetForLeaderEpoch (KIP-101, KIP-320): returns the end offset of each requested leader epoch, so that
 /// clients can detect log truncation. A partition gets an error code if this node is not its leader, or if the client's
 /// current leader epoch is wrong.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     request: &OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {

@@ -28,7 +28,8 @@ const MAX_ITERATIONS: u32 = 16_384;
 const MAX_FIELD_BYTES: usize = 1024;
 
 fn credentials_of(cluster: &Cluster, user: &str) -> Vec<CredentialInfo> {
-    let (image, security) = (cluster.image(), &cluster.spec().security);
+    let image = cluster.image();
+    let security = &cluster.spec().security;
     let found = MECHANISMS.into_iter().filter_map(|(number, mechanism)| {
         let iterations = match image
             .scram_users
@@ -50,7 +51,7 @@ fn credentials_of(cluster: &Cluster, user: &str) -> Vec<CredentialInfo> {
 }
 
 /// Lists the mechanisms and iterations of the requested users, or of all. An unknown user gets an error code.
-pub async fn describe(
+pub(crate) async fn describe(
     cluster: &Cluster,
     request: &DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
@@ -95,7 +96,7 @@ pub async fn describe(
 }
 
 /// Sets and deletes credentials. Each user has its own result. Open connections stay authenticated.
-pub async fn alter(
+pub(crate) async fn alter(
     cluster: &Cluster,
     request: &AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {

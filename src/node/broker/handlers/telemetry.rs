@@ -13,7 +13,7 @@ const PUSH_INTERVAL_MS: i32 = 300_000;
 
 /// Responds to GetTelemetrySubscriptions (KIP-714) with an empty subscription, which requests no metrics from the
 /// client. Assigns a client instance id if the client has none.
-pub fn subscriptions(
+pub(crate) fn subscriptions(
     request: &GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
     let known = Some(request.client_instance_id).filter(|id| !id.is_nil());
@@ -23,7 +23,7 @@ pub fn subscriptions(
 }
 
 /// Handles PushTelemetry (KIP-714) and discards the metrics.
-pub fn push(request: &PushTelemetryRequest) -> PushTelemetryResponse {
+pub(crate) fn push(request: &PushTelemetryRequest) -> PushTelemetryResponse {
     let has_id = !request.client_instance_id.is_nil();
     let error = (!has_id).then_some(ResponseError::InvalidRequest);
     PushTelemetryResponse::default().with_error_code(error.map_or(0, |error| error.code()))

@@ -21,7 +21,7 @@ const ABORTABLE: i16 = 4;
 
 /// Handles AddOffsetsToTxn (KIP-98): lets the producer commit a consumer group's offsets in its transaction. To do so,
 /// adds the group's partition of `__consumer_offsets` to the transaction. A failure becomes the response's error code.
-pub async fn add(
+pub(crate) async fn add(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,
     request: &AddOffsetsToTxnRequest,
@@ -47,12 +47,13 @@ pub async fn add(
 ///
 /// The group's `__consumer_offsets` partition must be part of the transaction. From request version 5 on, this call
 /// adds it (KIP-890). With older versions, the client must have added it.
-pub async fn commit(
+pub(crate) async fn commit(
     (groups, transactions): (&GroupCoordinators, &TransactionCoordinators),
     version: i16,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
-    let (id, group) = (request.transactional_id.clone(), request.group_id.clone());
+    let id = request.transactional_id.clone();
+    let group = request.group_id.clone();
     let producer = Producer {
         id: request.producer_id.0,
         epoch: request.producer_epoch,

@@ -15,7 +15,7 @@ const HOST: &str = "127.0.0.1";
 /// Kafka's id for "no broker".
 const NO_BROKER: BrokerId = BrokerId(-1);
 
-pub struct ClusterView<'a> {
+pub(super) struct ClusterView<'a> {
     pub spec: &'a NodeSpec,
     pub image: Arc<MetadataImage>,
     /// The nodes that are not known to be down.
@@ -26,7 +26,7 @@ pub struct ClusterView<'a> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     pub id: BrokerId,
     pub host: StrBytes,
     pub port: i32,
@@ -34,7 +34,7 @@ pub struct Endpoint {
 
 /// The leadership of a partition, as reported to clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeaderView {
+pub(super) struct LeaderView {
     /// -1 if there is no leader.
     pub leader: BrokerId,
     /// Without a leader, the last known epoch: clients must never see it decrease (KIP-320).
@@ -46,7 +46,7 @@ pub struct LeaderView {
 
 impl<'a> ClusterView<'a> {
     /// The metadata, brokers and leaders that this node currently advertises to clients.
-    pub fn of(cluster: &'a Cluster) -> Self {
+    pub(super) fn of(cluster: &'a Cluster) -> Self {
         let view = Self::new(
             cluster.spec(),
             cluster.image(),
@@ -62,7 +62,7 @@ impl<'a> ClusterView<'a> {
     /// Creates this node's view of the cluster for request handlers. `live` lists the nodes that are not known to be
     /// down. `controller` is the node to report as the controller, if any. `leadership` looks up the leader, epoch and
     /// ISR of a partition.
-    pub fn new(
+    pub(super) fn new(
         spec: &'a NodeSpec,
         image: Arc<MetadataImage>,
         (live, controller): (Vec<NodeId>, Option<NodeId>),
@@ -81,34 +81,36 @@ impl<'a> ClusterView<'a> {
     /// The brokers to list in responses, ordered by id. A failed broker stays listed for
     /// `defaults::FAILED_BROKER_LISTED_FOR`, because librdkafka's transactions can hang if a coordinator disappears at
     /// once.
-    pub fn brokers(&self) -> Vec<Endpoint> {
-        let nodes = self.spec.node_ids().into_iter();
-        nodes
+    pub(super) fn brokers(&self) -> Vec<Endpoint> {
+        self.spec
+            .node_ids()
+            .into_iter()
             .filter(|node| self.is_live(*node) || self.recently_failed.contains(node))
             .filter_map(|node| self.endpoint(node))
             .collect()
     }
 
     /// The broker id, host and Kafka port of `node`; `None` if it is not in the cluster.
-    pub fn endpoint(&self, node: NodeId) -> Option<Endpoint> {
+    pub(super) fn endpoint(&self, node: NodeId) -> Option<Endpoint> {
         endpoint(self.spec, node)
     }
 
     /// The broker that clients see as the controller: the leader of the metadata Raft group. -1 if there is none or it
     /// is down.
-    pub fn controller(&self) -> BrokerId {
-        let alive = self.controller.filter(|node| self.is_live(*node));
-        alive.map_or(NO_BROKER, broker_id)
+    pub(super) fn controller(&self) -> BrokerId {
+        self.controller
+            .filter(|node| self.is_live(*node))
+            .map_or(NO_BROKER, broker_id)
     }
 
     /// Whether a node is not known to be down.
-    pub fn is_live(&self, node: NodeId) -> bool {
+    pub(super) fn is_live(&self, node: NodeId) -> bool {
         self.live.contains(&node)
     }
 
     /// The leader, leader epoch and ISR of partition `index`. If the leader is unknown or down, the view has leader -1
     /// and the error `LeaderNotAvailable`.
-    pub fn leader(&self, topic: &TopicImage, index: u32) -> LeaderView {
+    pub(super) fn leader(&self, topic: &TopicImage, index: u32) -> LeaderView {
         let mut leadership = (self.leadership)(topic.group(index));
         // During a move, the leader's metadata may be older or newer than this node's.
         leadership
@@ -126,12 +128,12 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-pub fn broker_id(node: NodeId) -> BrokerId {
+pub(super) fn broker_id(node: NodeId) -> BrokerId {
     BrokerId(node.broker_id())
 }
 
 /// The broker id, host and Kafka port of `node`; `None` if it is not in the cluster.
-pub fn endpoint(spec: &NodeSpec, node: NodeId) -> Option<Endpoint> {
+pub(super) fn endpoint(spec: &NodeSpec, node: NodeId) -> Option<Endpoint> {
     let port = spec.kafka_port(node)?;
     Some(Endpoint {
         id: broker_id(node),
@@ -142,14 +144,14 @@ pub fn endpoint(spec: &NodeSpec, node: NodeId) -> Option<Endpoint> {
 
 /// The leader and its address, for an error response (KIP-951).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeaderHint {
+pub(crate) struct LeaderHint {
     pub epoch: i32,
     pub endpoint: Endpoint,
 }
 
 impl LeaderHint {
     /// The leader's endpoint and epoch, to redirect a client. `None` if there is no leader or it is not in `spec`.
-    pub fn of(spec: &NodeSpec, leadership: &Leadership) -> Option<Self> {
+    pub(crate) fn of(spec: &NodeSpec, leadership: &Leadership) -> Option<Self> {
         let leader = leadership.leader?;
         Some(Self {
             epoch: leadership.epoch,

@@ -21,15 +21,15 @@ type MarkerResult = Result<(), ResponseError>;
 
 /// Handles WriteTxnMarkers (KIP-98): ends transactions by writing commit or abort markers to the requested partitions,
 /// concurrently. A partition whose write fails gets an error code in the response.
-pub async fn handle(
+pub(crate) async fn handle(
     cluster: &Cluster,
     request: &WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
     let writes = request.markers.iter().flat_map(|wanted| {
-        let topics = wanted.topics.iter();
-        topics.flat_map(move |topic| {
-            let partitions = topic.partition_indexes.iter();
-            partitions
+        wanted.topics.iter().flat_map(move |topic| {
+            topic
+                .partition_indexes
+                .iter()
                 .map(move |index| write(cluster, &topic.name, *index, requested_marker(wanted)))
         })
     });
@@ -127,13 +127,12 @@ mod tests {
     #[test]
     fn write_txn_markers_returns_an_error_code_per_partition() {
         let response = respond(&request(), results());
-        let markers = response.markers.iter();
-        let found: Vec<_> = markers
+        let found: Vec<_> = response
+            .markers
+            .iter()
             .flat_map(|marker| {
-                let topics = marker.topics.iter();
-                topics.flat_map(move |topic| {
-                    let partitions = topic.partitions.iter();
-                    partitions.map(move |partition| {
+                marker.topics.iter().flat_map(move |topic| {
+                    topic.partitions.iter().map(move |partition| {
                         let place = (topic.name.as_str(), partition.partition_index);
                         (marker.producer_id.0, place, partition.error_code)
                     })

@@ -36,7 +36,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The new replicas of a partition, in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewReplicas {
+pub(crate) struct NewReplicas {
     pub partition: GroupId,
     /// `None` cancels the current move.
     pub replicas: Option<Vec<NodeId>>,
@@ -48,8 +48,13 @@ impl Cluster {
     ///
     /// Fails if the topic was deleted, the partition is still waiting for its first leader, there is no move to cancel,
     /// or `deadline` passes.
-    pub async fn reassign(&self, new: NewReplicas, deadline: Instant) -> Result<(), ApiError> {
-        let (topic, partition) = (new.partition.topic, new.partition.partition);
+    pub(crate) async fn reassign(
+        &self,
+        new: NewReplicas,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let topic = new.partition.topic;
+        let partition = new.partition.partition;
         let command = match new.replicas {
             None => Command::CancelMove { topic, partition },
             Some(_) if self.leadership(new.partition).epoch < 0 => {
@@ -103,7 +108,8 @@ fn next_step(partition: &PartitionImage, members: &Members, me: NodeId) -> Step 
     use MembershipChange::{AddLearners, RemoveLearners, SetVoters};
     let target = target_members(partition);
     let to_promote = &target - &members.voters;
-    let (missing, unwanted) = (&to_promote - &members.learners, &members.learners - &target);
+    let missing = &to_promote - &members.learners;
+    let unwanted = &members.learners - &target;
     if !to_promote.is_empty() && members.is_joint {
         // Any other change would end in the second configuration, which may lack this leader.
         Step::Change(SetVoters(members.voters.clone()))
@@ -161,9 +167,10 @@ fn is_settled(partition: &PartitionImage, members: &Members) -> bool {
 
 /// Carries out partition reassignments (KIP-455) until the node shuts down. For each partition that this node leads, it
 /// changes the Raft membership to match the replicas in the metadata. Failed steps are retried.
-pub async fn run_reassignments(cluster: Cluster) {
+pub(crate) async fn run_reassignments(cluster: Cluster) {
     let moving = Arc::new(Mutex::new(HashSet::new()));
-    let (mut images, mut leaders) = (cluster.watch_image(), cluster.watch_leaders());
+    let mut images = cluster.watch_image();
+    let mut leaders = cluster.watch_leaders();
     let mut ticks = cluster.context.partition_ticks.subscribe();
     let mut is_tick = false;
     loop {
@@ -204,7 +211,9 @@ impl Cluster {
         if !moving.lock().expect("no holder panics").insert(id) {
             return;
         }
-        let (cluster, moving, led) = (self.clone(), Arc::clone(moving), Arc::clone(&group));
+        let cluster = self.clone();
+        let moving = Arc::clone(moving);
+        let led = Arc::clone(&group);
         group.spawn(async move {
             let has_work = || {
                 cluster
@@ -228,15 +237,20 @@ impl Cluster {
     async fn take_step(&self, group: &Arc<RaftGroup>) -> Result<(), String> {
         // This node leads in `term` before and after it reads the newest target. So no other leader has
         // acted on a later one.
-        let status = Some(group.status()).filter(|status| status.leads);
-        let term = status.ok_or("this node is not the leader")?.term;
+        let status = group.status();
+        if !status.leads {
+            return Err("this node is not the leader".into());
+        }
+        let term = status.term;
         self.read_barrier()
             .await
             .map_err(|_| "no majority confirms the metadata")?;
         let image = self.image();
         let partition = image.partition(group.id()).ok_or("the topic was deleted")?;
-        let members = group.committed_members(term).await;
-        let members = members.ok_or("no majority confirms the members of the group")?;
+        let members = group
+            .committed_members(term)
+            .await
+            .ok_or("no majority confirms the members of the group")?;
         let step = if planted(Bug::CancelledMoveLosesVoters)
             && (partition.is_move_cancelled() || !partition.reassignment.is_active())
         {

@@ -121,7 +121,8 @@ impl State {
         let candidate = self.replicas[node]
             .clone()
             .filter(|one| !one.leads && one.term < TERMS)?;
-        let (last, term) = (candidate.log.last()?, candidate.term + 1);
+        let last = candidate.log.last()?;
+        let term = candidate.term + 1;
         let voters = last.members().voters;
         voters.contains(&candidate.member).then_some(())?;
         let mut granted = Vec::new();
@@ -131,7 +132,8 @@ impl State {
             };
             if voters.contains(&voter.member) && voter.term < term && voter.end() <= candidate.end()
             {
-                (voter.term, voter.leads) = (term, false);
+                voter.term = term;
+                voter.leads = false;
                 granted.push(voter.member);
             }
         }
@@ -161,14 +163,17 @@ impl State {
             .take_while(|(own, other)| own == other)
             .count();
         follower.log = leader.log.get(..=common)?.to_vec();
-        (follower.term, follower.leads) = (leader.term, false);
+        follower.term = leader.term;
+        follower.leads = false;
         Some(())
     }
 
     /// Whether a member has acknowledged the whole log of a leader.
     fn has_all(&self, leader: &Replica, member: MemberId) -> bool {
-        let mut replicas = self.replicas.iter().flatten();
-        replicas.any(|one| (one.member, one.term) == (member, leader.term) && one.log == leader.log)
+        self.replicas
+            .iter()
+            .flatten()
+            .any(|one| (one.member, one.term) == (member, leader.term) && one.log == leader.log)
     }
 
     /// A leader commits its log, and takes the next step of the move.
@@ -215,22 +220,21 @@ impl State {
 
     fn leaders_are_complete(&self) -> bool {
         let term = self.committed.last().map_or(0, |last| last.term);
-        let mut leaders = self
-            .replicas
+        self.replicas
             .iter()
             .flatten()
-            .filter(|one| one.leads && one.term > term);
-        leaders.all(|leader| leader.log.starts_with(&self.committed))
+            .filter(|one| one.leads && one.term > term)
+            .all(|leader| leader.log.starts_with(&self.committed))
     }
 
     fn majority_is_complete(&self) -> bool {
         let members = target_members(&self.partition);
-        let replicas = self
+        let complete = self
             .replicas
             .iter()
             .flatten()
-            .filter(|one| members.contains(&one.member));
-        let complete = replicas.filter(|one| one.log.starts_with(&self.committed));
+            .filter(|one| members.contains(&one.member))
+            .filter(|one| one.log.starts_with(&self.committed));
         self.partition.reassignment.is_active() || complete.count() > members.len() / 2
     }
 }
@@ -288,7 +292,8 @@ impl Model for MemberIds {
     }
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
-        let (mut next, is_moving) = (state.clone(), state.partition.reassignment.is_active());
+        let mut next = state.clone();
+        let is_moving = state.partition.reassignment.is_active();
         match action {
             Action::Move => {
                 let replicas = TARGETS.get(state.moves).filter(|_| !is_moving)?.to_vec();

@@ -21,7 +21,8 @@ impl Recoverer {
         group: &Arc<RaftGroup>,
         offset: i64,
     ) -> io::Result<()> {
-        let (id, cluster) = (group.id(), &self.cluster);
+        let id = group.id();
+        let cluster = &self.cluster;
         if self.recorded.get(&id) != Some(&offset) {
             let at_ms = now_ms();
             let command = Command::RecordLoss { id, offset, at_ms };
@@ -41,7 +42,8 @@ impl Recoverer {
     /// Waits until every node that answers has the loss in its metadata. Members must have it, because any of
     /// them may be elected. Others may coordinate a transaction, and get [`REPORT_TIMEOUT`].
     async fn wait_until_loss_is_known(&self, group: &Arc<RaftGroup>) -> io::Result<()> {
-        let (id, deadline) = (group.id(), Instant::now() + REPORT_TIMEOUT);
+        let id = group.id();
+        let deadline = Instant::now() + REPORT_TIMEOUT;
         let losses = self.cluster.image().loss(id).count;
         loop {
             let peers = self.cluster.context.peers.borrow().clone();
@@ -49,8 +51,12 @@ impl Recoverer {
             let reports = answers.iter().filter_map(|answer| answer.groups.get(&id));
             let (current, behind): (Vec<_>, Vec<_>) =
                 reports.partition(|report| report.losses >= losses);
-            let members = current.iter().filter(|report| report.replica.is_some());
-            let members_know = members.count() + 1 >= group.nodes().members.len();
+            let members_know = current
+                .iter()
+                .filter(|report| report.replica.is_some())
+                .count()
+                + 1
+                >= group.nodes().members.len();
             let is_late = Instant::now() > deadline;
             if members_know && (behind.is_empty() || is_late) {
                 return Ok(());

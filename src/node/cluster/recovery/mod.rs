@@ -59,7 +59,7 @@ const ACCEPT_LOSS: &str = "accept-loss";
 
 /// A node's reports about the groups that it was asked for.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct NodeReplicas {
+pub(crate) struct NodeReplicas {
     boot: BootId,
     groups: BTreeMap<GroupId, GroupReport>,
 }
@@ -104,7 +104,7 @@ fn may_be_elected(group: &RaftGroup) -> bool {
 ///
 /// Such a replica may have lost entries that it had acked. The task asks the other Raft voters where their logs end, so
 /// that the replica can safely vote again.
-pub async fn run_recovery(cluster: Cluster) {
+pub(crate) async fn run_recovery(cluster: Cluster) {
     let mut peers = cluster.context.peers.clone();
     let mut groups = cluster.groups.watch();
     let mut ticks = cluster.context.partition_ticks.subscribe();
@@ -167,10 +167,12 @@ impl Recoverer {
         let accepts = self.accepts_loss();
         let image = self.newest_metadata().await;
         let reports = self.ask(&open, peers).await;
-        let (mut recovered, mut failure) = (false, None);
+        let mut recovered = false;
+        let mut failure = None;
         let mut stuck = BTreeMap::new();
         for group in &open {
-            let (id, nodes) = (group.id(), group.nodes());
+            let id = group.id();
+            let nodes = group.nodes();
             let replica = self.combine(group, &nodes, &reports);
             let newest = image.as_ref().and_then(|image| image.partition(id));
             let knows_members = id.is_metadata()
@@ -216,7 +218,8 @@ impl Recoverer {
 
     /// The groups whose replica is incomplete, or that may have no member that can be elected.
     fn open_groups(&mut self) -> Vec<Arc<RaftGroup>> {
-        let (now, before) = (Instant::now(), std::mem::take(&mut self.without_candidate));
+        let now = Instant::now();
+        let before = std::mem::take(&mut self.without_candidate);
         let mut groups = self.cluster.groups.all();
         groups.retain(|group| {
             let id = group.id();
@@ -257,10 +260,13 @@ impl Recoverer {
         let answers = answers
             .iter()
             .filter_map(|answer| answer.groups.get(&group.id()));
-        let reports = answers.clone().filter_map(|answer| answer.replica.clone());
-        let reports = reports.filter(|report| nodes.members.contains(&report.member));
-        let terms = answers.map(|answer| answer.announced_term);
-        let terms = terms.chain([self.term_of_last_loss(group.id())]);
+        let reports = answers
+            .clone()
+            .filter_map(|answer| answer.replica.clone())
+            .filter(|report| nodes.members.contains(&report.member));
+        let terms = answers
+            .map(|answer| answer.announced_term)
+            .chain([self.term_of_last_loss(group.id())]);
         RecoveringReplica {
             own: ReplicaReport::of(group),
             others: nodes
@@ -307,7 +313,8 @@ impl Recoverer {
         conclusion: RecoveryTarget,
         log_end: i64,
     ) -> io::Result<()> {
-        let (id, mut term) = (group.id(), conclusion.term);
+        let id = group.id();
+        let mut term = conclusion.term;
         if let Some(end) = conclusion.end.filter(|_| id.is_metadata()) {
             // Remember that topics created up to this index may have had records on the lost disk.
             let disk_loss = &self.cluster.disk_loss;
@@ -324,7 +331,8 @@ impl Recoverer {
         group.recover(term, conclusion.end).await?;
         self.recorded.remove(&id);
         if let Some(end) = conclusion.end {
-            let (last, kept) = (group.log().state().last, group.log().log_end());
+            let last = group.log().state().last;
+            let kept = group.log().log_end();
             tracing::info!(group = %id, ?end, ?last, kept, "the replica has recovered");
         }
         Ok(())
@@ -374,8 +382,12 @@ impl Recoverer {
     async fn ask(&self, groups: &[Arc<RaftGroup>], peers: &PeerTable) -> Vec<NodeReplicas> {
         let call = ReportReplicas(groups.iter().map(|group| group.id()).collect());
         let reports = self.cluster.spec.peers.iter().map(async |peer| {
-            let reports = self.cluster.links.ask(peer.id, &call, REPORT_TIMEOUT);
-            let reports = reports.await.ok()?;
+            let reports = self
+                .cluster
+                .links
+                .ask(peer.id, &call, REPORT_TIMEOUT)
+                .await
+                .ok()?;
             let before = peers.peers.get(&peer.id).and_then(|peer| peer.boot);
             (before == Some(reports.boot)).then_some(reports)
         });
@@ -414,7 +426,7 @@ impl Cluster {
     /// Answers the peer `from`, which is recovering its replicas of the Raft groups `ids`. Returns this node's state
     /// for each group, such as its log end. Where this node is the leader, it also starts resending the log to the
     /// peer.
-    pub async fn answer_recovery(&self, from: NodeId, ids: Vec<GroupId>) -> NodeReplicas {
+    pub(crate) async fn answer_recovery(&self, from: NodeId, ids: Vec<GroupId>) -> NodeReplicas {
         let mut reports = BTreeMap::new();
         for id in ids {
             let group = self.groups.get(id);

@@ -10,7 +10,7 @@ use crate::storage::LogPosition;
 
 /// A member's report about its replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaReport {
+pub(super) struct ReplicaReport {
     pub member: MemberId,
     pub term: u64,
     pub last: Option<LogPosition>,
@@ -22,7 +22,7 @@ pub struct ReplicaReport {
 
 impl ReplicaReport {
     /// The current term, last log entry, role and recovery state of this node's replica of `group`.
-    pub fn of(group: &RaftGroup) -> Self {
+    pub(super) fn of(group: &RaftGroup) -> Self {
         let state = group.log().state();
         let voted = state.vote.map_or(0, |vote| vote.term);
         Self {
@@ -51,7 +51,7 @@ impl ReplicaReport {
 
 /// The highest term and the furthest log end in the reports of the other voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RecoveryTarget {
+pub(super) struct RecoveryTarget {
     pub term: u64,
     pub end: Option<LogPosition>,
     /// Whether committed entries may be on no replica any more.
@@ -59,7 +59,7 @@ pub struct RecoveryTarget {
 }
 
 /// A replica that recovers, and the reports of the other voters.
-pub struct RecoveringReplica {
+pub(super) struct RecoveringReplica {
     pub own: ReplicaReport,
     pub others: Vec<NodeId>,
     /// Whether replicas are moving to other nodes, so that not every node in `others` is a voter.
@@ -72,8 +72,11 @@ pub struct RecoveringReplica {
 
 impl RecoveringReplica {
     fn term(&self) -> u64 {
-        let terms = self.reports.values().map(|report| report.term);
-        terms.max().unwrap_or(0)
+        self.reports
+            .values()
+            .map(|report| report.term)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns the term and log end that this replica must reach to recover from data loss, based on the other Raft
@@ -82,10 +85,14 @@ impl RecoveringReplica {
     /// Returns `None` until all other voters have reported, because any of them could be a leader that still relies on
     /// this replica for the lost entries. Also returns `None` if so many voters have lost data that the reports could
     /// miss a committed entry.
-    pub fn recovery_target(&self) -> Option<RecoveryTarget> {
+    pub(super) fn recovery_target(&self) -> Option<RecoveryTarget> {
         let voters = self.others.len() + 1;
-        let complete = self.reports.values().filter(|report| report.knows_end());
-        let ends: Vec<_> = complete.map(ReplicaReport::end).collect();
+        let ends: Vec<_> = self
+            .reports
+            .values()
+            .filter(|report| report.knows_end())
+            .map(ReplicaReport::end)
+            .collect();
         // Every majority that includes this replica must also include a voter that knows the end of
         // its own log. So more than `voters - majority` of the other voters must know it.
         let needed = if self.are_changing {
@@ -121,17 +128,20 @@ impl RecoveringReplica {
 
     /// Whether this replica's Raft group is known to have ever stored log entries. Checks the local recovery state and
     /// the log ends that the other replicas reported.
-    pub fn group_had_entries(&self) -> bool {
+    pub(super) fn group_had_entries(&self) -> bool {
         let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
         self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
     }
 
     /// Returns the other Raft voters from which this recovering replica has no reliable report of where their log ends.
     /// Such a voter either has not responded, or cannot give a reliable report because it may have lost entries too.
-    pub fn voters_without_report(&self) -> Vec<NodeId> {
+    pub(super) fn voters_without_report(&self) -> Vec<NodeId> {
         let knows = |node: &NodeId| self.reports.get(node).is_some_and(ReplicaReport::knows_end);
-        let others = self.others.iter().copied();
-        others.filter(|node| !knows(node)).collect()
+        self.others
+            .iter()
+            .copied()
+            .filter(|node| !knows(node))
+            .collect()
     }
 
     /// A group is new if all logs are empty, none is damaged and no replica has voted. If a majority has lost its
@@ -157,7 +167,7 @@ impl RecoveringReplica {
     /// voters. Returns `None` until all other voters have reported their log ends.
     ///
     /// Even that log may lack committed entries, so call this only if the user has accepted data loss.
-    pub fn best_recovery_target(&self) -> Option<RecoveryTarget> {
+    pub(super) fn best_recovery_target(&self) -> Option<RecoveryTarget> {
         let lasts = self.reports.values().map(|report| report.last);
         let end = lasts.chain([self.own.last]).max().flatten();
         let term = self.term().max(self.announced_term);
@@ -172,7 +182,7 @@ impl RecoveringReplica {
     /// making all replicas voters. Returns the new term in which to do so, or `None` if this replica must not act.
     ///
     /// Only the replica with the most up-to-date log may act, and only after all others have reported their log ends.
-    pub fn term_to_force_voters(&self) -> Option<u64> {
+    pub(super) fn term_to_force_voters(&self) -> Option<u64> {
         let me = self.own.member.node();
         let is_behind = |(node, report): (&NodeId, &ReplicaReport)| {
             let wins_tie = report.last == self.own.last && *node < me;

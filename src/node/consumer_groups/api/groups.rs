@@ -24,11 +24,11 @@ use crate::coordinator::StateLog;
 const NOT_FOUND_ERROR: i16 = 6;
 /// Kafka's bits for the operations READ, DELETE and DESCRIBE. Every client may perform them,
 /// because there is no authorizer.
-pub const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
+pub(super) const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
 
 /// Returns the state and members of each requested consumer group (DescribeGroups). A group that cannot be described
 /// gets an error code in the response.
-pub async fn describe<L: StateLog>(
+pub(super) async fn describe<L: StateLog>(
     find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     version: i16,
     request: DescribeGroupsRequest,
@@ -37,8 +37,8 @@ pub async fn describe<L: StateLog>(
     let groups = request.groups.into_iter().map(|id| {
         let find_coordinator = find_coordinator(&id);
         async move {
-            let described = try_describe(find_coordinator, version, &id).await;
-            let mut described = described
+            let mut described = try_describe(find_coordinator, version, &id)
+                .await
                 .unwrap_or_else(|error| DescribedGroup::default().with_error_code(error.code()));
             if with_operations {
                 described.authorized_operations = ALL_OPERATIONS;
@@ -103,7 +103,7 @@ fn described_member(member: &Member, protocol: Option<&str>) -> DescribedGroupMe
 ///
 /// `shards` are the group coordinators on this node. If one fails, the response has its error code and lacks its
 /// groups.
-pub async fn list<L: StateLog>(
+pub(super) async fn list<L: StateLog>(
     shards: Vec<Arc<GroupShard<L>>>,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
@@ -150,7 +150,7 @@ fn listed_groups(coordinator: &Coordinator) -> Vec<ListedGroup> {
 /// Handles DeleteGroups (KIP-229): deletes consumer groups and their committed offsets. The response has an error code
 /// for each group that cannot be deleted, for example because it has members. `find_coordinator` finds the coordinator
 /// of a group id.
-pub async fn delete<L: StateLog>(
+pub(super) async fn delete<L: StateLog>(
     find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {

@@ -35,7 +35,7 @@ const BATCHED_LEAVE: i16 = 3;
 const NAME: usize = 255;
 
 #[derive(Debug, Clone, Copy)]
-pub struct JoinContext<'a> {
+pub(super) struct JoinContext<'a> {
     pub client_id: &'a str,
     pub client_host: &'a str,
     pub settings: &'a Settings,
@@ -44,7 +44,7 @@ pub struct JoinContext<'a> {
 
 /// Responds to JoinGroup: adds the client to a consumer group, or lets it rejoin. If this needs a rebalance, returns at
 /// the end of the join phase. `coordinator` is the group's coordinator, or the error to respond with.
-pub async fn join<L: StateLog>(
+pub(super) async fn join<L: StateLog>(
     coordinator: CoordinatorLookup<L>,
     version: i16,
     context: JoinContext<'_>,
@@ -186,7 +186,7 @@ fn joined_member(member: JoinedMember) -> JoinGroupResponseMember {
 /// Responds to SyncGroup with the member's partition assignment. First waits until the consumer group's leader has sent
 /// the assignments and they are stored. `lookup` is the result of looking up the group's coordinator. A failure becomes
 /// the response's error code.
-pub async fn sync<L: StateLog>(
+pub(super) async fn sync<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     request: SyncGroupRequest,
 ) -> SyncGroupResponse {
@@ -246,7 +246,7 @@ fn read_sync(request: SyncGroupRequest) -> Result<SyncRequest, ResponseError> {
 /// Responds to Heartbeat: renews the session of a consumer group member. During a rebalance, responds with
 /// `REBALANCE_IN_PROGRESS` so that the member rejoins. `lookup` is the result of looking up the group's coordinator; a
 /// failed lookup becomes the response's error code.
-pub async fn heartbeat<L: StateLog>(
+pub(super) async fn heartbeat<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
@@ -281,7 +281,7 @@ async fn try_heartbeat<L: StateLog>(
 
 /// Handles LeaveGroup: removes the members that `request` names from their consumer group. `lookup` is the group's
 /// coordinator, or the error to respond with.
-pub async fn leave<L: StateLog>(
+pub(super) async fn leave<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     version: i16,
     request: LeaveGroupRequest,

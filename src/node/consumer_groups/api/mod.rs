@@ -39,7 +39,7 @@ impl GroupCoordinators {
     ///
     /// `verify` asks the transaction coordinator whether the producer has added the group's offsets to its transaction
     /// (KIP-890).
-    pub async fn commit_in_transaction(
+    pub(crate) async fn commit_in_transaction(
         &self,
         version: i16,
         request: TxnOffsetCommitRequest,
@@ -60,7 +60,8 @@ impl GroupCoordinators {
         metadata: MetadataState,
         group: &str,
     ) -> CoordinatorLookup<Partition> {
-        let (shard, cluster) = (self.hosted.coordinator_for(group)?, &self.hosted.cluster);
+        let shard = self.hosted.coordinator_for(group)?;
+        let cluster = &self.hosted.cluster;
         let stays = || {
             cluster.is_metadata_current() && self.hosted.leader_of(group) == Ok(cluster.spec().node)
         };
@@ -89,7 +90,7 @@ impl GroupCoordinators {
 
     /// Passes a consumer group request, such as JoinGroup or OffsetCommit, to the group's coordinator and returns the
     /// response. Returns `None` for any other request. `client_id` and `host` identify the client that sent it.
-    pub async fn handle(
+    pub(crate) async fn handle(
         &self,
         version: i16,
         (client_id, host): (&str, IpAddr),

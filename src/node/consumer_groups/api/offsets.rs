@@ -43,7 +43,7 @@ const GROUP_ERROR: i16 = 2;
 ///
 /// Failures are reported as an error code per partition, for example if the partition is not in the cluster metadata
 /// `image`.
-pub async fn commit<L: StateLog>(
+pub(super) async fn commit<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     image: &MetadataImage,
     version: i16,
@@ -66,13 +66,16 @@ pub async fn commit<L: StateLog>(
         .into_iter()
         .map(|checked| commit_code(&checked, result));
     let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(codes.by_ref());
-        let partitions = partitions.map(|(partition, code)| {
-            OffsetCommitResponsePartition::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(code)
-        });
-        let partitions = partitions.collect();
+        let partitions = topic
+            .partitions
+            .iter()
+            .zip(codes.by_ref())
+            .map(|(partition, code)| {
+                OffsetCommitResponsePartition::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(code)
+            })
+            .collect();
         OffsetCommitResponseTopic::default()
             .with_name(topic.name)
             .with_partitions(partitions)
@@ -82,9 +85,12 @@ pub async fn commit<L: StateLog>(
 
 /// Whether an offset commit names only partitions that do not exist. Such a commit creates no consumer group and opens
 /// no transaction.
-pub fn all_partitions_unknown(partition_results: &[Result<OffsetChange, ResponseError>]) -> bool {
-    let mut partition_results = partition_results.iter();
-    partition_results.all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
+pub(super) fn all_partitions_unknown(
+    partition_results: &[Result<OffsetChange, ResponseError>],
+) -> bool {
+    partition_results
+        .iter()
+        .all(|one| matches!(one, Err(ResponseError::UnknownTopicOrPartition)))
 }
 
 /// Returns the error code for one partition of an offset commit, or 0 on success.
@@ -93,7 +99,7 @@ pub fn all_partitions_unknown(partition_results: &[Result<OffsetChange, Response
 /// `NotCoordinator` and `CoordinatorLoadInProgress` take precedence, because the validation may have used stale topic
 /// metadata. Any write error takes precedence over `OffsetMetadataTooLarge`, because Kafka checks the group before it
 /// checks that size.
-pub fn commit_code(
+pub(super) fn commit_code(
     validation_result: &Result<OffsetChange, ResponseError>,
     write_result: Result<(), ResponseError>,
 ) -> i16 {
@@ -114,7 +120,7 @@ pub fn commit_code(
 ///
 /// Fails if the group id or instance id is too long, this node is not the coordinator, the group rejects the committer,
 /// or the write fails.
-pub async fn store<L: StateLog>(
+pub(super) async fn store<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     request: &OffsetCommitRequest,
     changes: Vec<OffsetChange>,
@@ -141,7 +147,7 @@ pub async fn store<L: StateLog>(
 
 /// Validates an OffsetCommit request. Returns the offset to store, or an error, for each partition in request order. A
 /// partition gets an error if it is unknown or its commit metadata is too large.
-pub fn checked_changes(
+pub(super) fn checked_changes(
     image: &MetadataImage,
     request: &OffsetCommitRequest,
 ) -> Vec<Result<OffsetChange, ResponseError>> {
@@ -151,8 +157,10 @@ pub fn checked_changes(
         (request.retention_time_ms != -1).then(|| now.saturating_add(request.retention_time_ms));
     let changes = request.topics.iter().flat_map(|topic| {
         let known = image.topic(&topic.name).map(|known| &**known);
-        let partitions = topic.partitions.iter();
-        partitions.map(move |partition| checked_change(known, partition, now, expires_at))
+        topic
+            .partitions
+            .iter()
+            .map(move |partition| checked_change(known, partition, now, expires_at))
     });
     changes.collect()
 }
@@ -212,7 +220,7 @@ impl Stability {
 
 /// Responds to OffsetFetch with the committed offsets of the requested consumer groups, or -1 for a partition without
 /// one. From version 8 on, a request can name several groups (KIP-709). Failures become error codes in the response.
-pub async fn fetch<L: StateLog>(
+pub(super) async fn fetch<L: StateLog>(
     find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     image: &MetadataImage,
     version: i16,
@@ -323,8 +331,9 @@ fn committed_offsets(
     };
     let topics = requested.iter().map(|topic| {
         let partitions = topic.partition_indexes.iter().map(|partition| {
-            let committed = group.and_then(|group| group.offsets().get(&topic.name, *partition));
-            let committed = committed.filter(|value| is_current(image, &topic.name, value));
+            let committed = group
+                .and_then(|group| group.offsets().get(&topic.name, *partition))
+                .filter(|value| is_current(image, &topic.name, value));
             let offset = partition_offset(*partition, committed);
             checked_stable(offset, (group, &topic.name), image, stability)
         });
@@ -341,13 +350,13 @@ fn all_offsets(
     stability: Stability,
 ) -> Vec<OffsetFetchResponseTopics> {
     let topics = group.offsets().topics().iter().map(|(topic, partitions)| {
-        let current = partitions
+        let partitions = partitions
             .iter()
-            .filter(|(_, value)| is_current(image, topic, value));
-        let partitions = current.map(|(partition, value)| {
-            let offset = partition_offset(*partition, Some(value));
-            checked_stable(offset, (Some(group), topic), image, stability)
-        });
+            .filter(|(_, value)| is_current(image, topic, value))
+            .map(|(partition, value)| {
+                let offset = partition_offset(*partition, Some(value));
+                checked_stable(offset, (Some(group), topic), image, stability)
+            });
         OffsetFetchResponseTopics::default()
             .with_name(TopicName(text(topic)))
             .with_partitions(partitions.collect())
@@ -398,7 +407,7 @@ fn partition_offset(index: i32, committed: Option<&OffsetValue>) -> OffsetFetchR
 /// Responds to OffsetDelete (KIP-496): deletes a consumer group's committed offsets for the requested partitions. A
 /// partition gets an error if it does not exist, or if a member subscribes to its topic. `lookup` is the group's
 /// coordinator, or the error to respond with.
-pub async fn delete<L: StateLog>(
+pub(super) async fn delete<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     image: &MetadataImage,
     request: OffsetDeleteRequest,
@@ -409,14 +418,17 @@ pub async fn delete<L: StateLog>(
     };
     let topics = request.topics.into_iter().map(|topic| {
         let known = image.topic(&topic.name).map(|known| &**known);
-        let partitions = topic.partitions.iter().zip(results.by_ref());
-        let partitions = partitions.map(|(partition, result)| {
-            let result = check_partition(known, partition.partition_index).and(result);
-            OffsetDeleteResponsePartition::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(code(result))
-        });
-        let partitions = partitions.collect();
+        let partitions = topic
+            .partitions
+            .iter()
+            .zip(results.by_ref())
+            .map(|(partition, result)| {
+                let result = check_partition(known, partition.partition_index).and(result);
+                OffsetDeleteResponsePartition::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(code(result))
+            })
+            .collect();
         OffsetDeleteResponseTopic::default()
             .with_name(topic.name)
             .with_partitions(partitions)
@@ -430,11 +442,16 @@ async fn try_delete<L: StateLog>(
     request: &OffsetDeleteRequest,
 ) -> DeleteResults {
     check_group(&request.group_id)?;
-    let requested = request.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|partition| (topic.name.to_string(), partition.partition_index))
-    });
-    let requested: Vec<(String, i32)> = requested.collect();
+    let requested: Vec<(String, i32)> = request
+        .topics
+        .iter()
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|partition| (topic.name.to_string(), partition.partition_index))
+        })
+        .collect();
     let mut results = Ok(Vec::new());
     shard?
         .write(|coordinator, id, effects| {

@@ -33,7 +33,7 @@ const MAX_PATTERN_BYTES: usize = 32 << 10;
 
 /// Responds to ConsumerGroupHeartbeat with the member's epoch and partitions, once they are stored. A failure becomes
 /// the response's error code.
-pub async fn heartbeat<L: StateLog>(
+pub(super) async fn heartbeat<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     version: i16,
     context: JoinContext<'_>,
@@ -210,7 +210,7 @@ fn assignment(partitions: Partitions) -> Assignment {
 }
 
 /// Responds to ConsumerGroupDescribe. A classic group gets GROUP_ID_NOT_FOUND, after which clients send DescribeGroups.
-pub async fn describe<L: StateLog>(
+pub(super) async fn describe<L: StateLog>(
     find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {

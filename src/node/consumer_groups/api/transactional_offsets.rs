@@ -24,7 +24,7 @@ const MEMBERS: i16 = 3;
 ///
 /// `verify` must confirm with the transaction coordinator that the transaction includes the group's partition of
 /// `__consumer_offsets`. If `verify` fails, nothing is stored.
-pub async fn commit<L: StateLog>(
+pub(super) async fn commit<L: StateLog>(
     coordinator: CoordinatorLookup<L>,
     image: &MetadataImage,
     (version, request): (i16, TxnOffsetCommitRequest),
@@ -52,13 +52,16 @@ pub async fn commit<L: StateLog>(
         .into_iter()
         .map(|checked| commit_code(&checked, result));
     let topics = std::mem::take(&mut plain.topics).into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().zip(codes.by_ref());
-        let partitions = partitions.map(|(partition, code)| {
-            TxnOffsetCommitResponsePartition::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(code)
-        });
-        let partitions = partitions.collect();
+        let partitions = topic
+            .partitions
+            .iter()
+            .zip(codes.by_ref())
+            .map(|(partition, code)| {
+                TxnOffsetCommitResponsePartition::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(code)
+            })
+            .collect();
         TxnOffsetCommitResponseTopic::default()
             .with_name(topic.name)
             .with_partitions(partitions)

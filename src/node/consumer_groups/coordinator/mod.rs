@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
-pub use offset_cleanup::DeleteResults;
-pub use requests::OffsetCommit;
+pub(super) use offset_cleanup::DeleteResults;
+pub(super) use requests::OffsetCommit;
 
 use super::group::{
     ConsumerGroup, Effects, EventTime, GroupResponse, GroupWrite, LiveMembers, OffsetChange,
@@ -29,7 +29,7 @@ use crate::coordinator::{LoggedRecord, ReplayMode, StateMachine, Timers};
 use crate::planted_bugs;
 
 #[derive(Debug, Default)]
-pub struct Coordinator {
+pub(crate) struct Coordinator {
     initial_delay: Duration,
     groups: HashMap<String, ConsumerGroup>,
     timers: Timers,
@@ -90,9 +90,12 @@ impl StateMachine for Coordinator {
     }
 
     fn end_transaction(&mut self, producer: i64, result: TransactionResult) {
-        let groups = self.groups.iter();
-        let groups = groups.filter(|(_, group)| group.offsets().has_transaction(producer));
-        let ids: Vec<String> = groups.map(|(id, _)| id.clone()).collect();
+        let ids: Vec<String> = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.offsets().has_transaction(producer))
+            .map(|(id, _)| id.clone())
+            .collect();
         for id in ids {
             self.with(&id, |group| {
                 group.offsets_mut().end_transaction(producer, result);
@@ -147,7 +150,8 @@ impl StateMachine for Coordinator {
         result: Result<i64, ResponseError>,
         effects: &mut Effects,
     ) {
-        let (id, result) = (write.group, result.map(drop));
+        let id = write.group;
+        let result = result.map(drop);
         match write.done {
             WriteCompletion::Nothing => {}
             WriteCompletion::Members { number, response } => {
@@ -188,7 +192,7 @@ impl StateMachine for Coordinator {
 
 impl Coordinator {
     /// A coordinator without groups. The first rebalance of a group waits `initial_delay` for more members.
-    pub fn new(initial_delay: Duration) -> Self {
+    pub(crate) fn new(initial_delay: Duration) -> Self {
         Self {
             initial_delay,
             ..Self::default()
@@ -196,12 +200,12 @@ impl Coordinator {
     }
 
     /// The consumer group with this id; `None` if it is unknown or being removed.
-    pub fn group(&self, id: &str) -> Option<&ConsumerGroup> {
+    pub(crate) fn group(&self, id: &str) -> Option<&ConsumerGroup> {
         self.groups.get(id).filter(|group| !group.is_dead())
     }
 
     /// All consumer groups of this coordinator with their ids, including those that are being removed.
-    pub fn groups(&self) -> impl Iterator<Item = (&str, &ConsumerGroup)> {
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (&str, &ConsumerGroup)> {
         self.groups.iter().map(|(id, group)| (id.as_str(), group))
     }
 

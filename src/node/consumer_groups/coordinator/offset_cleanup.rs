@@ -16,12 +16,17 @@ use crate::coordinator::records::LogRecord;
 use crate::metadata::MetadataImage;
 
 /// One result per requested offset, or one error for the whole request.
-pub type DeleteResults = Result<Vec<Result<(), ResponseError>>, ResponseError>;
+pub(crate) type DeleteResults = Result<Vec<Result<(), ResponseError>>, ResponseError>;
 
 impl Coordinator {
     /// Deletes the consumer group `group_id` and all its offsets (DeleteGroups). The response to `request` is delivered
     /// through `effects`. It is an error if the group is unknown or still has members.
-    pub fn delete_group(&mut self, group_id: &str, request: RequestId, effects: &mut Effects) {
+    pub(crate) fn delete_group(
+        &mut self,
+        group_id: &str,
+        request: RequestId,
+        effects: &mut Effects,
+    ) {
         let removable = match self.group(group_id) {
             None => Err(ResponseError::GroupIdNotFound),
             Some(group) if !group.is_empty() => Err(ResponseError::NonEmptyGroup),
@@ -58,7 +63,7 @@ impl Coordinator {
     /// Immediately returns one result per pair; the client's `request_id` completes later, once the deletion is stored.
     /// A pair fails if a member subscribes to its topic. The whole call fails if the group is unknown, or if its
     /// members do not use the consumer protocol.
-    pub fn delete_offsets(
+    pub(crate) fn delete_offsets(
         &mut self,
         group_id: &str,
         partitions: &[(String, i32)],
@@ -114,7 +119,7 @@ impl Coordinator {
 
     /// Removes the committed offsets whose `retention` has expired (KIP-211), and the consumer groups that have neither
     /// members nor offsets. Queues the log writes in `effects`.
-    pub fn expire_offsets(&mut self, retention: Duration, effects: &mut Effects) {
+    pub(crate) fn expire_offsets(&mut self, retention: Duration, effects: &mut Effects) {
         let now = effects.now;
         self.change_all(|group| expired_of(group, now, retention), effects);
         let without_offsets: Vec<String> = self
@@ -130,7 +135,7 @@ impl Coordinator {
 
     /// Whether [`Self::purge_topics`], which removes the committed offsets of deleted topics, has already run for the
     /// current cluster metadata. `applied_index` is the index of the last applied entry of the metadata log.
-    pub fn is_purged_at(&self, applied_index: u64) -> bool {
+    pub(crate) fn is_purged_at(&self, applied_index: u64) -> bool {
         self.purged_at == Some(applied_index)
     }
 
@@ -138,7 +143,7 @@ impl Coordinator {
     /// name. Queues the log writes in `effects`.
     ///
     /// `image` must be up to date, because a topic that is missing from it counts as deleted.
-    pub fn purge_topics(&mut self, image: &MetadataImage, effects: &mut Effects) {
+    pub(crate) fn purge_topics(&mut self, image: &MetadataImage, effects: &mut Effects) {
         self.purged_at = Some(image.applied);
         self.change_all(|group| corrections_of(group, image), effects);
     }
@@ -148,8 +153,9 @@ impl Coordinator {
         changes: impl Fn(&ConsumerGroup) -> Vec<OffsetChange>,
         effects: &mut Effects,
     ) {
-        let groups = self.groups.iter();
-        let changes: Vec<_> = groups
+        let changes: Vec<_> = self
+            .groups
+            .iter()
             .map(|(id, group)| (id.clone(), changes(group)))
             .collect();
         for (id, changes) in changes {

@@ -10,7 +10,7 @@ impl Coordinator {
     /// Applies a record from `__consumer_offsets` that sets or deletes a committed offset of the consumer group `id`.
     /// Setting an offset creates the group if it does not exist. If `mode` is `CatchUp`, the coordinator already serves
     /// requests, so the timer for the group's next timeout is updated, too.
-    pub fn replay_offset(
+    pub(crate) fn replay_offset(
         &mut self,
         id: &str,
         change: OffsetChange,
@@ -29,7 +29,7 @@ impl Coordinator {
     /// Restores the members and generation of the consumer group `id` from a record in `__consumer_offsets`, and
     /// creates the group if needed. A `value` of `None` is a tombstone, which clears the group's membership. Fails if
     /// the record is malformed.
-    pub fn replay_group(
+    pub(crate) fn replay_group(
         &mut self,
         id: &str,
         value: Option<GroupValue>,
@@ -46,7 +46,7 @@ impl Coordinator {
     }
 
     /// Returns the consumer group `id`. If it does not exist, first creates it without members.
-    pub fn group_or_new(&mut self, id: &str, now: EventTime) -> &mut ConsumerGroup {
+    pub(crate) fn group_or_new(&mut self, id: &str, now: EventTime) -> &mut ConsumerGroup {
         let delay = self.initial_delay;
         self.groups
             .entry(id.to_owned())

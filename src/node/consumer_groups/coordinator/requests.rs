@@ -21,7 +21,7 @@ impl Coordinator {
     ///
     /// An unknown group is created if the request has no member id. With a member id, the request gets
     /// `UnknownMemberId` instead.
-    pub fn join(
+    pub(crate) fn join(
         &mut self,
         group_id: &str,
         request: JoinRequest,
@@ -45,7 +45,7 @@ impl Coordinator {
     }
 
     /// Handles ConsumerGroupHeartbeat (KIP-848), and queues the response in `effects`. A member that joins creates the group.
-    pub fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         group_id: &str,
         (request, heartbeat): (RequestId, Heartbeat),
@@ -84,7 +84,7 @@ impl Coordinator {
     /// Passes a SyncGroup request to the consumer group `id`, which responds with the member's assignment once it is
     /// stored. Responses and log writes are added to `effects`. The response is `UnknownMemberId` if the group does not
     /// exist.
-    pub fn sync(&mut self, id: &str, sync: SyncRequest, effects: &mut Effects) {
+    pub(crate) fn sync(&mut self, id: &str, sync: SyncRequest, effects: &mut Effects) {
         let request = sync.request;
         if self.with(id, |group| group.sync(sync, effects)).is_none() {
             effects.respond_to_sync(request, Err(ResponseError::UnknownMemberId));
@@ -93,7 +93,7 @@ impl Coordinator {
 
     /// Handles Heartbeat: renews a member's session in the consumer group `group_id`. Fails if the group is unknown, in
     /// its join phase or being removed. Also fails if the member is unknown, fenced or in the wrong generation.
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         group_id: &str,
         member: CommitIdentity<'_>,
@@ -110,7 +110,7 @@ impl Coordinator {
 
     /// Handles LeaveGroup: removes `members` from the consumer group `group_id`. Returns one result per member, which
     /// is an error if the member is unknown or fenced.
-    pub fn leave(
+    pub(crate) fn leave(
         &mut self,
         group_id: &str,
         members: &[LeavingMember],
@@ -131,7 +131,7 @@ impl Coordinator {
     ///
     /// A consumer that assigns its own partitions commits without joining the group, and so without a generation. Such
     /// a commit creates the group if it does not exist.
-    pub fn commit(
+    pub(crate) fn commit(
         &mut self,
         group_id: &str,
         committer: CommitIdentity<'_>,
@@ -210,7 +210,7 @@ impl Coordinator {
 }
 
 #[derive(Debug, Clone)]
-pub struct OffsetCommit {
+pub(crate) struct OffsetCommit {
     pub request: RequestId,
     pub changes: Vec<OffsetChange>,
     /// The offsets become visible at the end of this transaction.
@@ -218,7 +218,7 @@ pub struct OffsetCommit {
 }
 
 /// The `__consumer_offsets` record that stores `change`; a tombstone if the change deletes the offset.
-pub fn offset_record(group: &str, change: &OffsetChange) -> LogRecord {
+pub(super) fn offset_record(group: &str, change: &OffsetChange) -> LogRecord {
     LogRecord {
         key: offset_key(group, &change.topic, change.partition),
         value: change.value.as_ref().map(OffsetValue::encode),

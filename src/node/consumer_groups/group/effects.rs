@@ -14,7 +14,7 @@ use crate::coordinator::{self, LogWrite, OpenTransaction, RequestId};
 
 /// A member in the leader's JoinGroup response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinedMember {
+pub(crate) struct JoinedMember {
     pub id: String,
     pub instance: Option<String>,
     /// The member's metadata for the chosen assignment strategy.
@@ -23,7 +23,7 @@ pub struct JoinedMember {
 
 /// Response to a successful JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinAccepted {
+pub(crate) struct JoinAccepted {
     pub member_id: String,
     pub generation: i32,
     pub protocol_type: Option<String>,
@@ -37,7 +37,7 @@ pub struct JoinAccepted {
 
 /// Response to a failed JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JoinRefused {
+pub(crate) struct JoinRefused {
     pub code: ResponseError,
     /// With MEMBER_ID_REQUIRED, the id to join with (KIP-394).
     pub member_id: String,
@@ -45,7 +45,7 @@ pub struct JoinRefused {
 
 /// Response to a successful SyncGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SyncAccepted {
+pub(crate) struct SyncAccepted {
     pub protocol_type: Option<String>,
     pub protocol: Option<String>,
     pub assignment: Bytes,
@@ -53,7 +53,7 @@ pub struct SyncAccepted {
 
 /// Response to a request that waits for other members or for a write to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum GroupResponse {
+pub(crate) enum GroupResponse {
     Join(Result<JoinAccepted, JoinRefused>),
     Sync(Result<SyncAccepted, ResponseError>),
     Heartbeat(Result<HeartbeatAccepted, ResponseError>),
@@ -63,7 +63,7 @@ pub enum GroupResponse {
 
 impl GroupResponse {
     /// This response, or the error of the write that it has waited for.
-    pub fn after_write(self, result: Result<(), ResponseError>) -> Self {
+    pub(crate) fn after_write(self, result: Result<(), ResponseError>) -> Self {
         let Err(code) = result else { return self };
         match self {
             Self::Join(_) => Self::Join(Err(JoinRefused {
@@ -78,7 +78,7 @@ impl GroupResponse {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OffsetChange {
+pub(crate) struct OffsetChange {
     pub topic: String,
     pub partition: i32,
     /// `None` removes the offset.
@@ -87,7 +87,7 @@ pub struct OffsetChange {
 
 /// What to do when a write has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WriteCompletion {
+pub(crate) enum WriteCompletion {
     Nothing,
     /// The group leader's assignment is stored: send it to the members.
     Assignment {
@@ -120,7 +120,7 @@ pub enum WriteCompletion {
 
 /// Records to append together. Writes are appended in the order in which they are made.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupWrite {
+pub(crate) struct GroupWrite {
     pub group: String,
     pub records: Vec<LogRecord>,
     /// The producer's transaction, if it commits the offsets.
@@ -139,17 +139,17 @@ impl LogWrite for GroupWrite {
 }
 
 /// The responses and writes that an event causes.
-pub type Effects = coordinator::Effects<GroupResponse, GroupWrite>;
+pub(crate) type Effects = coordinator::Effects<GroupResponse, GroupWrite>;
 
 impl Effects {
     /// Queues a successful JoinGroup response.
-    pub fn accept_join(&mut self, request: RequestId, response: JoinAccepted) {
+    pub(crate) fn accept_join(&mut self, request: RequestId, response: JoinAccepted) {
         self.responses
             .push((request, GroupResponse::Join(Ok(response))));
     }
 
     /// Queues a JoinGroup response with the error `code`.
-    pub fn refuse_join(&mut self, request: RequestId, code: ResponseError, member_id: &str) {
+    pub(crate) fn refuse_join(&mut self, request: RequestId, code: ResponseError, member_id: &str) {
         let member_id = member_id.to_owned();
         let refused = JoinRefused { code, member_id };
         self.responses
@@ -157,7 +157,7 @@ impl Effects {
     }
 
     /// Queues a SyncGroup response.
-    pub fn respond_to_sync(
+    pub(crate) fn respond_to_sync(
         &mut self,
         request: RequestId,
         result: Result<SyncAccepted, ResponseError>,
@@ -167,7 +167,7 @@ impl Effects {
 
     /// Queues the response to OffsetCommit, OffsetDelete or DeleteGroups. Does nothing if `request` is `None`, which
     /// means that the coordinator itself made the change.
-    pub fn queue_write_response(
+    pub(crate) fn queue_write_response(
         &mut self,
         request: Option<RequestId>,
         result: Result<(), ResponseError>,
@@ -179,7 +179,11 @@ impl Effects {
     }
 
     /// Responds with an error to the pending JoinGroup or SyncGroup of a member, if any.
-    pub fn respond_with_error(&mut self, pending_request: PendingRequest, code: ResponseError) {
+    pub(crate) fn respond_with_error(
+        &mut self,
+        pending_request: PendingRequest,
+        code: ResponseError,
+    ) {
         match pending_request {
             PendingRequest::Nothing => {}
             PendingRequest::Join(request) => self.refuse_join(request, code, ""),

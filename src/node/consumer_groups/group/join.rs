@@ -19,7 +19,7 @@ const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
 /// A JoinGroup whose fields are within their limits.
 #[derive(Debug, Clone)]
-pub struct JoinRequest {
+pub(crate) struct JoinRequest {
     pub request: RequestId,
     pub version: i16,
     /// Empty if the member has no id yet.
@@ -40,12 +40,12 @@ pub struct JoinRequest {
 
 impl JoinRequest {
     /// Whether the member must first get its id, and join again with it (KIP-394).
-    pub fn needs_member_id(&self) -> bool {
+    pub(crate) fn needs_member_id(&self) -> bool {
         self.member_id.is_empty() && self.instance.is_none() && self.version >= KNOWN_MEMBER_VERSION
     }
 
     /// The bytes of the metadata of all offered strategies.
-    pub fn metadata_bytes(&self) -> usize {
+    pub(crate) fn metadata_bytes(&self) -> usize {
         self.protocols
             .iter()
             .map(|protocol| protocol.metadata.len())
@@ -56,7 +56,7 @@ impl JoinRequest {
 impl ConsumerGroup {
     /// Adds or updates the member that sent a JoinGroup request, and queues the response in `effects`. If a rebalance
     /// is needed, the response is held back until its join phase ends.
-    pub fn join(&mut self, join: JoinRequest, effects: &mut Effects) {
+    pub(crate) fn join(&mut self, join: JoinRequest, effects: &mut Effects) {
         let request = join.request;
         let member_id = join.member_id.clone();
         match self.admit(join, effects) {
@@ -97,11 +97,13 @@ impl ConsumerGroup {
         if !is_known && (size >= join.group_max_size || planted_bugs::is_group_full(size)) {
             return Err(ResponseError::GroupMaxSizeReached);
         }
-        let others = self
+        let bytes = self
             .members
             .values()
-            .filter(|member| Some(&member.id) != replaced);
-        let bytes = others.map(Member::metadata_len).sum::<usize>() + join.metadata_bytes();
+            .filter(|member| Some(&member.id) != replaced)
+            .map(Member::metadata_len)
+            .sum::<usize>()
+            + join.metadata_bytes();
         if bytes > limits::GROUP_METADATA {
             return Err(ResponseError::GroupMaxSizeReached);
         }
@@ -209,7 +211,8 @@ impl ConsumerGroup {
     /// If the group is stable and would choose the same strategy, there is no rebalance: the new id
     /// is stored, and the member keeps its assignment.
     fn replace_static(&mut self, old: &str, join: JoinRequest, effects: &mut Effects) {
-        let (request, version) = (join.request, join.version);
+        let request = join.request;
+        let version = join.version;
         let leader_before = self.leader.clone();
         let id = self.rename_static(old, &join, effects);
         self.update_member(&id, join, effects);
@@ -288,7 +291,7 @@ impl ConsumerGroup {
     ///
     /// Queues nothing if `request` is no longer pending. A success is also not reported during a rebalance, which sends
     /// its own response.
-    pub fn complete_static_rejoin(
+    pub(crate) fn complete_static_rejoin(
         &mut self,
         request: RequestId,
         success_response: JoinAccepted,
@@ -318,7 +321,7 @@ impl ConsumerGroup {
     }
 
     /// Builds the successful JoinGroup response for the member `id`. Only the group leader gets the member list.
-    pub fn join_response(&self, id: &str) -> JoinAccepted {
+    pub(crate) fn join_response(&self, id: &str) -> JoinAccepted {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let joined_member = |member: &Member| JoinedMember {
             id: member.id.clone(),

@@ -6,7 +6,7 @@ use super::{CommitIdentity, ConsumerGroup, Effects, EventTime, State};
 use crate::planted_bugs;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LeavingMember {
+pub(crate) struct LeavingMember {
     /// Empty to remove a static member by its instance id alone.
     pub member_id: String,
     pub instance: Option<String>,
@@ -17,7 +17,7 @@ impl ConsumerGroup {
     ///
     /// Fails with REBALANCE_IN_PROGRESS if the member must rejoin. Also fails if the member is unknown or fenced,
     /// `generation` is not the current one, or the group is being removed.
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         member_id: &str,
         instance: Option<&str>,
@@ -55,7 +55,7 @@ impl ConsumerGroup {
 
     /// Removes a member from the group, and adds the resulting responses and log writes to `effects`. Fails if the
     /// member is unknown or fenced, or if the group is being removed.
-    pub fn leave(
+    pub(crate) fn leave(
         &mut self,
         leaving_member: &LeavingMember,
         effects: &mut Effects,
@@ -83,13 +83,15 @@ impl ConsumerGroup {
             self.validate(&leaving.member_id, instance)?;
             return Ok(leaving.member_id.clone());
         }
-        let current = instance.and_then(|instance| self.statics.get(instance));
-        current.cloned().ok_or(ResponseError::UnknownMemberId)
+        instance
+            .and_then(|instance| self.statics.get(instance))
+            .cloned()
+            .ok_or(ResponseError::UnknownMemberId)
     }
 
     /// Handles the session, join and sync timeouts that are due, and removes the members that missed them.
     /// [`ConsumerGroup::deadline`] returns the time of the next one.
-    pub fn expire(&mut self, effects: &mut Effects) {
+    pub(crate) fn expire(&mut self, effects: &mut Effects) {
         if let Some(group) = &mut self.server_assigned {
             group.expire(effects.now.at);
             return self.store_members(None, effects);
@@ -143,7 +145,7 @@ impl ConsumerGroup {
 
     /// Removes the member `id` without starting a rebalance. Returns its unanswered JoinGroup or SyncGroup request, or
     /// `PendingRequest::Nothing` if it has neither. Returns `None` if the member is unknown.
-    pub fn forget_member(&mut self, id: &str) -> Option<super::PendingRequest> {
+    pub(crate) fn forget_member(&mut self, id: &str) -> Option<super::PendingRequest> {
         let member = self.members.remove(id)?;
         self.unsynced.remove(id);
         if let Some(instance) = &member.instance

@@ -10,7 +10,7 @@ use super::ConsumerGroup;
 
 /// The members of a group when its coordinator stopped serving.
 #[derive(Debug, Default)]
-pub struct LiveMembers {
+pub(crate) struct LiveMembers {
     ids: BTreeSet<String>,
     /// The log may have a static member under its previous member id.
     instances: BTreeSet<String>,
@@ -28,7 +28,7 @@ impl LiveMembers {
 }
 
 impl ConsumerGroup {
-    pub fn live_members(&self) -> LiveMembers {
+    pub(crate) fn live_members(&self) -> LiveMembers {
         let mut live = LiveMembers::default();
         for (id, member) in &self.members {
             live.insert(id, member.instance.as_deref());
@@ -40,7 +40,7 @@ impl ConsumerGroup {
     }
 
     /// Makes the next call of [`ConsumerGroup::expire`] remove all other members.
-    pub fn end_sessions_except(&mut self, live: &LiveMembers, now: Instant) {
+    pub(crate) fn end_sessions_except(&mut self, live: &LiveMembers, now: Instant) {
         for (id, member) in &mut self.members {
             if !live.contains(id, member.instance.as_deref()) {
                 member.expires = now;

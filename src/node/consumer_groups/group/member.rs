@@ -10,14 +10,14 @@ use crate::consumer_groups::records::MemberValue;
 
 /// An assignment strategy that a member offers, with its metadata for the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AssignmentProtocol {
+pub(crate) struct AssignmentProtocol {
     pub name: String,
     /// Opaque to the coordinator.
     pub metadata: Bytes,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PendingRequest {
+pub(crate) enum PendingRequest {
     Nothing,
     /// A JoinGroup that waits for the end of the join phase.
     Join(RequestId),
@@ -26,7 +26,7 @@ pub enum PendingRequest {
 }
 
 #[derive(Debug, Clone)]
-pub struct Member {
+pub(crate) struct Member {
     pub id: String,
     pub instance: Option<String>,
     pub client_id: String,
@@ -48,7 +48,12 @@ pub struct Member {
 impl Member {
     /// Restores a consumer group member from `value`, its stored state in `__consumer_offsets`. Its new session starts
     /// at `now`. `protocol` names the group's assignment strategy.
-    pub fn restore(value: MemberValue, protocol: &str, join_order: u64, now: Instant) -> Self {
+    pub(crate) fn restore(
+        value: MemberValue,
+        protocol: &str,
+        join_order: u64,
+        now: Instant,
+    ) -> Self {
         let session_timeout = millis(value.session_timeout_ms);
         Self {
             id: value.id,
@@ -71,7 +76,7 @@ impl Member {
 
     /// Converts this member to the form that is stored in `__consumer_offsets`. `protocol` is the consumer group's
     /// assignment strategy, and `assignment` holds the member's encoded partitions.
-    pub fn to_stored(&self, protocol: &str, assignment: Bytes) -> MemberValue {
+    pub(crate) fn to_stored(&self, protocol: &str, assignment: Bytes) -> MemberValue {
         MemberValue {
             id: self.id.clone(),
             instance: self.instance.clone(),
@@ -85,7 +90,7 @@ impl Member {
     }
 
     /// The member's JoinGroup metadata (its subscription) for an assignment strategy; empty if it does not offer it.
-    pub fn metadata(&self, protocol: &str) -> Bytes {
+    pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         self.protocols
             .iter()
             .find(|offered| offered.name == protocol)
@@ -94,32 +99,32 @@ impl Member {
     }
 
     /// Whether the member offers the assignment strategy `protocol`.
-    pub fn supports(&self, protocol: &str) -> bool {
+    pub(crate) fn supports(&self, protocol: &str) -> bool {
         self.protocols
             .iter()
             .any(|offered| offered.name == protocol)
     }
 
     /// Whether the member is waiting for a JoinGroup response.
-    pub fn is_joining(&self) -> bool {
+    pub(crate) fn is_joining(&self) -> bool {
         matches!(self.waiting, PendingRequest::Join(_))
     }
 
     /// When the member's session expires. `None` while the member waits for a JoinGroup or SyncGroup response, because
     /// the session cannot expire then. The exception is a member's first join, which has a deadline so that abandoned
     /// joins are cleaned up.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let waits_for_us = self.waiting != PendingRequest::Nothing && !self.is_new;
         (!waits_for_us).then_some(self.expires)
     }
 
     /// Extends the member's session, so that it expires one session timeout after `now`.
-    pub fn renew_session(&mut self, now: Instant) {
+    pub(crate) fn renew_session(&mut self, now: Instant) {
         self.expires = now + self.session_timeout;
     }
 
     /// The total size in bytes of the metadata that this member sent with its partition assignment strategies.
-    pub fn metadata_len(&self) -> usize {
+    pub(crate) fn metadata_len(&self) -> usize {
         self.protocols
             .iter()
             .map(|protocol| protocol.metadata.len())

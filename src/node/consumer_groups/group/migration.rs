@@ -20,7 +20,7 @@ use crate::metadata::MetadataImage;
 
 /// The last record that was queued for a server-assigned group.
 #[derive(Debug, Default)]
-pub struct LastWrite {
+pub(super) struct LastWrite {
     pub record: Option<LogRecord>,
     number: u64,
     is_committed: bool,
@@ -28,12 +28,12 @@ pub struct LastWrite {
 
 impl ConsumerGroup {
     /// The members, if the coordinator assigns their partitions; `None` for a classic group.
-    pub fn server_assigned(&self) -> Option<&ServerAssignedGroup> {
+    pub(crate) fn server_assigned(&self) -> Option<&ServerAssignedGroup> {
         self.server_assigned.as_ref()
     }
 
     /// Handles ConsumerGroupHeartbeat, and queues the response to `request` or a write that precedes it.
-    pub fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         (request, heartbeat): (RequestId, Heartbeat),
         context: GroupContext<'_>,
@@ -59,10 +59,10 @@ impl ConsumerGroup {
         if self.is_dead() {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
-        let known = self
+        let stored_bytes = self
             .server_assigned()
-            .and_then(|group| group.members.get(&heartbeat.member_id));
-        let stored_bytes = known.map_or(0, |member| member.subscription.bytes());
+            .and_then(|group| group.members.get(&heartbeat.member_id))
+            .map_or(0, |member| member.subscription.bytes());
         self.check_record_size(heartbeat.subscription_bytes().saturating_sub(stored_bytes))?;
         if let Some(group) = &mut self.server_assigned {
             return group.heartbeat(heartbeat, context, effects.now.at);
@@ -93,7 +93,12 @@ impl ConsumerGroup {
     }
 
     /// Handles JoinGroup in a group of either protocol. An empty group becomes a classic one.
-    pub fn join_any(&mut self, join: JoinRequest, image: &MetadataImage, effects: &mut Effects) {
+    pub(crate) fn join_any(
+        &mut self,
+        join: JoinRequest,
+        image: &MetadataImage,
+        effects: &mut Effects,
+    ) {
         let room = self.check_record_size(join.metadata_bytes());
         let Some(group) = self
             .server_assigned
@@ -154,7 +159,7 @@ impl ConsumerGroup {
     }
 
     /// Notes that a write of [`Self::store_members`] is committed.
-    pub fn confirm_write(&mut self, number: u64) {
+    pub(crate) fn confirm_write(&mut self, number: u64) {
         self.last_write.is_committed |= self.last_write.number == number;
     }
 

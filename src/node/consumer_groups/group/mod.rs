@@ -23,7 +23,7 @@ mod member;
 mod migration;
 mod offsets;
 mod rebalance;
-pub mod server_assigned;
+pub(super) mod server_assigned;
 mod sync;
 
 #[cfg(test)]
@@ -33,23 +33,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-pub use effects::{
+pub(super) use effects::{
     Effects, GroupResponse, GroupWrite, JoinAccepted, JoinRefused, JoinedMember, OffsetChange,
     SyncAccepted, WriteCompletion,
 };
-pub use join::JoinRequest;
+pub(super) use join::JoinRequest;
 use kafka_protocol::ResponseError;
-pub use leave::LeavingMember;
-pub use live_members::LiveMembers;
-pub use member::{AssignmentProtocol, Member, PendingRequest};
+pub(super) use leave::LeavingMember;
+pub(super) use live_members::LiveMembers;
+pub(super) use member::{AssignmentProtocol, Member, PendingRequest};
 use migration::LastWrite;
-pub use offsets::{CommitIdentity, GroupOffsets};
+pub(super) use offsets::{CommitIdentity, GroupOffsets};
 use server_assigned::ServerAssignedGroup;
-pub use sync::SyncRequest;
+pub(super) use sync::SyncRequest;
 
 use super::records::{GroupValue, group_key};
 use crate::coordinator::records::{LogRecord, RecordError};
-pub use crate::coordinator::{EventTime, RequestId};
+pub(super) use crate::coordinator::{EventTime, RequestId};
 
 /// The state of a group, with the data that exists only in that state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,7 +93,7 @@ struct InitialDelay {
 }
 
 #[derive(Debug)]
-pub struct ConsumerGroup {
+pub(crate) struct ConsumerGroup {
     id: String,
     state: State,
     /// When the group entered its state (Unix time in ms).
@@ -119,7 +119,7 @@ pub struct ConsumerGroup {
 
 impl ConsumerGroup {
     /// An empty group, whose first rebalance waits `initial_delay` for more members.
-    pub fn new(id: &str, initial_delay: Duration, now: EventTime) -> Self {
+    pub(crate) fn new(id: &str, initial_delay: Duration, now: EventTime) -> Self {
         Self {
             id: id.to_owned(),
             state: State::Empty,
@@ -142,7 +142,7 @@ impl ConsumerGroup {
 
     /// Restores the group's members, leader and generation from its record in `__consumer_offsets`. Does not change the
     /// committed offsets. Fails if the members of a server-assigned group cannot be decoded.
-    pub fn restore(&mut self, value: GroupValue, now: EventTime) -> Result<(), RecordError> {
+    pub(crate) fn restore(&mut self, value: GroupValue, now: EventTime) -> Result<(), RecordError> {
         self.clear_membership();
         self.generation = value.generation;
         self.protocol_type = Some(value.protocol_type).filter(|kind| !kind.is_empty());
@@ -171,7 +171,7 @@ impl ConsumerGroup {
 
     /// Removes all members and resets the generation, for example when the log has a tombstone for
     /// the group's metadata record. Keeps the offsets, which have their own tombstones.
-    pub fn clear_membership(&mut self) {
+    pub(crate) fn clear_membership(&mut self) {
         self.state = State::Empty;
         self.generation = 0;
         self.protocol_type = None;
@@ -187,7 +187,7 @@ impl ConsumerGroup {
 
     /// Restarts each member's session timeout at `now`. A new coordinator calls this after loading the group, so that
     /// the members have time to reconnect.
-    pub fn restart_sessions(&mut self, now: Instant) {
+    pub(crate) fn restart_sessions(&mut self, now: Instant) {
         if let Some(group) = &mut self.server_assigned {
             group.restart_sessions(now);
         }
@@ -197,7 +197,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the name that Kafka uses for the group's current state, such as `Stable`.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         match self.state {
             State::Empty => self
                 .server_assigned()
@@ -210,24 +210,24 @@ impl ConsumerGroup {
     }
 
     /// The members' protocol type, such as "consumer" or "connect"; empty if no member ever joined.
-    pub fn protocol_type(&self) -> &str {
+    pub(crate) fn protocol_type(&self) -> &str {
         self.protocol_type.as_deref().unwrap_or_default()
     }
 
     /// The partition assignment strategy that the group has chosen, such as `range`. `None` unless the group is in the
     /// state `Stable`.
-    pub fn stable_protocol(&self) -> Option<&str> {
+    pub(crate) fn stable_protocol(&self) -> Option<&str> {
         self.protocol
             .as_deref()
             .filter(|_| matches!(self.state, State::Stable { .. }))
     }
 
-    pub fn members(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
 
     /// Bytes of the metadata and assignments of all members.
-    pub fn member_bytes(&self) -> usize {
+    pub(crate) fn member_bytes(&self) -> usize {
         if self.server_assigned.is_some() {
             return self.last_write.record.as_ref().map_or(0, LogRecord::len);
         }
@@ -236,7 +236,7 @@ impl ConsumerGroup {
     }
 
     /// Whether the group is in Kafka's `Empty` state: it has no members, but may have offsets.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.state == State::Empty
             && self
                 .server_assigned()
@@ -244,49 +244,49 @@ impl ConsumerGroup {
     }
 
     /// Whether the group is being removed.
-    pub fn is_dead(&self) -> bool {
+    pub(crate) fn is_dead(&self) -> bool {
         self.state == State::Dead
     }
 
     /// Whether this consumer group can be dropped from memory. That is the case if it is still in generation 0 and has
     /// no members, pending members or offsets.
-    pub fn can_drop(&self) -> bool {
+    pub(crate) fn can_drop(&self) -> bool {
         self.generation == 0 && self.has_no_members_or_offsets()
     }
 
     /// Whether the group has neither members nor offsets, so that it can be deleted from `__consumer_offsets`.
-    pub fn has_no_members_or_offsets(&self) -> bool {
+    pub(crate) fn has_no_members_or_offsets(&self) -> bool {
         self.is_empty() && self.pending.is_empty() && self.offsets.can_drop()
     }
 
     /// When the group entered its state (Unix time in ms); -1 if unknown.
-    pub fn state_since_ms(&self) -> i64 {
+    pub(crate) fn state_since_ms(&self) -> i64 {
         self.since
     }
 
-    pub fn offsets(&self) -> &GroupOffsets {
+    pub(crate) fn offsets(&self) -> &GroupOffsets {
         &self.offsets
     }
 
-    pub fn offsets_mut(&mut self) -> &mut GroupOffsets {
+    pub(crate) fn offsets_mut(&mut self) -> &mut GroupOffsets {
         &mut self.offsets
     }
 
     /// Moves the consumer group to the `Dead` state, which starts its removal. Panics if the group is not empty.
-    pub fn mark_dead(&mut self, now: EventTime) {
+    pub(crate) fn mark_dead(&mut self, now: EventTime) {
         assert!(self.is_empty(), "only an empty group is removed");
         self.transition(State::Dead, now);
     }
 
     /// Cancels the removal of the group, because its tombstones could not be written.
-    pub fn cancel_removal(&mut self, now: EventTime) {
+    pub(crate) fn cancel_removal(&mut self, now: EventTime) {
         assert!(self.is_dead(), "only a removal in progress is cancelled");
         self.transition(State::Empty, now);
     }
 
     /// Returns when the consumer group's next session or rebalance timeout is due. Call [`ConsumerGroup::expire`] at
     /// that time. `None` if no timeout is pending.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let members = self.members.values().filter_map(Member::deadline);
         let pending = self.pending.values().copied();
         let sync_by = |at: Instant| (!self.unsynced.is_empty()).then_some(at);

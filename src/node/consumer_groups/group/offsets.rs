@@ -15,7 +15,7 @@ const CONSUMER: &str = "consumer";
 
 /// The identity that a client sends with a commit or a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CommitIdentity<'a> {
+pub(crate) struct CommitIdentity<'a> {
     /// Empty for a consumer that assigns partitions to itself.
     pub member_id: &'a str,
     pub instance: Option<&'a str>,
@@ -24,7 +24,7 @@ pub struct CommitIdentity<'a> {
 }
 
 #[derive(Debug, Default)]
-pub struct GroupOffsets {
+pub(crate) struct GroupOffsets {
     committed: BTreeMap<String, BTreeMap<i32, OffsetValue>>,
     /// Number of in-flight changes, by topic and partition.
     in_flight: BTreeMap<(String, i32), usize>,
@@ -45,22 +45,23 @@ struct PendingOffset {
 
 impl GroupOffsets {
     /// The committed offset of a partition, if there is one.
-    pub fn get(&self, topic: &str, partition: i32) -> Option<&OffsetValue> {
+    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&OffsetValue> {
         self.committed.get(topic)?.get(&partition)
     }
 
     /// The committed offsets, by topic and partition.
-    pub fn topics(&self) -> &BTreeMap<String, BTreeMap<i32, OffsetValue>> {
+    pub(crate) fn topics(&self) -> &BTreeMap<String, BTreeMap<i32, OffsetValue>> {
         &self.committed
     }
 
     /// Returns the committed offsets that cleanup may consider for deletion, as `(topic, partition, offset)`. Skips a
     /// partition if a newer commit is being written or is part of an open transaction, because the deletion could erase
     /// that commit.
-    pub fn cleanup_candidates(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
+    pub(crate) fn cleanup_candidates(&self) -> impl Iterator<Item = (&str, i32, &OffsetValue)> {
         let all = self.committed.iter().flat_map(|(topic, partitions)| {
-            let partitions = partitions.iter();
-            partitions.map(move |(partition, value)| (topic.as_str(), *partition, value))
+            partitions
+                .iter()
+                .map(move |(partition, value)| (topic.as_str(), *partition, value))
         });
         all.filter(|(topic, partition, _)| {
             let key = ((*topic).to_owned(), *partition);
@@ -69,7 +70,11 @@ impl GroupOffsets {
     }
 
     /// The offsets that open transactions may commit for a partition.
-    pub fn pending(&self, topic: &str, partition: i32) -> impl Iterator<Item = &OffsetValue> {
+    pub(crate) fn pending(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> impl Iterator<Item = &OffsetValue> {
         let key = (topic.to_owned(), partition);
         self.pending
             .values()
@@ -77,13 +82,13 @@ impl GroupOffsets {
     }
 
     /// Whether this producer id has offsets pending in an open transaction.
-    pub fn has_transaction(&self, producer: i64) -> bool {
+    pub(crate) fn has_transaction(&self, producer: i64) -> bool {
         self.pending.contains_key(&producer)
     }
 
     /// Stores a consumer offset that was sent in the transaction of `producer_id`. The offset takes effect only if the
     /// transaction commits.
-    pub fn add_pending(&mut self, producer_id: i64, change: OffsetChange) {
+    pub(crate) fn add_pending(&mut self, producer_id: i64, change: OffsetChange) {
         if let Some(value) = change.value {
             self.last_pending += 1;
             let number = self.last_pending;
@@ -100,7 +105,7 @@ impl GroupOffsets {
     /// Resolves the offsets that the producer with id `producer_id` sent in its transaction (KIP-98). On a commit, they
     /// become the consumer group's committed offsets, unless newer ones have replaced them. On an abort, they are
     /// dropped.
-    pub fn end_transaction(&mut self, producer_id: i64, result: TransactionResult) {
+    pub(crate) fn end_transaction(&mut self, producer_id: i64, result: TransactionResult) {
         self.was_used = true;
         let mut offsets = self.pending.remove(&producer_id).unwrap_or_default();
         offsets.retain(|_, pending| !pending.is_replaced);
@@ -119,7 +124,7 @@ impl GroupOffsets {
 
     /// Returns, sorted, every `(topic, partition)` for which this consumer group has an offset. This includes offsets
     /// that are still being written or belong to an open transaction.
-    pub fn partitions_in_log(&self) -> Vec<(String, i32)> {
+    pub(crate) fn partitions_in_log(&self) -> Vec<(String, i32)> {
         let committed = self.committed.iter().flat_map(|(topic, partitions)| {
             partitions
                 .keys()
@@ -135,19 +140,19 @@ impl GroupOffsets {
 
     /// Whether this consumer group has ever committed or deleted an offset, or taken part in a transaction that has
     /// ended. The coordinator keeps such a group, even without members, until the group expires or is deleted.
-    pub fn was_used(&self) -> bool {
+    pub(crate) fn was_used(&self) -> bool {
         self.was_used
     }
 
     /// Whether the consumer group has no offsets to keep: none are committed, being written to the log, or pending in a
     /// transaction.
-    pub fn can_drop(&self) -> bool {
+    pub(crate) fn can_drop(&self) -> bool {
         self.committed.is_empty() && self.in_flight.is_empty() && self.pending.is_empty()
     }
 
     /// Marks the consumer offsets in `changes` as being written to the log, which protects them from offset cleanup.
     /// Call [`Self::finish_write`] when the write has finished.
-    pub fn begin(&mut self, changes: &[OffsetChange]) {
+    pub(crate) fn begin(&mut self, changes: &[OffsetChange]) {
         // Without changes there is no write, and no call of `end`.
         self.was_used |= changes.is_empty();
         for change in changes {
@@ -161,7 +166,7 @@ impl GroupOffsets {
     /// transaction commits.
     ///
     /// Call [`Self::begin`] before the write.
-    pub fn finish_write(
+    pub(crate) fn finish_write(
         &mut self,
         changes: Vec<OffsetChange>,
         producer_id: Option<i64>,
@@ -186,7 +191,7 @@ impl GroupOffsets {
 
     /// Sets or deletes a partition's committed offset, once `change` is stored in the log. The change overrides any
     /// offsets for that partition that are pending in open transactions.
-    pub fn apply(&mut self, change: OffsetChange) {
+    pub(crate) fn apply(&mut self, change: OffsetChange) {
         self.replace(change, self.last_pending);
     }
 
@@ -219,7 +224,7 @@ impl ConsumerGroup {
     /// Checks that `committer` may commit offsets now, and renews its session if it is a member. Fails if the member is
     /// unknown or fenced, or names the wrong generation. Also fails while the consumer group is being removed, or while
     /// a rebalance waits for SyncGroup.
-    pub fn check_commit(
+    pub(crate) fn check_commit(
         &mut self,
         committer: CommitIdentity<'_>,
         changes: &[OffsetChange],
@@ -257,7 +262,7 @@ impl ConsumerGroup {
     /// fenced, its generation is wrong, or the consumer group is being removed.
     ///
     /// A commit without a member id and generation is allowed, because older producers send neither.
-    pub fn check_transactional_commit(
+    pub(crate) fn check_transactional_commit(
         &self,
         committer: CommitIdentity<'_>,
         changes: &[OffsetChange],
@@ -288,14 +293,17 @@ impl ConsumerGroup {
     /// Returns the topics that the group's members subscribe to. Their committed offsets must not be deleted.
     ///
     /// Fails with `NonEmptyGroup` if a member's subscription cannot be decoded, because any topic may then be in use.
-    pub fn topics_in_use(&self) -> Result<BTreeSet<String>, ResponseError> {
+    pub(crate) fn topics_in_use(&self) -> Result<BTreeSet<String>, ResponseError> {
         if let Some(group) = self.server_assigned() {
             return Ok(group.topics_in_use());
         }
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            let metadata = member.protocols.first().map(|offered| &offered.metadata);
-            let metadata = metadata.filter(|_| self.protocol_type() == CONSUMER);
+            let metadata = member
+                .protocols
+                .first()
+                .map(|offered| &offered.metadata)
+                .filter(|_| self.protocol_type() == CONSUMER);
             let named = metadata.and_then(|metadata| subscribed_topics(metadata).ok());
             topics.extend(named.ok_or(ResponseError::NonEmptyGroup)?);
         }

@@ -15,7 +15,7 @@ use crate::consumer_groups::limits;
 impl ConsumerGroup {
     /// Starts a rebalance, unless the members are already rejoining or the group is being removed. Waiting SyncGroup
     /// requests get a REBALANCE_IN_PROGRESS response, which is queued in `effects`.
-    pub fn start_rebalance(&mut self, effects: &mut Effects) {
+    pub(crate) fn start_rebalance(&mut self, effects: &mut Effects) {
         match self.state {
             State::Preparing(_) | State::Dead => return,
             State::Empty => return self.prepare_first(effects),
@@ -50,7 +50,7 @@ impl ConsumerGroup {
     /// resulting responses and log writes to `effects`.
     ///
     /// Does nothing while a previously empty group waits for more members (Kafka's `group.initial.rebalance.delay.ms`).
-    pub fn try_complete_join(&mut self, effects: &mut Effects) {
+    pub(crate) fn try_complete_join(&mut self, effects: &mut Effects) {
         let State::Preparing(JoinPhase { initial: None, .. }) = self.state else {
             return;
         };
@@ -65,7 +65,7 @@ impl ConsumerGroup {
     ///
     /// If the group was empty before this rebalance and members are still arriving, extends the deadline instead, up to
     /// the rebalance timeout. This avoids one rebalance per new member (KIP-134).
-    pub fn handle_join_deadline(&mut self, effects: &mut Effects) {
+    pub(crate) fn handle_join_deadline(&mut self, effects: &mut Effects) {
         let State::Preparing(join_phase) = &self.state else {
             return;
         };
@@ -156,7 +156,7 @@ impl ConsumerGroup {
 
     /// Returns the name of the partition assignment strategy that most members prefer. Only strategies that all members
     /// support count, and the oldest member decides a tie. Panics if there is no such strategy.
-    pub fn choose_protocol(&self) -> String {
+    pub(crate) fn choose_protocol(&self) -> String {
         let mut members: Vec<_> = self.members.values().collect();
         members.sort_by_key(|member| member.order);
         let common = |name: &str| members.iter().all(|member| member.supports(name));
@@ -178,7 +178,7 @@ impl ConsumerGroup {
     }
 
     /// The assignment of each member, by member id.
-    pub fn assignment(&self) -> BTreeMap<String, Bytes> {
+    pub(crate) fn assignment(&self) -> BTreeMap<String, Bytes> {
         self.members
             .values()
             .map(|member| (member.id.clone(), member.assignment.clone()))

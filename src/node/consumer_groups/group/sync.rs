@@ -12,7 +12,7 @@ use super::{
 use crate::consumer_groups::limits;
 
 #[derive(Debug, Clone)]
-pub struct SyncRequest {
+pub(crate) struct SyncRequest {
     pub request: RequestId,
     pub member_id: String,
     pub instance: Option<String>,
@@ -29,7 +29,7 @@ impl ConsumerGroup {
     /// Responds to a SyncGroup request with the member's assignment once the leader's assignments are stored. Responses
     /// and log writes are added to `effects`. An invalid request, such as one from an unknown member or an old
     /// generation, gets an error at once.
-    pub fn sync(&mut self, sync_request: SyncRequest, effects: &mut Effects) {
+    pub(crate) fn sync(&mut self, sync_request: SyncRequest, effects: &mut Effects) {
         let request = sync_request.request;
         if let Err(code) = self.try_sync(sync_request, effects) {
             effects.respond_to_sync(request, Err(code));
@@ -114,7 +114,7 @@ impl ConsumerGroup {
     /// Answers the waiting SyncGroup requests with each member's part of `assignment`. `result` is the outcome of
     /// writing the assignment to the log; an error fails the requests and starts a new rebalance. Does nothing if the
     /// group no longer waits for the assignment of `generation`.
-    pub fn complete_sync(
+    pub(crate) fn complete_sync(
         &mut self,
         generation: i32,
         mut assignment: BTreeMap<String, Bytes>,
@@ -153,7 +153,7 @@ impl ConsumerGroup {
 
     /// Clears the partition assignments of all members. For each waiting SyncGroup request, adds a response with the
     /// error `code` to `effects`.
-    pub fn fail_syncs(&mut self, code: ResponseError, effects: &mut Effects) {
+    pub(crate) fn fail_syncs(&mut self, code: ResponseError, effects: &mut Effects) {
         for member in self.members.values_mut() {
             member.assignment.clear();
             if let PendingRequest::Sync(request) = member.waiting {

@@ -11,7 +11,7 @@ const WRITTEN: i16 = 3;
 const LEAST_MEMBER: usize = 18;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupValue {
+pub(crate) struct GroupValue {
     /// "consumer", "connect" and so on; empty if no member ever joined.
     pub protocol_type: String,
     pub generation: i32,
@@ -27,7 +27,7 @@ pub struct GroupValue {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberValue {
+pub(crate) struct MemberValue {
     pub id: String,
     /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
@@ -42,7 +42,7 @@ pub struct MemberValue {
 
 impl GroupValue {
     /// Encodes the value of a group metadata record for `__consumer_offsets`, in version 3.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut writer = Writer::versioned(WRITTEN);
         writer.string(&self.protocol_type);
         writer.i32(self.generation);
@@ -61,7 +61,7 @@ impl GroupValue {
 
     /// Decodes the value of a group metadata record in `__consumer_offsets`. Fails if its version is not 0 to 3, or the
     /// bytes are truncated or malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
         if !(0..=WRITTEN).contains(&version) {

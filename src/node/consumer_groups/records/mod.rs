@@ -11,13 +11,13 @@ mod offset;
 mod tests;
 
 use bytes::Bytes;
-pub use group::{GroupValue, MemberValue};
-pub use offset::OffsetValue;
+pub(super) use group::{GroupValue, MemberValue};
+pub(super) use offset::OffsetValue;
 
 use crate::coordinator::records::{Reader, RecordError, Writer};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Key {
+pub(super) enum Key {
     Offset {
         group: String,
         topic: String,
@@ -38,7 +38,7 @@ const GROUP_KEY: i16 = 2;
 impl Key {
     /// Decodes the key of a `__consumer_offsets` record. Returns [`Self::Foreign`] if the key's version marks it as
     /// neither an offset commit nor group metadata. Fails if the key is truncated or malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
         if OFFSET_KEYS.contains(&version) {
@@ -59,7 +59,7 @@ impl Key {
 
 /// Returns the topics that a consumer group member subscribes to. `metadata` is an encoded ConsumerProtocolSubscription
 /// of any version. Fails if it is truncated or malformed.
-pub fn subscribed_topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
+pub(super) fn subscribed_topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
     let mut reader = Reader(metadata);
     let version = reader.i16()?;
     if version < 0 {
@@ -70,7 +70,7 @@ pub fn subscribed_topics(metadata: &[u8]) -> Result<Vec<String>, RecordError> {
 }
 
 /// Encodes the key of the `__consumer_offsets` record that holds a consumer group's committed offset for a partition.
-pub fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
+pub(super) fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
     let mut writer = Writer::versioned(*OFFSET_KEYS.end());
     writer.string(group);
     writer.string(topic);
@@ -79,7 +79,7 @@ pub fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
 }
 
 /// Encodes the key of the `__consumer_offsets` record that holds a group's metadata.
-pub fn group_key(group: &str) -> Bytes {
+pub(super) fn group_key(group: &str) -> Bytes {
     let mut writer = Writer::versioned(GROUP_KEY);
     writer.string(group);
     writer.finish()

@@ -14,7 +14,7 @@ const TOPIC_ID: u32 = 0;
 const EXPIRES_AT: u32 = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OffsetValue {
+pub(crate) struct OffsetValue {
     /// The next offset to read.
     pub offset: i64,
     /// Leader epoch of the last consumed record; -1 if unknown.
@@ -31,7 +31,7 @@ pub struct OffsetValue {
 
 impl OffsetValue {
     /// Encodes this committed offset as the value of a record in `__consumer_offsets`.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut writer = Writer::versioned(WRITTEN);
         writer.i64(self.offset);
         writer.i32(self.leader_epoch);
@@ -51,7 +51,7 @@ impl OffsetValue {
 
     /// Decodes the value of an offset commit record in `__consumer_offsets`. Fails if its version is not 0 to 4, or the
     /// bytes are truncated or malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader(bytes);
         let version = reader.i16()?;
         if !(0..=WRITTEN).contains(&version) {

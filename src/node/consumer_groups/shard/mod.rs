@@ -1,7 +1,7 @@
 //! Runs the groups of one partition of `__consumer_offsets` as a replicated state machine.
 
 #[cfg(test)]
-pub mod tests;
+pub(super) mod tests;
 
 use kafka_protocol::ResponseError;
 
@@ -10,7 +10,7 @@ use super::group::{Effects, GroupResponse, RequestId};
 use crate::coordinator::{CoordinatorShard, StateLog, limits};
 
 /// The coordinator of one partition's groups.
-pub type GroupShard<L> = CoordinatorShard<Coordinator, L>;
+pub(super) type GroupShard<L> = CoordinatorShard<Coordinator, L>;
 
 impl<L: StateLog> GroupShard<L> {
     /// Runs `request`, such as an offset commit, on the consumer group coordinator. Waits until its write to the log is
@@ -18,7 +18,7 @@ impl<L: StateLog> GroupShard<L> {
     ///
     /// Fails if this node is not the active coordinator, the request is rejected, or the write times out. The timeout
     /// error is retriable, because the write may still succeed.
-    pub async fn write(
+    pub(crate) async fn write(
         &self,
         request: impl FnOnce(&mut Coordinator, RequestId, &mut Effects) + Send,
     ) -> Result<(), ResponseError> {

@@ -3,10 +3,10 @@
 mod wire;
 
 use bytes::Bytes;
-pub use wire::{Reader, Writer};
+pub(crate) use wire::{Reader, Writer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum RecordError {
+pub(crate) enum RecordError {
     #[error("record ends before its last field")]
     Short,
     /// A field has an invalid length, or is null although it must not be.
@@ -22,14 +22,14 @@ pub enum RecordError {
 
 /// A record to append. Without a value it is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogRecord {
+pub(crate) struct LogRecord {
     pub key: Bytes,
     pub value: Option<Bytes>,
 }
 
 impl LogRecord {
     /// The combined size of the key and the value, in bytes.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 }

@@ -7,46 +7,46 @@ use super::RecordError;
 
 /// Appends fields to a buffer.
 #[derive(Default)]
-pub struct Writer(Vec<u8>);
+pub(crate) struct Writer(Vec<u8>);
 
 impl Writer {
     /// Creates a writer for a record's key or value, and writes the schema `version` as the first two bytes.
-    pub fn versioned(version: i16) -> Self {
+    pub(crate) fn versioned(version: i16) -> Self {
         let mut writer = Self::default();
         writer.i16(version);
         writer
     }
 
     /// Writes `value` as one byte.
-    pub fn i8(&mut self, value: i8) {
+    pub(crate) fn i8(&mut self, value: i8) {
         self.0.push(value.cast_unsigned());
     }
 
     /// Writes `value` as 2 big-endian bytes.
-    pub fn i16(&mut self, value: i16) {
+    pub(crate) fn i16(&mut self, value: i16) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes `value` as 4 big-endian bytes.
-    pub fn i32(&mut self, value: i32) {
+    pub(crate) fn i32(&mut self, value: i32) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes `value` as 8 big-endian bytes.
-    pub fn i64(&mut self, value: i64) {
+    pub(crate) fn i64(&mut self, value: i64) {
         self.0.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a string with a 16-bit length prefix. Panics if it is longer than 32,767 bytes; the coordinator rejects
     /// such strings in requests.
-    pub fn string(&mut self, value: &str) {
+    pub(crate) fn string(&mut self, value: &str) {
         let len = i16::try_from(value.len()).expect("strings are bounded when they come in");
         self.i16(len);
         self.0.extend_from_slice(value.as_bytes());
     }
 
     /// Writes a string with a 16-bit length, or length -1 for `None`.
-    pub fn nullable_string(&mut self, value: Option<&str>) {
+    pub(crate) fn nullable_string(&mut self, value: Option<&str>) {
         match value {
             Some(value) => self.string(value),
             None => self.i16(-1),
@@ -54,14 +54,14 @@ impl Writer {
     }
 
     /// Writes an `i32` length prefix, then the value.
-    pub fn bytes(&mut self, value: &[u8]) {
+    pub(crate) fn bytes(&mut self, value: &[u8]) {
         let len = i32::try_from(value.len()).expect("values are bounded when they come in");
         self.i32(len);
         self.0.extend_from_slice(value);
     }
 
     /// Writes an unsigned varint: 7 bits per byte, lowest bits first.
-    pub fn varint(&mut self, mut value: u32) {
+    pub(crate) fn varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.0.push(value as u8 | 0x80);
             value >>= 7;
@@ -70,19 +70,19 @@ impl Writer {
     }
 
     /// Writes the length of a compact array: `count + 1` as a varint, because 0 means null.
-    pub fn compact_count(&mut self, count: usize) {
+    pub(crate) fn compact_count(&mut self, count: usize) {
         self.varint(u32::try_from(count).expect("arrays are bounded when they come in") + 1);
     }
 
     /// Writes the length plus one as a varint, then the string. A 0 would mean null.
-    pub fn compact_string(&mut self, value: &str) {
+    pub(crate) fn compact_string(&mut self, value: &str) {
         let len = u32::try_from(value.len()).expect("strings are bounded when they come in");
         self.varint(len + 1);
         self.0.extend_from_slice(value.as_bytes());
     }
 
     /// Writes `(tag, value)` pairs as the tagged fields of a record. `fields` must be sorted by tag.
-    pub fn tags(&mut self, fields: &[(u32, &[u8])]) {
+    pub(crate) fn tags(&mut self, fields: &[(u32, &[u8])]) {
         self.varint(fields.len() as u32);
         for (tag, value) in fields {
             self.varint(*tag);
@@ -92,13 +92,13 @@ impl Writer {
     }
 
     /// Returns the bytes written so far.
-    pub fn finish(self) -> bytes::Bytes {
+    pub(crate) fn finish(self) -> bytes::Bytes {
         self.0.into()
     }
 }
 
 /// Takes fields from the front of a buffer.
-pub struct Reader<'a>(pub &'a [u8]);
+pub(crate) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], RecordError> {
@@ -113,27 +113,27 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads one signed byte. Fails at the end of the record.
-    pub fn i8(&mut self) -> Result<i8, RecordError> {
+    pub(crate) fn i8(&mut self) -> Result<i8, RecordError> {
         self.array().map(i8::from_be_bytes)
     }
 
     /// Reads a big-endian `i16`. Fails if fewer than 2 bytes remain.
-    pub fn i16(&mut self) -> Result<i16, RecordError> {
+    pub(crate) fn i16(&mut self) -> Result<i16, RecordError> {
         self.array().map(i16::from_be_bytes)
     }
 
     /// Reads a big-endian `i32`. Fails if fewer than 4 bytes remain.
-    pub fn i32(&mut self) -> Result<i32, RecordError> {
+    pub(crate) fn i32(&mut self) -> Result<i32, RecordError> {
         self.array().map(i32::from_be_bytes)
     }
 
     /// Reads a big-endian `i64`. Fails if fewer than 8 bytes remain.
-    pub fn i64(&mut self) -> Result<i64, RecordError> {
+    pub(crate) fn i64(&mut self) -> Result<i64, RecordError> {
         self.array().map(i64::from_be_bytes)
     }
 
     /// Reads a string with a 16-bit length; `None` for length -1. Fails if it is truncated or malformed.
-    pub fn nullable_string(&mut self) -> Result<Option<String>, RecordError> {
+    pub(crate) fn nullable_string(&mut self) -> Result<Option<String>, RecordError> {
         let len = self.i16()?;
         if len == -1 {
             return Ok(None);
@@ -160,14 +160,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a string with a varint length. Fails if it is null, truncated or malformed.
-    pub fn compact_string(&mut self) -> Result<String, RecordError> {
+    pub(crate) fn compact_string(&mut self) -> Result<String, RecordError> {
         let len = self.varint()?.checked_sub(1).ok_or(RecordError::Length)?;
         self.text(len as usize)
     }
 
     /// Passes the number and the value of each tagged field to `read_field`. Fails if a field is truncated
     /// or `read_field` fails.
-    pub fn read_tagged_fields(
+    pub(crate) fn read_tagged_fields(
         &mut self,
         mut read_field: impl FnMut(u32, Reader<'a>) -> Result<(), RecordError>,
     ) -> Result<(), RecordError> {
@@ -180,33 +180,36 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a string with a 16-bit length. Fails if it is null, truncated or malformed.
-    pub fn string(&mut self) -> Result<String, RecordError> {
+    pub(crate) fn string(&mut self) -> Result<String, RecordError> {
         self.nullable_string()?.ok_or(RecordError::Length)
     }
 
     /// Reads bytes with a 32-bit length. Fails if the length is negative or exceeds the record.
-    pub fn bytes(&mut self) -> Result<&'a [u8], RecordError> {
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], RecordError> {
         let len = usize::try_from(self.i32()?).map_err(|_| RecordError::Length)?;
         self.take(len)
     }
 
     /// Reads the element count of an array. Fails if the count is negative, or the rest of the record is too short for
     /// that many elements of `min_element_bytes` each.
-    pub fn count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
+    pub(crate) fn count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).map_err(|_| RecordError::Length)?;
         self.checked_count(count, min_element_bytes)
     }
 
     /// Reads the 32-bit element count of a nullable array; 0 for null. Fails if the rest of the record is too short for
     /// that many elements of `min_element_bytes` each.
-    pub fn nullable_count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
+    pub(crate) fn nullable_count(
+        &mut self,
+        min_element_bytes: usize,
+    ) -> Result<usize, RecordError> {
         let count = usize::try_from(self.i32()?).unwrap_or(0);
         self.checked_count(count, min_element_bytes)
     }
 
     /// Reads the element count of a Kafka compact array; 0 for a null array. Fails if the rest of the record is too
     /// short for that many elements of `min_element_bytes` each.
-    pub fn compact_count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
+    pub(crate) fn compact_count(&mut self, min_element_bytes: usize) -> Result<usize, RecordError> {
         let count = self.varint()?.saturating_sub(1) as usize;
         self.checked_count(count, min_element_bytes)
     }

@@ -38,7 +38,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// becomes the partition's leader, it loads the state from the log and serves requests.
     ///
     /// Returns when the replica is closed or `stop` is canceled. After that, every request gets NOT_COORDINATOR.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let appending = self.log.watch_appending();
         stop.run_until_cancelled(self.follow(appending)).await;
         self.unload(CoordinatorState::Closed);
@@ -277,7 +277,8 @@ fn build(writes: &[impl LogWrite]) -> Option<Bytes> {
     let timestamp = now().wall_ms;
     let mut builder = BatchBuilder::new();
     if let Some(transaction) = writes.first()?.transaction() {
-        let (id, epoch) = (transaction.producer_id, transaction.producer_epoch);
+        let id = transaction.producer_id;
+        let epoch = transaction.producer_epoch;
         builder = builder.producer(id, epoch, NO_SEQUENCE).transactional();
     }
     for record in writes.iter().flat_map(LogWrite::records) {

@@ -11,7 +11,7 @@ use super::{CoordinatorShard, StateLog, now};
 use crate::coordinator::{LoggedRecord, ReplayMode, StateMachine, limits};
 
 /// A coordinator that follows the log and serves no requests yet.
-pub struct StandbyCoordinator<M> {
+pub(crate) struct StandbyCoordinator<M> {
     pub coordinator: M,
     /// Offset after the last record read.
     pub next: i64,
@@ -22,7 +22,7 @@ pub struct StandbyCoordinator<M> {
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// Creates a coordinator with empty state that serves no requests yet. The caller rebuilds the state by replaying
     /// the coordinator's log (a partition of `__consumer_offsets` or `__transaction_state`) from the start.
-    pub fn new_standby(&self) -> StandbyCoordinator<M> {
+    pub(crate) fn new_standby(&self) -> StandbyCoordinator<M> {
         let offsets = self.log.offsets();
         StandbyCoordinator {
             coordinator: (self.create)(),
@@ -33,7 +33,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     /// Brings a standby coordinator up to date by replaying the log up to the high watermark. Fails if the log cannot
     /// be read or a batch cannot be decoded.
-    pub async fn replay_new_records(
+    pub(crate) async fn replay_new_records(
         &self,
         standby: &mut StandbyCoordinator<M>,
     ) -> Result<(), ResponseError> {
@@ -54,7 +54,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     /// Reads the committed batches at `offsets` from the coordinator's log. The coordinator's in-memory state is
     /// neither locked nor changed. Fails if the log cannot be read at these offsets.
-    pub async fn read_all(&self, offsets: Range<i64>) -> Result<Vec<Chunk>, ResponseError> {
+    pub(crate) async fn read_all(&self, offsets: Range<i64>) -> Result<Vec<Chunk>, ResponseError> {
         let mut chunks = Vec::new();
         let mut next = offsets.start;
         while next < offsets.end {
@@ -79,19 +79,20 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 }
 
 /// Batches of the log. The first one may begin before the requested offsets.
-pub struct Chunk {
+pub(crate) struct Chunk {
     offsets: Range<i64>,
     batches: Vec<Bytes>,
 }
 
 /// Updates a running coordinator's state with the batches in its log that it has not applied yet, such as transaction
 /// markers. Fails if a batch cannot be decoded.
-pub fn catch_up(
+pub(super) fn catch_up(
     coordinator: &mut impl StateMachine,
     missed_batches: &[Chunk],
 ) -> Result<(), ResponseError> {
-    let mut chunks = missed_batches.iter();
-    chunks.try_for_each(|chunk| replay(coordinator, chunk, ReplayMode::CatchUp))
+    missed_batches
+        .iter()
+        .try_for_each(|chunk| replay(coordinator, chunk, ReplayMode::CatchUp))
 }
 
 fn replay(
@@ -141,7 +142,8 @@ fn replay_record<M: StateMachine>(
         transaction,
     };
     if let Err(error) = coordinator.replay(logged, mode, now()) {
-        let (offset, content) = (record.offset, M::CONTENT);
+        let offset = record.offset;
+        let content = M::CONTENT;
         tracing::error!(offset, %error, content, "cannot read a record; skipped it");
     }
 }

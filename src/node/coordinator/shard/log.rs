@@ -12,7 +12,7 @@ use crate::metadata::RecordLoss;
 use crate::partition::{Acks, Appended, Offsets, Partition, TransactionGuard};
 
 /// A replica of one partition of an internal topic; see [`Partition`] for each method.
-pub trait StateLog: Send + Sync + 'static {
+pub(crate) trait StateLog: Send + Sync + 'static {
     fn group(&self) -> GroupId;
     /// Watches the leader epoch in which this replica takes appends. `None` while it takes none:
     /// another node may then be the coordinator and have newer records.

@@ -13,7 +13,7 @@ use super::StateLog;
 use crate::partition::{Appended, Offsets, ProducerTable, TransactionGuard};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// The append succeeds.
     Take,
     /// Waits until the mode changes.
@@ -26,7 +26,7 @@ pub enum Mode {
     TakeInTerm(i32),
 }
 
-pub struct MemoryLog {
+pub(crate) struct MemoryLog {
     batches: Mutex<Vec<Bytes>>,
     epoch: watch::Sender<Option<i32>>,
     offsets: watch::Sender<Offsets>,
@@ -56,61 +56,61 @@ impl Default for MemoryLog {
 
 impl MemoryLog {
     /// Makes this replica the leader in `epoch`.
-    pub fn lead(&self, epoch: i32) {
+    pub(crate) fn lead(&self, epoch: i32) {
         self.epoch.send_replace(Some(epoch));
     }
 
     /// Simulates a loss of leadership in a test: this log now reports that it is a follower.
-    pub fn become_follower(&self) {
+    pub(crate) fn become_follower(&self) {
         self.epoch.send_replace(None);
     }
 
     /// Simulates that another node became the leader without this replica noticing. The replica keeps its role, but
     /// every attempt to confirm its leadership fails.
-    pub fn lose_leadership_silently(&self) {
+    pub(crate) fn lose_leadership_silently(&self) {
         self.replaced.store(true, Ordering::Relaxed);
     }
 
     /// Sets whether waiting and future appends succeed, wait or fail.
-    pub fn set_append_mode(&self, mode: Mode) {
+    pub(crate) fn set_append_mode(&self, mode: Mode) {
         self.mode.send_replace(mode);
     }
 
     /// Makes all later reads fail with `KafkaStorageError`.
-    pub fn forbid_reads(&self) {
+    pub(crate) fn forbid_reads(&self) {
         self.unreadable.store(true, Ordering::Relaxed);
     }
 
     /// Stops notifying watchers when the high watermark advances. Tests use this to add records that the coordinator
     /// does not notice right away.
-    pub fn mute_high_watermark_updates(&self) {
+    pub(crate) fn mute_high_watermark_updates(&self) {
         self.still.store(true, Ordering::Relaxed);
     }
 
     /// The number of appends in progress.
-    pub fn pending_appends(&self) -> usize {
+    pub(crate) fn pending_appends(&self) -> usize {
         self.appending.load(Ordering::Relaxed)
     }
 
     /// The number of successful reads so far.
-    pub fn reads(&self) -> usize {
+    pub(crate) fn reads(&self) -> usize {
         self.reads.load(Ordering::Relaxed)
     }
 
     /// The number of batches in the log.
-    pub fn batch_count(&self) -> usize {
+    pub(crate) fn batch_count(&self) -> usize {
         self.batches.lock().unwrap().len()
     }
 
     /// Appends and commits one record, as if replicated from another node.
-    pub fn put(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
+    pub(crate) fn put(&self, key: Option<&[u8]>, value: Option<&[u8]>) {
         let mut batch = BatchBuilder::new();
         batch.push(0, key, value, &[]);
         self.append_replicated(&batch.build());
     }
 
     /// Appends and commits a batch, as if replicated from another node. Returns its base offset.
-    pub fn append_replicated(&self, batch: &Bytes) -> i64 {
+    pub(crate) fn append_replicated(&self, batch: &Bytes) -> i64 {
         let mut batches = self.batches.lock().unwrap();
         let base = batches.last().map_or(0, |last| end(last));
         let mut patched = BytesMut::from(&batch[..]);
@@ -126,7 +126,7 @@ impl MemoryLog {
     }
 
     /// Simulates compaction: removes all batches that lie entirely before `end_offset`, including their tombstones.
-    pub fn compact(&self, end_offset: i64) {
+    pub(crate) fn compact(&self, end_offset: i64) {
         self.batches
             .lock()
             .unwrap()

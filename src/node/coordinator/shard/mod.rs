@@ -16,14 +16,14 @@ mod load;
 mod log;
 
 #[cfg(test)]
-pub mod memory_log;
+pub(crate) mod memory_log;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
-pub use log::StateLog;
+pub(crate) use log::StateLog;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
@@ -64,7 +64,7 @@ struct ActiveCoordinator<M: StateMachine> {
     queue: VecDeque<M::Write>,
 }
 
-pub struct CoordinatorShard<M: StateMachine, L> {
+pub(crate) struct CoordinatorShard<M: StateMachine, L> {
     log: Arc<L>,
     create: Box<dyn Fn() -> M + Send + Sync>,
     state: watch::Sender<CoordinatorState>,
@@ -80,7 +80,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     ///
     /// `new_machine` builds the empty state machine into which the log is loaded. `change_notifier` is notified after
     /// that load and after each append.
-    pub fn new(
+    pub(crate) fn new(
         log: Arc<L>,
         new_machine: impl Fn() -> M + Send + Sync + 'static,
         change_notifier: Arc<Notify>,
@@ -98,13 +98,13 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     /// Returns a guard that keeps a late write out of the coordinator's log after its transaction has ended (KIP-890).
     /// Pass the guard to the append, which then fails if the log has received a commit or abort marker for
     /// `producer_id` in the meantime.
-    pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
+    pub(crate) fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         self.log.transaction_guard(producer_id)
     }
 
     /// Runs `request` on the coordinator's state and returns its result, without waiting for log writes. Fails if this
     /// node is not the coordinator or is still loading the log.
-    pub async fn execute<R>(
+    pub(crate) async fn execute<R>(
         &self,
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
     ) -> Result<R, ResponseError> {
@@ -117,7 +117,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     ///
     /// Use this if the response must include every earlier change: a coordinator that was paused may not know yet that
     /// it was replaced.
-    pub async fn execute_confirmed<R>(
+    pub(crate) async fn execute_confirmed<R>(
         &self,
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
     ) -> Result<R, ResponseError> {
@@ -128,7 +128,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     /// Like [`CoordinatorShard::execute`], but then fails unless a majority confirms that this node still leads. A result
     /// for which `is_harmless_if_stale` holds is returned without that round trip.
-    pub async fn execute_then_confirm<R>(
+    pub(crate) async fn execute_then_confirm<R>(
         &self,
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
         is_harmless_if_stale: impl FnOnce(&R) -> bool + Send,
@@ -155,7 +155,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
     ///
     /// A response that follows no append may be from a coordinator that was replaced during a pause. So it needs a
     /// confirmed leadership, unless it is [harmless](StateMachine::is_harmless_if_stale).
-    pub async fn submit(
+    pub(crate) async fn submit(
         &self,
         max_wait: Duration,
         request: impl FnOnce(&mut M, RequestId, &mut EffectsOf<M>) + Send,
@@ -174,7 +174,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     /// Runs `work` on the coordinator's state and returns its result. Returns `None` without running it if this node is
     /// not the active coordinator.
-    pub fn run_maintenance<R>(
+    pub(crate) fn run_maintenance<R>(
         &self,
         work: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R,
     ) -> Option<R> {
@@ -211,7 +211,8 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         if !self.leads(active.epoch) {
             return Err(ResponseError::NotCoordinator);
         }
-        let (deadline, queued) = (active.coordinator.deadline(), active.queue.len());
+        let deadline = active.coordinator.deadline();
+        let queued = active.queue.len();
         // After a pause of the process, an old heartbeat could otherwise renew a session that has expired.
         active.fire_due_timers();
         let result = work(active);

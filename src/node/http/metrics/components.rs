@@ -7,7 +7,7 @@ use crate::broker::{BrokerStats, Counter};
 use crate::storage::{SYNC_BOUNDS_US, StorageStats};
 
 /// Adds the metrics of Kafka connections, traffic and requests.
-pub fn add_broker(families: &mut MetricFamilies, stats: &BrokerStats) {
+pub(super) fn add_broker(families: &mut MetricFamilies, stats: &BrokerStats) {
     let connections = stats.connections.get() as f64;
     families.add("chronik_connections", "Kafka connections now.", connections);
     for (name, help, counter) in [
@@ -58,12 +58,13 @@ pub fn add_broker(families: &mut MetricFamilies, stats: &BrokerStats) {
 }
 
 /// Adds the request count and the latency histogram of each Kafka API.
-pub fn add_requests(families: &mut MetricFamilies, stats: &BrokerStats) {
+pub(super) fn add_requests(families: &mut MetricFamilies, stats: &BrokerStats) {
     let apis = || {
-        let names = SUPPORTED_APIS
+        SUPPORTED_APIS
             .iter()
-            .map(|served| format!("{:?}", served.key));
-        names.map(|name| [("api", name)]).zip(&stats.apis.0)
+            .map(|served| format!("{:?}", served.key))
+            .map(|name| [("api", name)])
+            .zip(&stats.apis.0)
     };
     families.add_all(
         "chronik_requests_total",
@@ -81,7 +82,7 @@ pub fn add_requests(families: &mut MetricFamilies, stats: &BrokerStats) {
 }
 
 /// Adds the metrics of the write-ahead log and of checkpoints.
-pub fn add_storage(families: &mut MetricFamilies, stats: &StorageStats) {
+pub(super) fn add_storage(families: &mut MetricFamilies, stats: &StorageStats) {
     for (name, help, value) in [
         (
             "chronik_wal_bytes_total",
@@ -115,7 +116,7 @@ pub fn add_storage(families: &mut MetricFamilies, stats: &StorageStats) {
 }
 
 /// Adds the histogram of the write-ahead log's sync times.
-pub fn add_syncs(families: &mut MetricFamilies, stats: &StorageStats) {
+pub(super) fn add_syncs(families: &mut MetricFamilies, stats: &StorageStats) {
     let bounds = SYNC_BOUNDS_US.map(|bound| bound as f64 / 1e6);
     let seconds = stats.sync_us as f64 / 1e6;
     let syncs = histogram(&bounds, stats.syncs.iter().copied(), seconds);

@@ -6,20 +6,20 @@ use prometheus::proto::{
 
 /// The metric families of one scrape. Families without samples are left out.
 #[derive(Default)]
-pub struct MetricFamilies(Vec<MetricFamily>);
+pub(super) struct MetricFamilies(Vec<MetricFamily>);
 
 /// The names and values of a sample's labels.
-pub type Labels<const N: usize> = [(&'static str, String); N];
+pub(super) type Labels<const N: usize> = [(&'static str, String); N];
 
 impl MetricFamilies {
     /// Adds a gauge, or a counter if the name ends with `_total`.
-    pub fn add(&mut self, name: &str, help: &str, value: f64) {
+    pub(super) fn add(&mut self, name: &str, help: &str, value: f64) {
         self.add_all(name, help, [([], value)]);
     }
 
     /// Adds the metric `name` with one sample per set of labels. It is a counter if `name` ends in `_total`, and a
     /// gauge otherwise. The samples are sorted, so that each scrape has the same order.
-    pub fn add_all<const N: usize>(
+    pub(super) fn add_all<const N: usize>(
         &mut self,
         name: &str,
         help: &str,
@@ -53,7 +53,7 @@ impl MetricFamilies {
     }
 
     /// Adds the histogram metric `name`, with one series for each set of labels in `samples`.
-    pub fn add_histograms<const N: usize>(
+    pub(super) fn add_histograms<const N: usize>(
         &mut self,
         name: &str,
         help: &str,
@@ -80,7 +80,7 @@ impl MetricFamilies {
     }
 
     /// The families, sorted by name.
-    pub fn into_sorted(mut self) -> Vec<MetricFamily> {
+    pub(super) fn into_sorted(mut self) -> Vec<MetricFamily> {
         self.0.sort_by(|a, b| a.name().cmp(b.name()));
         self.0
     }
@@ -98,7 +98,7 @@ fn labeled<const N: usize>(labels: Labels<N>) -> Metric {
 
 /// Builds a Prometheus histogram. `bounds` has the buckets' upper bounds. `counts` has the number of values in each
 /// bucket (not cumulative), followed by the number above the last bound. `sum` is the sum of all values.
-pub fn histogram(bounds: &[f64], counts: impl Iterator<Item = u64>, sum: f64) -> Histogram {
+pub(super) fn histogram(bounds: &[f64], counts: impl Iterator<Item = u64>, sum: f64) -> Histogram {
     let mut total = 0;
     let mut buckets = Vec::new();
     for (position, count) in counts.enumerate() {

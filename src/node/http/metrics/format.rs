@@ -3,7 +3,7 @@
 use axum::http::{HeaderMap, header};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Format {
+pub(crate) enum Format {
     /// Prometheus' text format 0.0.4.
     Classic,
     /// OpenMetrics 1.0.0.
@@ -13,10 +13,13 @@ pub enum Format {
 impl Format {
     /// Returns OpenMetrics if the `Accept` header lists it with version 1.0.0 or without a version,
     /// and `text/plain` has no higher weight. Otherwise returns the classic format.
-    pub fn from_accept_header(headers: &HeaderMap) -> Self {
-        let lines = headers.get_all(header::ACCEPT).iter();
-        let lines = lines.filter_map(|line| line.to_str().ok());
-        let (mut open, mut plain) = (0.0, 0.0);
+    pub(crate) fn from_accept_header(headers: &HeaderMap) -> Self {
+        let lines = headers
+            .get_all(header::ACCEPT)
+            .iter()
+            .filter_map(|line| line.to_str().ok());
+        let mut open = 0.0;
+        let mut plain = 0.0;
         for range in lines.flat_map(|line| line.split(',')).map(MediaRange::read) {
             match range.name.as_str() {
                 "application/openmetrics-text" if range.is_known() => {
@@ -33,7 +36,7 @@ impl Format {
         }
     }
 
-    pub fn content_type(self) -> &'static str {
+    pub(crate) fn content_type(self) -> &'static str {
         match self {
             Self::Classic => "text/plain; version=0.0.4; charset=utf-8",
             Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",

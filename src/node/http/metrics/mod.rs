@@ -14,13 +14,13 @@ mod process;
 mod tests;
 
 use families::MetricFamilies;
-pub use format::Format;
+pub(super) use format::Format;
 use prometheus::TextEncoder;
 
 use super::StatusSources;
 
 /// Renders all metrics of this node. Fails if the Prometheus encoder rejects a metric family.
-pub fn render(sources: &StatusSources, format: Format) -> prometheus::Result<String> {
+pub(super) fn render(sources: &StatusSources, format: Format) -> prometheus::Result<String> {
     let status = sources.status();
     let mut families = MetricFamilies::default();
     node::add(&mut families, sources, &status);

@@ -6,14 +6,14 @@ use super::families::MetricFamilies;
 use crate::http::StatusSources;
 use crate::raft::RecoveryState;
 
-pub const ROLES: [(ReplicaRole, &str); 3] = [
+pub(super) const ROLES: [(ReplicaRole, &str); 3] = [
     (ReplicaRole::Leader, "leader"),
     (ReplicaRole::Follower, "follower"),
     (ReplicaRole::Repairing, "repairing"),
 ];
 
 /// Adds the node-wide metrics: build, readiness, metadata group, peers and elections.
-pub fn add(families: &mut MetricFamilies, sources: &StatusSources, status: &NodeStatus) {
+pub(super) fn add(families: &mut MetricFamilies, sources: &StatusSources, status: &NodeStatus) {
     add_build(families);
     add_metadata_role(families, sources, status);
     add_peers(families, &status.links);

@@ -17,7 +17,7 @@ use prometheus::proto::{LabelPair, Metric, MetricFamily, MetricType};
 const UNITS: [&str; 2] = ["seconds", "bytes"];
 
 /// Renders the metrics in the OpenMetrics text format, including the final `# EOF`.
-pub fn encode(families: &[MetricFamily]) -> String {
+pub(super) fn encode(families: &[MetricFamily]) -> String {
     let mut text = String::new();
     for family in families {
         write_family(&mut text, family);
@@ -106,8 +106,8 @@ fn bound(bound: f64) -> String {
 
 fn labels(pairs: &[LabelPair], le: Option<&str>) -> String {
     let pairs = pairs.iter().map(|pair| (pair.name(), pair.value()));
-    let all = pairs.chain(le.map(|le| ("le", le)));
-    let all: Vec<String> = all
+    let all: Vec<String> = pairs
+        .chain(le.map(|le| ("le", le)))
         .map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))
         .collect();
     if all.is_empty() {

@@ -39,10 +39,13 @@ const GAUGES: [PartitionGauge; 5] = [
 ];
 
 /// Adds the gauges of each partition replica on this node, including its role and its lag.
-pub fn add(families: &mut MetricFamilies, cluster: &Cluster, partitions: &[PartitionStatus]) {
+pub(super) fn add(
+    families: &mut MetricFamilies,
+    cluster: &Cluster,
+    partitions: &[PartitionStatus],
+) {
     for (name, help, value) in GAUGES {
-        let samples = partitions.iter();
-        let samples = samples.map(|status| {
+        let samples = partitions.iter().map(|status| {
             (
                 labels(&status.topic, status.partition),
                 value(status) as f64,

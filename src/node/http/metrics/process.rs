@@ -10,7 +10,7 @@ use nix::sys::time::TimeValLike;
 use super::families::MetricFamilies;
 
 /// Adds the `process_*` metrics, such as CPU time. Omits those that cannot be read.
-pub fn add(families: &mut MetricFamilies) {
+pub(super) fn add(families: &mut MetricFamilies) {
     if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
         let spent = usage.user_time() + usage.system_time();
         let seconds = spent.num_microseconds() as f64 / 1e6;
@@ -62,8 +62,13 @@ mod tests {
         add(&mut families);
         let families = families.into_sorted();
         let value = |name: &str| {
-            let family = families.iter().find(|family| family.name() == name);
-            family.unwrap().get_metric()[0].get_gauge().get_value()
+            families
+                .iter()
+                .find(|family| family.name() == name)
+                .unwrap()
+                .get_metric()[0]
+                .get_gauge()
+                .get_value()
         };
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         // The system reports its boot time in whole seconds.

@@ -25,7 +25,7 @@ const RETRY: Duration = Duration::from_millis(150);
 const DOUBLINGS: u32 = 3;
 
 /// The connections between the voters of a group, as far as this node (`me`) knows them.
-pub struct VoterView<'a> {
+pub(super) struct VoterView<'a> {
     pub me: NodeId,
     pub voters: Voters,
     pub peers: &'a PeerTable,
@@ -33,7 +33,7 @@ pub struct VoterView<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LastLeader {
+pub(super) enum LastLeader {
     Unknown,
     /// The process that was elected no longer runs.
     Restarted,
@@ -42,14 +42,14 @@ pub enum LastLeader {
 
 impl VoterView<'_> {
     /// The voters that this node reaches in both directions, itself included.
-    pub fn reachable_voters(&self) -> BTreeSet<NodeId> {
+    pub(super) fn reachable_voters(&self) -> BTreeSet<NodeId> {
         let reached = |voter: &NodeId| self.peers.reaches(self.me, *voter);
         self.voters.iter().filter(reached).collect()
     }
 
     /// Whether this node may start a Raft election. It may if it is a voter, it reaches a majority of the voters, and
     /// no known leader still reaches a majority.
-    pub fn may_campaign(&self) -> bool {
+    pub(super) fn may_campaign(&self) -> bool {
         self.voters.contains(self.me)
             && self.peers.reaches_majority(self.me, &self.voters)
             && !self.leader_serves()
@@ -94,7 +94,7 @@ impl VoterView<'_> {
 
 /// The state of this node's campaign in one group that has lost its leader.
 #[derive(Debug)]
-pub struct Campaign {
+pub(super) struct Campaign {
     /// The last log positions that the other voters have sent for the next election.
     log_ends: BTreeMap<NodeId, Option<LogPosition>>,
     notified: BTreeSet<NodeId>,
@@ -120,7 +120,7 @@ pub struct Campaign {
 
 impl Campaign {
     /// Creates this node's election state for a Raft group that has lost its leader. Does not start an election yet.
-    pub fn new(now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self {
             log_ends: BTreeMap::new(),
             notified: BTreeSet::new(),
@@ -140,7 +140,7 @@ impl Campaign {
     ///
     /// Does nothing if that election is already over (`term <= confirmed_term`), or if this node has already campaigned
     /// or backed off in `term` or later.
-    pub fn back_off(&mut self, term: u64, confirmed_term: u64, now: Instant, jitter: f64) {
+    pub(super) fn back_off(&mut self, term: u64, confirmed_term: u64, now: Instant, jitter: f64) {
         if term > self.term.max(confirmed_term) {
             self.term = term;
             let pause = self.pause(jitter);
@@ -150,7 +150,7 @@ impl Campaign {
 
     /// Records which Raft voters are reachable according to `view`. If one has become reachable again, resets the
     /// election backoff, because its vote may decide the next election.
-    pub fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
+    pub(super) fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
         let reached = view.reachable_voters();
         if self.elections > 0 && !reached.is_subset(&self.reached) {
             self.elections = 0;
@@ -185,7 +185,7 @@ impl Campaign {
     ///
     /// The delay stands for the time to detect a silent leader. It is therefore skipped if `view` has no previous
     /// leader, or shows that the leader has already restarted.
-    pub fn delay_election(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
+    pub(super) fn delay_election(&mut self, now: Instant, view: &VoterView<'_>, delay: Duration) {
         if !delay.is_zero()
             && self.decide_at.is_none()
             && matches!(view.leader, LastLeader::Running(_))
@@ -196,7 +196,7 @@ impl Campaign {
 
     /// Sets the deadline for the other voters to report where their logs end. This node uses their reports to decide
     /// whether to campaign. Call this when the Raft group has no leader; repeated calls keep the first deadline.
-    pub fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {
+    pub(super) fn start_exchange(&mut self, now: Instant, view: &VoterView<'_>) {
         let exchange = match view.leader {
             LastLeader::Unknown => FIRST_EXCHANGE,
             LastLeader::Restarted | LastLeader::Running(_) => POSITION_TIMEOUT,
@@ -206,9 +206,9 @@ impl Campaign {
 
     /// Returns the reachable voters that have not yet been sent this node's last log position, and marks them as
     /// notified. Voters exchange these positions so that the one with the longest log starts the election.
-    pub fn peers_to_notify(&mut self, view: &VoterView<'_>) -> Vec<NodeId> {
-        let reached = view.reachable_voters().into_iter();
-        reached
+    pub(super) fn peers_to_notify(&mut self, view: &VoterView<'_>) -> Vec<NodeId> {
+        view.reachable_voters()
+            .into_iter()
             .filter(|voter| *voter != view.me && self.notified.insert(*voter))
             .collect()
     }
@@ -217,12 +217,12 @@ impl Campaign {
     ///
     /// A new campaign is kept for 150 ms, because it may hold log positions from voters that noticed a leader failure
     /// before this node did. After [`Self::start_exchange`], it may be discarded at any time.
-    pub fn may_discard(&self, now: Instant) -> bool {
+    pub(super) fn may_discard(&self, now: Instant) -> bool {
         self.decide_at.is_some() || now >= self.since + RETRY
     }
 
     /// Records the last log position of a voter; `None` stands for an empty log.
-    pub fn record_log_end(&mut self, voter: NodeId, log_end: Option<LogPosition>) {
+    pub(super) fn record_log_end(&mut self, voter: NodeId, log_end: Option<LogPosition>) {
         self.log_ends.insert(voter, log_end);
     }
 
@@ -232,7 +232,7 @@ impl Campaign {
     ///
     /// Schedules the election if none of them has a longer log. Otherwise schedules another comparison, after a pause
     /// that `jitter`, a random number from 0 to 1, lengthens.
-    pub fn decide(
+    pub(super) fn decide(
         &mut self,
         now: Instant,
         view: &VoterView<'_>,
@@ -243,8 +243,10 @@ impl Campaign {
             return;
         }
         let reached = view.reachable_voters();
-        let mut others = reached.iter().filter(|voter| **voter != view.me);
-        let complete = others.all(|voter| self.log_ends.contains_key(voter));
+        let complete = reached
+            .iter()
+            .filter(|voter| **voter != view.me)
+            .all(|voter| self.log_ends.contains_key(voter));
         if !complete && self.decide_at.is_none_or(|at| now < at) {
             return;
         }
@@ -267,18 +269,19 @@ impl Campaign {
         let reached = view.reachable_voters();
         let earlier = view.voters.iter().take_while(|voter| *voter != view.me);
         let equal = |voter: &NodeId| self.log_ends.get(voter).is_none_or(|their| *their == end);
-        let first = earlier.filter(|voter| reached.contains(voter) && equal(voter));
-        first.count() as u32
+        earlier
+            .filter(|voter| reached.contains(voter) && equal(voter))
+            .count() as u32
     }
 
     /// Whether it is time for this node to campaign.
-    pub fn is_due(&self, now: Instant) -> bool {
+    pub(super) fn is_due(&self, now: Instant) -> bool {
         self.due_at.is_some_and(|at| now >= at)
     }
 
     /// Records that this node has started a Raft election for `term`. Returns how long it must wait before it tries
     /// again. `jitter` is a random number from 0 to 1 that varies this wait.
-    pub fn count_attempt(&mut self, term: u64, now: Instant, jitter: f64) -> Duration {
+    pub(super) fn count_attempt(&mut self, term: u64, now: Instant, jitter: f64) -> Duration {
         self.term = self.term.max(term);
         let pause = self.pause(jitter);
         self.pending_until = Some(now + FIRST_COMMIT_TIMEOUT);
@@ -287,12 +290,12 @@ impl Campaign {
     }
 
     /// Whether this node has campaigned and may still win.
-    pub fn is_pending(&self, now: Instant) -> bool {
+    pub(super) fn is_pending(&self, now: Instant) -> bool {
         self.pending_until.is_some_and(|until| now < until)
     }
 
     /// The time at which this node must next check whether to start an election in the campaign's Raft group.
-    pub fn wake_at(&self) -> Instant {
+    pub(super) fn wake_at(&self) -> Instant {
         let decide_at = self
             .decide_at
             .map(|at| self.hold_until.map_or(at, |hold| at.max(hold)));

@@ -80,8 +80,10 @@ impl Links {
 
     fn carries(self, from: NodeId, to: NodeId) -> bool {
         let pairs = VOTERS.iter().flat_map(|from| {
-            let others = VOTERS.iter().filter(move |to| *to != from);
-            others.map(move |to| (*from, *to))
+            VOTERS
+                .iter()
+                .filter(move |to| *to != from)
+                .map(move |to| (*from, *to))
         });
         let bit = pairs.into_iter().position(|pair| pair == (from, to));
         from == to || bit.is_some_and(|bit| self.0 & (1 << bit) != 0)
@@ -96,8 +98,10 @@ impl Links {
         let row = |id: NodeId| {
             let alive = self.carries(id, me);
             let filled = |holds: &dyn Fn(NodeId) -> bool| {
-                let nodes = VOTERS.into_iter().filter(|node| alive && holds(*node));
-                nodes.collect()
+                VOTERS
+                    .into_iter()
+                    .filter(|node| alive && holds(*node))
+                    .collect()
             };
             PeerState {
                 receives_from: filled(&|node| self.carries(node, id)),
@@ -117,8 +121,10 @@ fn a_voter_campaigns_only_if_it_reaches_a_majority_and_the_leader_does_not() {
     for links in Links::every_set() {
         for (leader, me) in VOTERS.iter().flat_map(|a| VOTERS.map(|b| (*a, b))) {
             let reached_by = |a: NodeId| {
-                let mut others = VOTERS.into_iter().filter(move |b| *b != a);
-                others.any(|b| links.connects(a, b))
+                VOTERS
+                    .into_iter()
+                    .filter(move |b| *b != a)
+                    .any(|b| links.connects(a, b))
             };
             let peers = links.seen_by(me);
             assert_eq!(

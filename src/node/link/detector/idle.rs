@@ -9,7 +9,7 @@ use super::{Detector, LATENESS_FACTOR};
 impl Detector {
     /// Postpones the idle state by [`defaults::IDLE_AFTER`]. Returns true if the node was idle: [`Self::on_tick`] is
     /// then due at once.
-    pub fn stay_active(&mut self, now: Instant) -> bool {
+    pub(crate) fn stay_active(&mut self, now: Instant) -> bool {
         self.idle_at = now + defaults::IDLE_AFTER;
         if self.is_idle {
             self.ping_at = now;
@@ -19,18 +19,18 @@ impl Detector {
         std::mem::take(&mut self.is_idle)
     }
 
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.is_idle
     }
 
     /// Whether a peer that is up still has the ping timeout of the idle state.
-    pub fn has_idle_timeout(&self) -> bool {
+    pub(crate) fn has_idle_timeout(&self) -> bool {
         self.peers.values().any(|peer| {
             peer.is_alive() && peer.ping_timeout >= defaults::DEAD_AFTER * LATENESS_FACTOR
         })
     }
 
-    pub fn ping_interval(&self) -> Duration {
+    pub(crate) fn ping_interval(&self) -> Duration {
         if self.is_idle {
             defaults::IDLE_PING_EVERY
         } else {
@@ -39,7 +39,7 @@ impl Detector {
     }
 
     /// The timer delay that this node's pings report. Both ends of a link compute the ping timeout from it.
-    pub fn reported_delay(&self) -> Duration {
+    pub(crate) fn reported_delay(&self) -> Duration {
         if self.is_idle {
             defaults::DEAD_AFTER
         } else {

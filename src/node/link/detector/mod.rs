@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chronik_model::{BootId, NodeId, defaults};
-pub use peer_table::{PeerState, PeerTable};
+pub(crate) use peer_table::{PeerState, PeerTable};
 
 /// A timer delay of up to this is normal and does not extend the ping timeouts.
 const TIMER_GRAIN: Duration = Duration::from_millis(10);
@@ -32,7 +32,7 @@ const LATENESS_FACTOR: u32 = 3;
 const LATENESS_PERIOD: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
-pub enum PeerEvent {
+pub(super) enum PeerEvent {
     /// This node's control stream to the peer is open: the peer answered with its HELLO.
     Dialed { boot: BootId },
     /// A connection attempt ended before the peer's HELLO.
@@ -63,7 +63,7 @@ pub enum PeerEvent {
 
 /// What the caller has to do after an event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct PeerEventEffects {
+pub(super) struct PeerEventEffects {
     /// The peer table has changed.
     pub publish: bool,
     /// Send pings now, so that the peers learn which nodes this node receives and reaches.
@@ -74,7 +74,7 @@ pub struct PeerEventEffects {
 
 /// What the caller has to do after its timer fired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TimerEffects {
+pub(super) struct TimerEffects {
     /// The peer table has changed.
     pub publish: bool,
     /// A ping to every peer is due.
@@ -84,7 +84,7 @@ pub struct TimerEffects {
     pub next: Instant,
 }
 
-pub struct Detector {
+pub(super) struct Detector {
     me: NodeId,
     peers: BTreeMap<NodeId, Peer>,
     ping_at: Instant,
@@ -151,7 +151,11 @@ enum Liveness {
 impl Detector {
     /// Creates the failure detector of `local_node`. All `peers` initially count as up, and their ping timeouts start
     /// at `now`.
-    pub fn new(local_node: NodeId, peers: impl IntoIterator<Item = NodeId>, now: Instant) -> Self {
+    pub(super) fn new(
+        local_node: NodeId,
+        peers: impl IntoIterator<Item = NodeId>,
+        now: Instant,
+    ) -> Self {
         let peers = peers.into_iter().map(|id| (id, Peer::new(now))).collect();
         Self {
             me: local_node,
@@ -169,7 +173,7 @@ impl Detector {
     }
 
     /// A snapshot of each peer's state, such as whether it is up.
-    pub fn table(&self) -> PeerTable {
+    pub(super) fn table(&self) -> PeerTable {
         let peers = self.peers.iter().map(|(id, peer)| (*id, peer.state(*id)));
         PeerTable {
             peers: peers.collect(),
@@ -177,33 +181,39 @@ impl Detector {
     }
 
     /// The peers whose pings this node receives, in ascending order.
-    pub fn ping_senders(&self) -> impl Iterator<Item = NodeId> {
-        let ping_senders = self.peers.iter().filter(|(_, peer)| peer.is_receiving());
-        ping_senders.map(|(id, _)| *id)
+    pub(super) fn ping_senders(&self) -> impl Iterator<Item = NodeId> {
+        self.peers
+            .iter()
+            .filter(|(_, peer)| peer.is_receiving())
+            .map(|(id, _)| *id)
     }
 
     /// The peers that this node reaches in both directions, in ascending order.
-    pub fn reachable_peers(&self) -> impl Iterator<Item = NodeId> {
-        let reached = self
-            .peers
+    pub(super) fn reachable_peers(&self) -> impl Iterator<Item = NodeId> {
+        self.peers
             .iter()
-            .filter(|(_, peer)| peer.receives_from(self.me));
-        reached.map(|(id, _)| *id)
+            .filter(|(_, peer)| peer.receives_from(self.me))
+            .map(|(id, _)| *id)
     }
 
     /// Returns the longest recent delay of the failure detector's own timer. Delays are tracked in windows of
     /// [`LATENESS_PERIOD`], and the result covers the current window and the previous one.
-    pub fn max_timer_delay(&self) -> Duration {
+    pub(super) fn max_timer_delay(&self) -> Duration {
         self.lateness.current.max(self.lateness.previous)
     }
 
     /// When the peer's last ping or HELLO arrived. `None` before the first, or for an unknown peer.
-    pub fn last_ping_at(&self, peer: NodeId) -> Option<Instant> {
+    pub(super) fn last_ping_at(&self, peer: NodeId) -> Option<Instant> {
         self.peers.get(&peer)?.last_ping_at
     }
 
     /// Updates the state of peer `id` with `event`, and returns what the caller must do next. Ignores unknown peers.
-    pub fn handle_event(&mut self, id: NodeId, now: Instant, event: PeerEvent) -> PeerEventEffects {
+    pub(super) fn handle_event(
+        &mut self,
+        id: NodeId,
+        now: Instant,
+        event: PeerEvent,
+    ) -> PeerEventEffects {
         let own_lateness = self.reported_delay();
         let Some(peer) = self.peers.get_mut(&id) else {
             return PeerEventEffects::default();
@@ -211,7 +221,8 @@ impl Detector {
         if let PeerEvent::Pinged { lateness, .. } = &event {
             peer.set_ping_timeout(own_lateness.max(*lateness));
         }
-        let (was_receiving, was_reached) = (peer.is_receiving(), peer.receives_from(self.me));
+        let was_receiving = peer.is_receiving();
+        let was_reached = peer.receives_from(self.me);
         let is_ping = matches!(event, PeerEvent::Pinged { .. });
         let mut effects = peer.on(now, event);
         effects.ping |=
@@ -227,7 +238,7 @@ impl Detector {
     /// Handles a timer tick: marks a peer as down if its pings have timed out. If the tick is late, first extends the
     /// timeouts, so that a stall of this node does not count against its peers. Returns what the caller must do next,
     /// and when to call again.
-    pub fn on_tick(&mut self, now: Instant) -> TimerEffects {
+    pub(super) fn on_tick(&mut self, now: Instant) -> TimerEffects {
         let late = now.saturating_duration_since(self.next_wake);
         self.lateness.add(now, late);
         self.is_idle = now >= self.idle_at;
@@ -244,8 +255,12 @@ impl Detector {
         if ping_due {
             self.ping_at = now.max(self.ping_at) + self.ping_interval();
         }
-        let alive = self.peers.values().filter(|peer| peer.is_alive());
-        let deadline = alive.map(|peer| peer.deadline).min();
+        let deadline = self
+            .peers
+            .values()
+            .filter(|peer| peer.is_alive())
+            .map(|peer| peer.deadline)
+            .min();
         self.next_wake = deadline.map_or(self.ping_at, |at| at.min(self.ping_at));
         TimerEffects {
             publish: died,
@@ -338,8 +353,9 @@ impl Peer {
                 let changed = was != (true, leaving)
                     || self.receives_from != receives_from
                     || self.reaches != reaches;
-                (self.leaving, self.receives_from, self.reaches) =
-                    (leaving, receives_from, reaches);
+                self.leaving = leaving;
+                self.receives_from = receives_from;
+                self.reaches = reaches;
                 PeerEventEffects::published(changed)
             }
         }

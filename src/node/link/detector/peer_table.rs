@@ -6,7 +6,7 @@ use std::time::Instant;
 use chronik_model::{BootId, NodeId, Voters};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PeerState {
+pub(crate) struct PeerState {
     /// Both control streams are open: this node's to the peer and the peer's to this node.
     pub linked: bool,
     /// False once the detector has marked the peer as down; true at the start.
@@ -28,7 +28,7 @@ pub struct PeerState {
 
 /// The detector's state of all peers. Each change replaces the whole table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PeerTable {
+pub(crate) struct PeerTable {
     /// Contains all other nodes of the cluster from the start.
     pub peers: BTreeMap<NodeId, PeerState>,
 }
@@ -37,13 +37,13 @@ impl PeerTable {
     /// Whether `local_node` and `node` receive each other's pings.
     ///
     /// A Raft request needs both directions: one for the request and one for its response.
-    pub fn reaches(&self, local_node: NodeId, node: NodeId) -> bool {
+    pub(crate) fn reaches(&self, local_node: NodeId, node: NodeId) -> bool {
         let receives_me = |peer: &PeerState| peer.alive && peer.receives_from.contains(&local_node);
         node == local_node || self.peers.get(&node).is_some_and(receives_me)
     }
 
     /// Whether a node is running, according to its own pings or to a peer that receives them.
-    pub fn is_up(&self, node: NodeId) -> bool {
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
         let receives_node = |peer: &PeerState| peer.alive && peer.receives_from.contains(&node);
         self.peers.get(&node).is_some_and(|peer| peer.alive)
             || self.peers.values().any(receives_node)
@@ -51,7 +51,7 @@ impl PeerTable {
 
     /// Whether `local_node` reaches a majority of the voters, itself included. Without a majority it can neither commit
     /// entries nor know what other nodes have committed.
-    pub fn reaches_majority(&self, local_node: NodeId, voters: &Voters) -> bool {
+    pub(crate) fn reaches_majority(&self, local_node: NodeId, voters: &Voters) -> bool {
         voters.have_majority(|voter| self.reaches(local_node, voter))
     }
 }

@@ -434,7 +434,8 @@ impl Bench {
     /// Takes a step if it is valid now. Returns whether the table was published.
     fn take(&mut self, step: Step) -> bool {
         let peer = &self.detector.peers[&PEER];
-        let (out, inbound) = (peer.out, peer.inbound);
+        let out = peer.out;
+        let inbound = peer.inbound;
         match step {
             Step::Dial if !out => self.on(PeerEvent::Dialed { boot: BOOT }).publish,
             Step::Refuse if !out => self.ended().publish,

@@ -105,7 +105,8 @@ async fn a_call_to_a_peer_times_out_if_no_response_arrives() {
     let plan = Plan::new(2);
     let nodes = plan.start_all().await;
     let timeout = Duration::from_millis(20);
-    let (to, payload) = (NodeId(2), Bytes::from_static(b"hang"));
+    let to = NodeId(2);
+    let payload = Bytes::from_static(b"hang");
     let call = nodes[0].links.call(
         to,
         Channel::Control,

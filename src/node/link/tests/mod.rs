@@ -137,10 +137,12 @@ impl Node {
 
     async fn until(&self, what: &str, condition: impl FnMut(&PeerTable) -> bool) -> PeerTable {
         let mut peers = self.links.peers();
-        let met = tokio::time::timeout(WAIT_TIMEOUT, peers.wait_for(condition))
+        tokio::time::timeout(WAIT_TIMEOUT, peers.wait_for(condition))
             .await
-            .map(|met| met.unwrap().clone());
-        met.unwrap_or_else(|_| panic!("not in time: {what}; last {:?}", self.links.peers()))
+            .map_or_else(
+                |_| panic!("not in time: {what}; last {:?}", self.links.peers()),
+                |met| met.unwrap().clone(),
+            )
     }
 
     async fn call(&self, to: u64, channel: Channel, payload: &[u8]) -> Result<Bytes, LinkError> {

@@ -22,8 +22,8 @@ impl Relay {
     async fn to(upstream: SocketAddr) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (drop_forward, drop_backward) =
-            (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
+        let drop_forward = Arc::<AtomicBool>::default();
+        let drop_backward = Arc::<AtomicBool>::default();
         let mut tasks = JoinSet::new();
         let cuts = (Arc::clone(&drop_forward), Arc::clone(&drop_backward));
         tasks.spawn(async move {
@@ -34,9 +34,10 @@ impl Relay {
                 let Ok(far) = TcpStream::connect(upstream).await else {
                     continue;
                 };
-                let ((near_in, near_out), (far_in, far_out)) =
-                    (near.into_split(), far.into_split());
-                let (drop_forward, drop_backward) = (Arc::clone(&cuts.0), Arc::clone(&cuts.1));
+                let (near_in, near_out) = near.into_split();
+                let (far_in, far_out) = far.into_split();
+                let drop_forward = Arc::clone(&cuts.0);
+                let drop_backward = Arc::clone(&cuts.1);
                 pipes.spawn(async move {
                     tokio::select! {
                         () = pipe(near_in, far_out, drop_forward) => {}
@@ -100,7 +101,8 @@ async fn nodes_exchange_rpcs_through_relays() {
 #[tokio::test]
 async fn a_one_way_cut_is_detected_by_the_receiver_and_reported_to_the_sender() {
     let (_plan, relays, nodes) = pair().await;
-    let (one, two) = (NodeId(1), NodeId(2));
+    let one = NodeId(1);
+    let two = NodeId(2);
     // Drop every byte from node 1 to node 2, on both connections.
     relays[0].drop_forward.store(true, Ordering::SeqCst);
     relays[1].drop_backward.store(true, Ordering::SeqCst);
@@ -117,7 +119,8 @@ async fn a_one_way_cut_is_detected_by_the_receiver_and_reported_to_the_sender() 
         "node-1 receives the pings of node-2"
     );
     assert!(!table.reaches(one, two), "one direction is not enough");
-    let (to, payload) = (two, Bytes::from_static(b"hi"));
+    let to = two;
+    let payload = Bytes::from_static(b"hi");
     let timeout = Duration::from_millis(50);
     let links = &nodes[0].links;
     let call = links.call(

@@ -179,7 +179,9 @@ async fn a_node_keeps_only_the_newest_connection_from_a_peer() {
         attempt,
     };
     let token = tokio_util::sync::CancellationToken::new;
-    let (first, second, third) = (token(), token(), token());
+    let first = token();
+    let second = token();
+    let third = token();
     link.replace_incoming_stream(hello(1, 5), first.clone())
         .unwrap();
     assert!(

@@ -12,12 +12,12 @@ use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage};
 use super::scram::ScramChanges;
 
 /// Number of producer ids that a node gets at a time.
-pub const PRODUCER_ID_BLOCK: i64 = 1000;
+pub(crate) const PRODUCER_ID_BLOCK: i64 = 1000;
 
 /// A metadata change. The metadata leader appends it, and every node applies it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "snake_case")]
-pub enum Command {
+pub(crate) enum Command {
     CreateTopic {
         topic: TopicImage,
         /// Limit for the partitions of the whole cluster, the new topic included.
@@ -89,7 +89,7 @@ pub enum Command {
 impl Command {
     /// Changes the cluster metadata in `image` as this command specifies, for example by creating a topic. Returns the
     /// result of the change, or why it was rejected. `index` is the command's index in the metadata log.
-    pub fn apply(self, image: &mut MetadataImage, index: u64) -> MetadataOutcome {
+    pub(crate) fn apply(self, image: &mut MetadataImage, index: u64) -> MetadataOutcome {
         match self {
             Self::CreateTopic {
                 topic,
@@ -227,8 +227,11 @@ fn create(
 }
 
 fn find(image: &mut MetadataImage, id: TopicId) -> Option<&mut TopicImage> {
-    let mut topics = image.topics.values_mut();
-    topics.find(|topic| topic.id == id).map(Arc::make_mut)
+    image
+        .topics
+        .values_mut()
+        .find(|topic| topic.id == id)
+        .map(Arc::make_mut)
 }
 
 fn create_partitions(
@@ -243,8 +246,9 @@ fn create_partitions(
     };
     let existing = topic.partitions.len();
     let known = existing.checked_sub(first);
-    let missing = known.and_then(|known| partitions.get(known..));
-    let missing = missing.unwrap_or_default();
+    let missing = known
+        .and_then(|known| partitions.get(known..))
+        .unwrap_or_default();
     if missing.is_empty() {
         return MetadataOutcome::PartitionsExist { have: existing };
     }

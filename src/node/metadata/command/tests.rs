@@ -145,7 +145,8 @@ fn producer_id_blocks_never_overlap() {
 fn the_completion_of_a_superseded_partition_reassignment_is_ignored() {
     let mut image = MetadataImage::default();
     let orders = topic("orders", 1);
-    let (topic, partition) = (orders.id, 0);
+    let topic = orders.id;
+    let partition = 0;
     create_topic(&mut image, orders);
     for (node, at) in [(3, 8), (4, 9), (3, 10)] {
         let target = Assignment {

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_model::configs::TopicConfigs;
-pub use thread::CompactionThread;
+pub(crate) use thread::CompactionThread;
 use thread::{CompactionJob, JobState};
 
 use super::applier::SharedProducers;
@@ -38,7 +38,7 @@ const KEEP_ENTRIES: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 
 /// Plans and runs the compaction of one replica.
-pub struct Compaction {
+pub(super) struct Compaction {
     group: Arc<RaftGroup>,
     producers: SharedProducers,
     thread: CompactionThread,
@@ -67,7 +67,7 @@ impl FailedPass {
 impl Compaction {
     /// Creates the log compaction state for this node's replica of a partition. `group` is the partition's Raft group,
     /// and `producers` is its producer and transaction state. The compaction work runs on `thread`.
-    pub fn new(
+    pub(super) fn new(
         group: Arc<RaftGroup>,
         producers: SharedProducers,
         thread: CompactionThread,
@@ -89,7 +89,12 @@ impl Compaction {
     /// compact, and each replica then compacts its own log.
     ///
     /// `term` is the current Raft term if this replica leads and accepts appends, and `None` otherwise.
-    pub fn tick(&mut self, configs: &TopicConfigs<'_>, term: Option<u64>, last_stable_offset: i64) {
+    pub(super) fn tick(
+        &mut self,
+        configs: &TopicConfigs<'_>,
+        term: Option<u64>,
+        last_stable_offset: i64,
+    ) {
         self.release_entries();
         if self.is_running() {
             return;
@@ -99,7 +104,8 @@ impl Compaction {
         }
         self.retry.end();
         let Some(term) = term else {
-            (self.unsealed, self.dirty) = (None, None);
+            self.unsealed = None;
+            self.dirty = None;
             return;
         };
         if let Some(plan) = self.next_plan(configs, last_stable_offset) {
@@ -109,7 +115,7 @@ impl Compaction {
 
     /// Polls the current compaction pass, and returns whether it is still queued or running. If the pass has failed,
     /// schedules a retry.
-    pub fn is_running(&mut self) -> bool {
+    pub(super) fn is_running(&mut self) -> bool {
         match self.running.as_ref().map(|job| job.result()) {
             None => return false,
             Some(None) => return true,

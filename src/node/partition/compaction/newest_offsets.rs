@@ -11,14 +11,14 @@ const MAX_KEYS: usize = 900_000;
 /// Stores two hashes of 64 bits instead of each key, as Kafka stores one of 128 bits. Their seeds are
 /// random, so a client cannot choose keys that collide.
 #[derive(Default)]
-pub struct NewestOffsets {
+pub(super) struct NewestOffsets {
     offsets: HashMap<(u64, u64), i64>,
     seeds: (RandomState, RandomState),
 }
 
 impl NewestOffsets {
     /// Stores the record's offset as the newest one of its key.
-    pub fn insert(&mut self, record: KeyedRecord<'_>) {
+    pub(super) fn insert(&mut self, record: KeyedRecord<'_>) {
         if let Some(key) = record.key {
             let key = self.hash(key);
             self.offsets.insert(key, record.offset);
@@ -27,13 +27,13 @@ impl NewestOffsets {
 
     /// Whether this map holds at least [`MAX_KEYS`] record keys. The limit bounds memory use: compaction leaves the
     /// remaining records for another round.
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.offsets.len() >= MAX_KEYS
     }
 
     /// Whether `record` is the newest known record with its key. False for a record without a key, because compaction
     /// removes such records.
-    pub fn is_newest(&self, record: KeyedRecord<'_>) -> bool {
+    pub(super) fn is_newest(&self, record: KeyedRecord<'_>) -> bool {
         let Some(key) = record.key else {
             return false;
         };

@@ -23,7 +23,7 @@ const READ_BYTES: usize = 1 << 20;
 
 /// Whether the log needs a compaction pass. The leader sets target offsets for compaction and for tombstone removal,
 /// and a pass is needed until this replica has reached both.
-pub fn is_due(log: &GroupLog) -> bool {
+pub(super) fn is_due(log: &GroupLog) -> bool {
     let plan = log.compaction_plan();
     let (upto, tombstones_upto) = progress(log);
     upto < plan.upto || tombstones_upto < plan.tombstones_upto
@@ -38,7 +38,11 @@ fn progress(log: &GroupLog) -> (i64, i64) {
 
 /// Compacts a replica's log as far as the partition leader has requested. `producers` says which transactions were
 /// aborted, and `segment_bytes` is the target size of the new segments. Fails if a segment cannot be read or written.
-pub fn run(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) -> io::Result<()> {
+pub(super) fn run(
+    log: &GroupLog,
+    producers: &SharedProducers,
+    segment_bytes: u64,
+) -> io::Result<()> {
     while is_due(log) {
         run_round(log, producers, segment_bytes)?;
     }

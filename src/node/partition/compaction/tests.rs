@@ -122,13 +122,15 @@ impl Replica {
     }
 
     fn plan(&mut self, delete_retention_ms: i64) {
-        let (plan, upto) = (self.log.compaction_plan(), self.log.log_end());
+        let plan = self.log.compaction_plan();
+        let upto = self.log.log_end();
         let plan = advance(plan, upto, NOW, delete_retention_ms);
         self.append(plan.encode());
     }
 
     fn batches(&self) -> Vec<Bytes> {
-        let (mut next, end) = (self.log.log_start(), self.log.log_end());
+        let mut next = self.log.log_start();
+        let end = self.log.log_end();
         let mut found = Vec::new();
         while next < end {
             let read = self.log.read_batches(next, end, 1000).unwrap();
@@ -143,10 +145,10 @@ impl Replica {
     /// Offset, key and value of all records.
     fn records(&self) -> Vec<(i64, String, Option<String>)> {
         let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).unwrap();
-        let batches = self.batches().into_iter();
-        let batches = batches.filter(|batch| !BatchHeader::parse(batch).unwrap().is_control());
-        let records = batches.flat_map(|batch| records::records(&batch).unwrap());
-        records
+        self.batches()
+            .into_iter()
+            .filter(|batch| !BatchHeader::parse(batch).unwrap().is_control())
+            .flat_map(|batch| records::records(&batch).unwrap())
             .map(|one| (one.offset, text(one.key.unwrap()), one.value.map(text)))
             .collect()
     }

@@ -14,9 +14,9 @@ use crate::storage::GroupLog;
 const QUEUE: usize = 64;
 
 #[derive(Clone)]
-pub struct CompactionThread(SyncSender<CompactionJob>);
+pub(crate) struct CompactionThread(SyncSender<CompactionJob>);
 
-pub struct CompactionJob {
+pub(crate) struct CompactionJob {
     log: GroupLog,
     producers: SharedProducers,
     segment_bytes: u64,
@@ -25,11 +25,11 @@ pub struct CompactionJob {
 
 /// Whether a pass has ended, and how.
 #[derive(Default)]
-pub struct JobState(OnceLock<io::Result<()>>);
+pub(crate) struct JobState(OnceLock<io::Result<()>>);
 
 impl JobState {
     /// The outcome of the compaction pass, with the I/O error if it failed. `None` until it has finished.
-    pub fn result(&self) -> Option<&io::Result<()>> {
+    pub(crate) fn result(&self) -> Option<&io::Result<()>> {
         self.0.get()
     }
 }
@@ -37,7 +37,7 @@ impl JobState {
 impl CompactionJob {
     /// Creates a job that compacts a partition's `log` once. `producers` is the partition's producer and transaction
     /// state, and `segment_bytes` is the target size of a compacted segment.
-    pub fn new(log: GroupLog, producers: SharedProducers, segment_bytes: u64) -> Self {
+    pub(crate) fn new(log: GroupLog, producers: SharedProducers, segment_bytes: u64) -> Self {
         Self {
             log,
             producers,
@@ -59,7 +59,7 @@ impl Drop for CompactionJob {
 
 impl CompactionThread {
     /// Starts the thread that runs compaction passes. If it cannot start, logs an error, and nothing is compacted.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let (jobs, receiver) = sync_channel(QUEUE);
         let started = std::thread::Builder::new()
             .name("compaction".to_owned())
@@ -71,7 +71,7 @@ impl CompactionThread {
     }
 
     /// Queues a compaction pass and returns a handle to its result. `None` if the queue is full or the thread is gone.
-    pub fn start_job(&self, job: CompactionJob) -> Option<Arc<JobState>> {
+    pub(crate) fn start_job(&self, job: CompactionJob) -> Option<Arc<JobState>> {
         let state = Arc::clone(&job.state);
         self.0.try_send(job).ok().map(|()| state)
     }

@@ -16,7 +16,7 @@ use chronik_model::defaults::PRODUCER_ID_EXPIRATION;
 use chronik_protocol::records::BatchHeader;
 use kafka_protocol::ResponseError;
 
-pub use self::transactions::{AbortedTransaction, TransactionGuard};
+pub(crate) use self::transactions::{AbortedTransaction, TransactionGuard};
 use self::transactions::{ProducerTransaction, Transactions};
 use crate::planted_bugs;
 
@@ -33,7 +33,7 @@ const RESTARTED: i32 = -1;
 
 /// Identifies a batch of an idempotent producer. `first` and `last` are sequence numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BatchKey {
+pub(crate) struct BatchKey {
     pub producer: i64,
     pub epoch: i16,
     pub first: i32,
@@ -43,7 +43,7 @@ pub struct BatchKey {
 impl BatchKey {
     /// Extracts the producer id, epoch and sequence range from a batch header. Returns `None` if the batch has no
     /// producer id or no sequence numbers.
-    pub fn from_header(header: &BatchHeader) -> Option<Self> {
+    pub(crate) fn from_header(header: &BatchHeader) -> Option<Self> {
         (header.is_idempotent() && header.base_sequence >= 0).then(|| Self {
             producer: header.producer_id,
             epoch: header.producer_epoch,
@@ -59,13 +59,13 @@ fn add(sequence: i32, delta: i32) -> i32 {
 }
 
 /// Whether sequence number `first` comes before `second`, allowing for wraparound.
-pub fn is_before(first: i32, second: i32) -> bool {
+pub(super) fn is_before(first: i32, second: i32) -> bool {
     (1..i32::MAX / 2).contains(&add(second, -first))
 }
 
 /// The result of checking a batch's sequence numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SequenceCheck {
+pub(crate) enum SequenceCheck {
     /// The batch is new and continues its producer's sequence.
     Fresh,
     /// The batch is new, and its producer's previous one may have been deleted or lost.
@@ -89,7 +89,7 @@ struct ProducerEntry {
 
 /// A producer as DescribeProducers reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProducerState {
+pub(crate) struct ProducerState {
     pub producer_id: i64,
     pub producer_epoch: i16,
     /// -1 if the producer has written nothing in this epoch.
@@ -108,7 +108,7 @@ pub struct ProducerState {
 /// so all replicas expire the same producers at the same entry. The timestamps of batches do not count: a
 /// client that loads history would expire the others.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProducerTable {
+pub(crate) struct ProducerTable {
     by_id: BTreeMap<i64, ProducerEntry>,
     /// The time of the last clock entry, in ms since the Unix epoch.
     time: i64,
@@ -136,7 +136,7 @@ impl ProducerTable {
     /// Fails if the producer epoch is stale or the sequence number is out of order. An unknown producer must start at
     /// sequence 0, unless its state may have been dropped (KIP-360): by expiry, or because its id is below
     /// `min_tracked_id`.
-    pub fn check<'a>(
+    pub(crate) fn check<'a>(
         &self,
         key: &BatchKey,
         in_flight: impl DoubleEndedIterator<Item = &'a BatchKey>,
@@ -190,7 +190,7 @@ impl ProducerTable {
     ///
     /// True if the producer's last stored batch predates the loss, and the incoming batch is not a retry of one that
     /// was already stored.
-    pub fn may_have_lost_batches(&self, key: &BatchKey, first_lost_offset: i64) -> bool {
+    pub(crate) fn may_have_lost_batches(&self, key: &BatchKey, first_lost_offset: i64) -> bool {
         self.by_id.get(&key.producer).is_some_and(|known| {
             let last = known.batches.back();
             !known.has_passed(key) && last.is_some_and(|(_, _, offset)| *offset < first_lost_offset)
@@ -199,7 +199,7 @@ impl ProducerTable {
 
     /// Whether the leader should append its current time to the log. Replicas use these logged times to expire idle
     /// producers.
-    pub fn needs_time_entry(&self, now_ms: i64) -> bool {
+    pub(crate) fn needs_time_entry(&self, now_ms: i64) -> bool {
         let would_change = |producer: &ProducerEntry| {
             producer.idle_since == NO_TIME || producer.is_expired(now_ms)
         };
@@ -211,7 +211,7 @@ impl ProducerTable {
     /// open transaction and has been idle for longer than [`PRODUCER_ID_EXPIRATION`].
     ///
     /// `now_ms` must be a timestamp from the replicated log, so that all replicas remove the same producers.
-    pub fn set_time(&mut self, now_ms: i64) {
+    pub(crate) fn set_time(&mut self, now_ms: i64) {
         self.time = now_ms;
         for producer in self.by_id.values_mut() {
             if producer.idle_since == NO_TIME {
@@ -228,7 +228,7 @@ impl ProducerTable {
 
     /// Remembers the sequence numbers and base offset of an appended batch, so that a retry is recognized as a
     /// duplicate. Only the last `BATCHES_KEPT` batches of each producer are kept.
-    pub fn record_batch(&mut self, key: &BatchKey, base_offset: i64) {
+    pub(crate) fn record_batch(&mut self, key: &BatchKey, base_offset: i64) {
         let producer = self.active(key.producer, key.epoch);
         if producer.epoch != key.epoch {
             producer.epoch = key.epoch;
@@ -244,13 +244,13 @@ impl ProducerTable {
 
     /// Marks the batch's producer as active. Use this for a batch without sequence numbers, such as one that a group
     /// coordinator writes on a producer's behalf.
-    pub fn mark_active(&mut self, header: &BatchHeader) {
+    pub(crate) fn mark_active(&mut self, header: &BatchHeader) {
         self.active(header.producer_id, header.producer_epoch);
     }
 
     /// Stores the batch's largest timestamp as the time of its producer's last write, for DescribeProducers (KIP-664).
     /// Does nothing for an unknown producer.
-    pub fn record_timestamp(&mut self, header: &BatchHeader) {
+    pub(crate) fn record_timestamp(&mut self, header: &BatchHeader) {
         if let Some(producer) = self.by_id.get_mut(&header.producer_id) {
             producer.last_timestamp = header.max_timestamp;
         }
@@ -270,7 +270,7 @@ impl ProducerTable {
     }
 
     /// The state of each known producer, ordered by id, for DescribeProducers.
-    pub fn states(&self) -> impl Iterator<Item = ProducerState> {
+    pub(crate) fn states(&self) -> impl Iterator<Item = ProducerState> {
         self.by_id.iter().map(|(id, producer)| ProducerState {
             producer_id: *id,
             producer_epoch: producer.epoch,
@@ -282,7 +282,7 @@ impl ProducerTable {
     }
 
     /// Appends the encoded table to `out`.
-    pub fn encode(&self, out: &mut BytesMut) {
+    pub(crate) fn encode(&self, out: &mut BytesMut) {
         out.put_i64(self.time);
         out.put_i64(self.expired_upto);
         out.put_u32(self.by_id.len() as u32);
@@ -294,7 +294,7 @@ impl ProducerTable {
     }
 
     /// Decodes what [`Self::encode`] wrote. Fails if the bytes are truncated.
-    pub fn decode(bytes: &mut Bytes) -> io::Result<Self> {
+    pub(crate) fn decode(bytes: &mut Bytes) -> io::Result<Self> {
         let mut table = Self {
             time: bytes.try_get_i64()?,
             expired_upto: bytes.try_get_i64()?,

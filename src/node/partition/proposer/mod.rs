@@ -42,7 +42,7 @@ const MAX_IN_FLIGHT: usize = 8;
 /// Leader epoch of a new batch. The storage sets the real epoch when it appends the batch.
 const UNPATCHED: i32 = -1;
 
-pub struct AppendRequest {
+pub(super) struct AppendRequest {
     pub batch: Bytes,
     pub header: BatchHeader,
     pub source: BatchSource,
@@ -50,12 +50,12 @@ pub struct AppendRequest {
     pub reply: ReplySender,
 }
 
-pub type ReplySender = oneshot::Sender<Result<Appended, ResponseError>>;
+pub(super) type ReplySender = oneshot::Sender<Result<Appended, ResponseError>>;
 
 /// Permission to append. The replica's task grants it while the replica leads and reaches a
 /// majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AppendPermission {
+pub(super) struct AppendPermission {
     pub term: u64,
     pub isr: usize,
     pub min_isr: usize,
@@ -99,7 +99,7 @@ impl PendingEntry {
 type CommitFuture = Pin<Box<dyn Future<Output = Result<AppliedEntry, WriteError>> + Send>>;
 
 /// An event for [`Proposer::handle_event`].
-pub enum ProposerEvent {
+pub(super) enum ProposerEvent {
     /// The oldest entry in flight is committed and applied, or has failed.
     Completed(Result<AppliedEntry, WriteError>),
     Arrived(AppendRequest),
@@ -107,7 +107,7 @@ pub enum ProposerEvent {
 
 /// Appends batches to the log of one partition. The replica's task calls [`Proposer::next`] and
 /// [`Proposer::handle_event`] in a loop.
-pub struct Proposer {
+pub(super) struct Proposer {
     topic: Arc<TopicImage>,
     group: Arc<RaftGroup>,
     producers: SharedProducers,
@@ -125,7 +125,7 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    pub fn new(
+    pub(super) fn new(
         topic: Arc<TopicImage>,
         group: Arc<RaftGroup>,
         producers: SharedProducers,
@@ -151,11 +151,15 @@ impl Proposer {
     ///
     /// If this replica may append (`permission` is `Some`), batches stay queued while too many writes are pending. If
     /// it may not append, batches are returned at once, so that the caller can reject them.
-    pub async fn next(&mut self, permission: Option<AppendPermission>) -> Option<ProposerEvent> {
+    pub(super) async fn next(
+        &mut self,
+        permission: Option<AppendPermission>,
+    ) -> Option<ProposerEvent> {
         let few =
             self.commits.len() < MAX_IN_FLIGHT || planted_bugs::allows_unlimited_uncommitted();
         let has_capacity = permission.is_none() || (few && !self.draining);
-        let (log, queue) = (self.group.log(), &mut self.queue);
+        let log = self.group.log();
+        let queue = &mut self.queue;
         let arrival = async {
             if permission.is_some() {
                 log.wait_for_capacity().await;
@@ -171,7 +175,7 @@ impl Proposer {
 
     /// Sends a retriable error to all producers that wait for a commit. Call this when the replica loses its leadership
     /// or cannot reach a majority. The proposed Raft entries are still tracked, because they may yet commit.
-    pub fn fail_waiters(&mut self) {
+    pub(super) fn fail_waiters(&mut self) {
         self.predictor.reset();
         self.draining = !self.in_flight.is_empty();
         if planted_bugs::planted(Bug::AckWhenDeposed) {
@@ -181,13 +185,13 @@ impl Proposer {
     }
 
     /// Whether entries are in flight whose clients got an error. They may still be committed.
-    pub fn is_draining(&self) -> bool {
+    pub(super) fn is_draining(&self) -> bool {
         self.draining
     }
 
     /// Handles one event: proposes newly arrived record batches to Raft, or processes the result of an earlier
     /// proposal. `permission` is `None` while appends are not allowed.
-    pub async fn handle_event(
+    pub(super) async fn handle_event(
         &mut self,
         event: ProposerEvent,
         permission: Option<AppendPermission>,
@@ -258,10 +262,8 @@ impl Proposer {
             return reject(append, code);
         }
         let min_isr = permission.min_isr;
-        let (key, marker) = (
-            BatchKey::from_header(&append.header),
-            append.source.marker(),
-        );
+        let key = BatchKey::from_header(&append.header);
+        let marker = append.source.marker();
         if key.is_some() || marker.is_some() {
             let in_flight = self.in_flight.iter_mut().flatten();
             let mut pending = in_flight.chain(&mut entry.batches);
@@ -350,8 +352,10 @@ impl Proposer {
     }
 
     fn on_completed(&mut self, result: &Result<AppliedEntry, WriteError>) {
-        let batches = self.in_flight.pop_front();
-        let mut batches = batches.expect("each commit has its batches");
+        let mut batches = self
+            .in_flight
+            .pop_front()
+            .expect("each commit has its batches");
         let predicted = self.predictor.pop_prediction();
         if let Ok(AppliedEntry {
             index,
@@ -376,7 +380,8 @@ impl Proposer {
 
     /// Acknowledges a batch that was committed before, at this offset.
     fn confirm_duplicate(&self, append: AppendRequest, offset: i64, min_isr: usize) {
-        let (client, index) = ((append.reply, append.acks), self.group.applied_index());
+        let client = (append.reply, append.acks);
+        let index = self.group.applied_index();
         self.confirm(client, offset, index, min_isr);
     }
 

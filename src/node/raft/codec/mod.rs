@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::types::{EntryData, LogId, SnapshotMeta, TypeConfig, Vote};
 use crate::link::RequestBody;
-pub use crate::link::encode;
+pub(super) use crate::link::encode;
 
 /// Initial buffer size: enough for a message without entries.
 const MESSAGE_BYTES: usize = 128;
@@ -54,13 +54,13 @@ impl From<AppendResponse> for AppendResult<TypeConfig> {
 }
 
 /// Encodes a Raft request, prefixed with the id of its `recipient`.
-pub fn encode_for(recipient: MemberId, request: &impl Serialize) -> Bytes {
+pub(super) fn encode_for(recipient: MemberId, request: &impl Serialize) -> Bytes {
     begin_request(recipient, request).freeze()
 }
 
 /// Removes the recipient's member id from the front of an encoded Raft request, and returns it. Call this before
 /// decoding the rest. Fails if the request is shorter than the id's 8 bytes.
-pub fn take_member(request: &mut Bytes) -> io::Result<MemberId> {
+pub(super) fn take_member(request: &mut Bytes) -> io::Result<MemberId> {
     Ok(MemberId(request.try_get_u64()?))
 }
 
@@ -73,7 +73,7 @@ fn begin_request(to: MemberId, message: &impl Serialize) -> BytesMut {
 
 /// Decodes a message that carries no entry or snapshot data. Fails if it is malformed, truncated or followed by extra
 /// bytes.
-pub fn decode<T: DeserializeOwned>(mut bytes: Bytes) -> io::Result<T> {
+pub(super) fn decode<T: DeserializeOwned>(mut bytes: Bytes) -> io::Result<T> {
     let message = take_message(&mut bytes)?;
     check_end(&bytes)?;
     Ok(message)
@@ -92,13 +92,13 @@ fn check_end(rest: &Bytes) -> io::Result<()> {
 }
 
 /// Writes bytes with a 32-bit length prefix.
-pub fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
+pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_u32(u32::try_from(bytes.len()).expect("a payload fits in a frame"));
     out.put_slice(bytes);
 }
 
 /// Reads bytes with a 32-bit length prefix, without copying. Fails if they are truncated.
-pub fn take_bytes(buffer: &mut Bytes) -> io::Result<Bytes> {
+pub(super) fn take_bytes(buffer: &mut Bytes) -> io::Result<Bytes> {
     let length = buffer.try_get_u32()? as usize;
     if length > buffer.len() {
         return Err(malformed("a length beyond the end"));
@@ -107,20 +107,22 @@ pub fn take_bytes(buffer: &mut Bytes) -> io::Result<Bytes> {
 }
 
 /// An `InvalidData` error with `message`.
-pub fn malformed(message: &str) -> io::Error {
+pub(super) fn malformed(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
 /// Encodes an AppendEntries request for the Raft member `recipient`. The data of each entry becomes an attachment.
-pub fn encode_append(
+pub(super) fn encode_append(
     recipient: MemberId,
     request: &AppendEntriesRequest<TypeConfig>,
 ) -> RequestBody {
-    let entries = request.entries.iter();
-    let data = entries.filter_map(|entry| match &entry.payload {
-        EntryPayload::Normal(EntryData { bytes }) => Some(bytes),
-        EntryPayload::Blank | EntryPayload::Membership(_) => None,
-    });
+    let data = request
+        .entries
+        .iter()
+        .filter_map(|entry| match &entry.payload {
+            EntryPayload::Normal(EntryData { bytes }) => Some(bytes),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        });
     RequestBody {
         payload: encode_for(recipient, request),
         attachments: data.cloned().collect(),
@@ -128,7 +130,7 @@ pub fn encode_append(
 }
 
 /// Decodes an AppendEntries request. Fails if it is malformed, or if its attachments do not match its entries.
-pub fn decode_append(body: RequestBody) -> io::Result<AppendEntriesRequest<TypeConfig>> {
+pub(super) fn decode_append(body: RequestBody) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     let mut request: AppendEntriesRequest<TypeConfig> = decode(body.payload)?;
     let mut attachments = body.attachments.into_iter();
     for entry in &mut request.entries {
@@ -146,7 +148,7 @@ pub fn decode_append(body: RequestBody) -> io::Result<AppendEntriesRequest<TypeC
 
 /// Encodes the message that sends a Raft snapshot to the replica `recipient`. `vote` identifies the sending leader and
 /// its term.
-pub fn encode_snapshot(
+pub(super) fn encode_snapshot(
     recipient: MemberId,
     vote: &Vote,
     meta: &SnapshotMeta,
@@ -159,7 +161,7 @@ pub fn encode_snapshot(
 
 /// Decodes a snapshot request into the leader's vote, the snapshot's metadata and its data. Fails if the message is
 /// malformed, truncated or followed by extra bytes.
-pub fn decode_snapshot(mut bytes: Bytes) -> io::Result<(Vote, SnapshotMeta, Bytes)> {
+pub(super) fn decode_snapshot(mut bytes: Bytes) -> io::Result<(Vote, SnapshotMeta, Bytes)> {
     let (vote, meta) = take_message(&mut bytes)?;
     let data = take_bytes(&mut bytes)?;
     check_end(&bytes)?;

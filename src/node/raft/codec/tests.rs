@@ -190,7 +190,8 @@ fn decoding_rejects_a_count_or_length_that_exceeds_the_message_size() {
     request.extend([0xdd, 0xff, 0xff, 0xff, 0xff]);
     assert!(decode_append(Bytes::from(request).into()).is_err());
 
-    let (vote, meta) = (Vote::new(1, 1), SnapshotMeta::default());
+    let vote = Vote::new(1, 1);
+    let meta = SnapshotMeta::default();
     let mut snapshot = encode(&(vote, meta)).to_vec();
     snapshot.extend(u32::MAX.to_be_bytes());
     let error = decode_snapshot(snapshot.into()).unwrap_err();

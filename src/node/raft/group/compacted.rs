@@ -37,7 +37,7 @@ impl RaftGroup {
     /// Installs a snapshot from the Raft leader; `vote` identifies that leader and its term. Runs in a separate task,
     /// so that a closed connection cannot leave the snapshot half installed. Fails if the Raft group is shutting down,
     /// or the snapshot cannot be copied or stored.
-    pub async fn install_in_task(
+    pub(crate) async fn install_in_task(
         self: &Arc<Self>,
         vote: Vote,
         snapshot: Snapshot,
@@ -71,7 +71,8 @@ impl RaftGroup {
             for file in files {
                 self.copy_file(leader, file).await?;
             }
-            let (log, staged) = (self.log.clone(), copy.clone());
+            let log = self.log.clone();
+            let staged = copy.clone();
             blocking(move || log.stage_copy(staged)).await?;
             if !copy.segments.is_empty() {
                 tracing::info!(group = %self.id, %leader, "copied the leader's compacted segments");
@@ -86,12 +87,14 @@ impl RaftGroup {
     }
 
     async fn copy_file(&self, leader: NodeId, file: CopiedFile) -> io::Result<()> {
-        let (mut file, mut position) = (file, 0);
+        let mut file = file;
+        let mut position = 0;
         while position < file.length {
             let name = file.name.clone();
             let request = CompactedRequest::Read { name, position };
             let piece = self.request(leader, &request).await?;
-            let (at, length) = (position, piece.len() as u64);
+            let at = position;
+            let length = piece.len() as u64;
             file = blocking(move || file.write(&piece, at).map(|()| file)).await?;
             position += length;
         }
@@ -102,17 +105,21 @@ impl RaftGroup {
         if self.closing.load(Ordering::Relaxed) {
             return Err(io::Error::other("the replica is shutting down"));
         }
-        let (channel, method) = (Channel::Bulk, PeerMethod::Compacted);
         let payload = codec::encode(request);
-        let answer = self
-            .links
-            .call(leader, channel, method, self.id, payload, RPC_TIMEOUT);
+        let answer = self.links.call(
+            leader,
+            Channel::Bulk,
+            PeerMethod::Compacted,
+            self.id,
+            payload,
+            RPC_TIMEOUT,
+        );
         answer.await.map_err(io::Error::other)
     }
 
     /// Lets another replica copy this replica's compacted segments. Returns the list of segments or a chunk of one, as
     /// the request in `payload` asks. Fails if the request is malformed or the segment cannot be read.
-    pub async fn handle_compacted_request(&self, payload: Bytes) -> io::Result<Bytes> {
+    pub(crate) async fn handle_compacted_request(&self, payload: Bytes) -> io::Result<Bytes> {
         let log = self.log.clone();
         match codec::decode(payload)? {
             CompactedRequest::List => Ok(log.compacted_segments().encode_to_vec().into()),

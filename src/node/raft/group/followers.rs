@@ -9,7 +9,7 @@ use crate::raft::types::{self, Vote};
 impl RaftGroup {
     /// Sends missing entries and the commit index to a reconnected `peer` without backoff. The peer may have restarted
     /// and lost its commit index. Does nothing if this node is not the leader or the Raft group is shutting down.
-    pub async fn on_peer_reconnect(&self, peer: NodeId) {
+    pub(crate) async fn on_peer_reconnect(&self, peer: NodeId) {
         if self.status().leads {
             // These calls fail only if the group is shutting down.
             let member = self.member_on(peer).map(|member| member.0);
@@ -22,7 +22,7 @@ impl RaftGroup {
     /// An idle Raft group sends no periodic heartbeats, so that follower might otherwise never learn the index.
     ///
     /// Does nothing if this node is not the leader or the group is shutting down.
-    pub async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {
+    pub(crate) async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {
         let due = {
             let mut failed = self.failed_appends.lock().expect("no holder panics");
             failed.extract_if(.., |node| is_reachable(*node)).count()
@@ -35,7 +35,7 @@ impl RaftGroup {
 
     /// Lets the leader resend log entries that `peer` acknowledged and then lost, for example with its disk. By
     /// default, openraft assumes that a replica never loses acknowledged entries. Ignores errors from openraft.
-    pub async fn resend_lost_entries(&self, peer: NodeId) {
+    pub(crate) async fn resend_lost_entries(&self, peer: NodeId) {
         if let Some(member) = self.member_on(peer) {
             drop(self.raft.trigger().allow_next_revert(&member.0, true).await);
         }
@@ -45,7 +45,7 @@ impl RaftGroup {
     /// Starts to transfer the Raft leadership to `follower`, which must be connected and caught up. Does nothing if it
     /// is not a voter. Neither waits for the outcome nor reports a failure, so the caller must watch for the leader
     /// change.
-    pub async fn transfer_leadership(&self, follower: NodeId) {
+    pub(crate) async fn transfer_leadership(&self, follower: NodeId) {
         if let Some(voter) = self.voter_on(follower) {
             drop(self.raft.trigger().transfer_leader(voter.0).await);
         }
@@ -57,7 +57,7 @@ impl RaftGroup {
     ///
     /// Steps down by voting for `target` in the next term. The vote is safe, because `target` still needs an up-to-date
     /// log to win.
-    pub async fn step_down(&self, target: NodeId) {
+    pub(crate) async fn step_down(&self, target: NodeId) {
         let status = self.status();
         if !status.leads {
             return;

@@ -17,7 +17,7 @@ use crate::raft::types::{
 use crate::storage::LogPosition;
 
 #[derive(Debug, Clone)]
-pub struct GroupMembership {
+pub(crate) struct GroupMembership {
     pub me: MemberId,
     pub nodes: ReplicaNodes,
     pub log_loss: LogLoss,
@@ -25,7 +25,7 @@ pub struct GroupMembership {
 
 /// The nodes that have a replica of a group, according to metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReplicaNodes {
+pub(crate) struct ReplicaNodes {
     /// The replicas that clients see, with the preferred leader first.
     pub replicas: Vec<NodeId>,
     /// The replicas in the same order, and then the extra voters.
@@ -39,7 +39,7 @@ pub struct ReplicaNodes {
 impl ReplicaNodes {
     /// Creates the replica set of a Raft group that is never reassigned. Every node in `replicas` is a member from the
     /// start.
-    pub fn fixed(replicas: Vec<NodeId>) -> Self {
+    pub(crate) fn fixed(replicas: Vec<NodeId>) -> Self {
         Self {
             members: replicas
                 .iter()
@@ -52,14 +52,14 @@ impl ReplicaNodes {
     }
 
     /// The node of each member of the Raft group.
-    pub fn all(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = NodeId> {
         self.members.iter().map(|member| member.node())
     }
 }
 
 /// The members of a group according to the newest membership entry of this replica's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Members {
+pub(crate) struct Members {
     /// The voters of all configurations.
     pub voters: BTreeSet<MemberId>,
     pub learners: BTreeSet<MemberId>,
@@ -80,18 +80,18 @@ impl Members {
     }
 
     /// Whether `member` is a voter or a learner.
-    pub fn contains(&self, member: MemberId) -> bool {
+    pub(crate) fn contains(&self, member: MemberId) -> bool {
         self.voters.contains(&member) || self.learners.contains(&member)
     }
 
     /// Whether the members are exactly `voters`, with no learner and no joint configuration.
-    pub fn are_exactly(&self, voters: &BTreeSet<MemberId>) -> bool {
+    pub(crate) fn are_exactly(&self, voters: &BTreeSet<MemberId>) -> bool {
         self.voters == *voters && self.learners.is_empty() && !self.is_joint
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MembershipChange {
+pub(crate) enum MembershipChange {
     AddLearners(BTreeSet<MemberId>),
     RemoveLearners(BTreeSet<MemberId>),
     /// Other voters leave the group.
@@ -100,35 +100,34 @@ pub enum MembershipChange {
 
 impl RaftGroup {
     /// This replica's id in the group.
-    pub fn member(&self) -> MemberId {
+    pub(crate) fn member(&self) -> MemberId {
         self.me
     }
 
     /// Returns the members of this Raft group as openraft last reported them. They may be out of date, so use
     /// [`Self::committed_members`] to plan a membership change.
-    pub fn members(&self) -> Members {
+    pub(crate) fn members(&self) -> Members {
         let metrics = self.raft.server_metrics();
         Members::of(&metrics.borrow_watched().membership_config)
     }
 
     /// Whether the Raft membership in this replica's log lists this replica as a voter. An earlier replica on the same
     /// node does not count.
-    pub fn is_voter(&self) -> bool {
+    pub(crate) fn is_voter(&self) -> bool {
         self.voter_on(self.node_id()) == Some(self.me)
     }
 
     /// Returns the Raft group's sets of voters, as this replica knows them. There is normally one set. During a
     /// membership change there may be several (joint consensus). There is none until openraft has first
     /// reported the membership.
-    pub fn voter_sets(&self) -> Vec<Vec<MemberId>> {
+    pub(crate) fn voter_sets(&self) -> Vec<Vec<MemberId>> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let configurations = metrics
+        metrics
             .membership_config
             .membership()
             .get_joint_config()
-            .iter();
-        configurations
+            .iter()
             .map(|voters| voters.iter().copied().map(MemberId).collect())
             .collect()
     }
@@ -148,25 +147,23 @@ impl RaftGroup {
     pub(super) fn voter_on(&self, node: NodeId) -> Option<MemberId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let mut voters = metrics
+        metrics
             .membership_config
             .membership()
             .voter_ids()
-            .map(MemberId);
-        voters.find(|voter| voter.node() == node)
+            .map(MemberId)
+            .find(|voter| voter.node() == node)
     }
 
     /// Returns the committed membership of this Raft group, after a majority has confirmed that this node leads in
     /// `term`. Returns `None` if that confirmation fails, a membership change is still uncommitted, or the group is
     /// shutting down.
-    pub async fn committed_members(&self, term: u64) -> Option<Members> {
+    pub(crate) async fn committed_members(&self, term: u64) -> Option<Members> {
         let guard = self.begin_call().await?;
         self.read_index_locked(&guard).await.ok()?;
         let members = self.raft.with_raft_state(move |state| {
-            let (newest, committed) = (
-                state.membership_state.effective(),
-                state.membership_state.committed(),
-            );
+            let newest = state.membership_state.effective();
+            let committed = state.membership_state.committed();
             let is_settled =
                 newest.log_id() == committed.log_id() && state.vote_ref().leader_id.term == term;
             is_settled.then(|| Members::of(newest))
@@ -177,8 +174,9 @@ impl RaftGroup {
     /// Waits until the replicas on `nodes` have every entry that was committed before this call, and returns true.
     /// Returns false if that takes longer than [`RPC_TIMEOUT`] or the Raft group shuts down. Later commits are ignored,
     /// so that a slow follower can finish under load.
-    pub async fn wait_until_caught_up(&self, nodes: &[NodeId]) -> bool {
-        let (goal, mut progress) = (self.committed(), self.watch_progress());
+    pub(crate) async fn wait_until_caught_up(&self, nodes: &[NodeId]) -> bool {
+        let goal = self.committed();
+        let mut progress = self.watch_progress();
         let have_all = || {
             let matched = self.match_indexes();
             nodes.iter().all(|node| {
@@ -192,7 +190,7 @@ impl RaftGroup {
     /// Adds or removes learners, or replaces the voters, as `change` says. Waits until the new membership is committed.
     /// Fails if the current membership differs from `expected_members`, this node no longer leads in `term`, or the
     /// Raft group has stopped.
-    pub async fn change_members(
+    pub(crate) async fn change_members(
         &self,
         expected_members: &Members,
         change: &MembershipChange,
@@ -228,7 +226,7 @@ impl RaftGroup {
     ///
     /// Fails if this replica's log does not end at `expected_log_end` (`None` for an empty log), the replica is
     /// shutting down, or openraft refuses the membership change.
-    pub async fn force_voters(
+    pub(crate) async fn force_voters(
         &self,
         term: u64,
         expected_log_end: Option<LogPosition>,

@@ -15,15 +15,15 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_model::{BootId, GroupId, MemberId, NodeId, Voters};
-pub use membership::{GroupMembership, Members, MembershipChange, ReplicaNodes};
+pub(crate) use membership::{GroupMembership, Members, MembershipChange, ReplicaNodes};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftDataMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Raft, ReadPolicy, ServerState};
-pub use pre_vote::FIRST_COMMIT_TIMEOUT;
-pub use recovery::RecoveryState;
+pub(crate) use pre_vote::FIRST_COMMIT_TIMEOUT;
+pub(crate) use recovery::RecoveryState;
 use tokio::sync::{RwLock as AsyncRwLock, RwLockReadGuard, watch};
 use tokio_util::task::TaskTracker;
 
@@ -38,7 +38,7 @@ use crate::storage::{GroupLog, LogPosition};
 /// The state of a group according to Raft. A new leader does not serve clients yet: it first has to
 /// commit an entry of its term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RaftStatus {
+pub(crate) struct RaftStatus {
     pub term: u64,
     /// `None` while the leader of this term is unknown.
     pub leader: Option<NodeId>,
@@ -48,14 +48,14 @@ pub struct RaftStatus {
 
 /// An entry that was committed and applied.
 #[derive(Debug, Clone)]
-pub struct AppliedEntry {
+pub(crate) struct AppliedEntry {
     pub index: u64,
     pub result: ApplyResult,
 }
 
 /// Why a proposal failed, or why its outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum WriteError {
+pub(crate) enum WriteError {
     /// The proposal was rejected before the append; nothing was stored.
     #[error("this node does not lead the group")]
     NotLeader,
@@ -64,7 +64,7 @@ pub enum WriteError {
     Lost,
 }
 
-pub struct RaftGroup {
+pub(crate) struct RaftGroup {
     id: GroupId,
     me: MemberId,
     nodes: RwLock<Arc<ReplicaNodes>>,
@@ -100,13 +100,13 @@ enum AcceptsCalls {
 }
 
 /// Held during a call into openraft (see [`RaftGroup::begin_call`]). Shutdown waits for the call.
-pub struct CallGuard<'a> {
+pub(crate) struct CallGuard<'a> {
     _held: RwLockReadGuard<'a, AcceptsCalls>,
 }
 
 /// Whether a replica may have lost log entries together with an earlier disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogLoss {
+pub(crate) enum LogLoss {
     /// The group was created after this data directory. If its log is empty, it never had entries.
     Impossible,
     /// The group may be older than this data directory, so an empty log may have lost its entries.
@@ -115,7 +115,7 @@ pub enum LogLoss {
 
 /// Events that the Raft groups report to their node.
 #[derive(Clone)]
-pub struct GroupEvents {
+pub(crate) struct GroupEvents {
     /// Set to the error when openraft's task for a group has failed. The node must then stop,
     /// because it would still appear to lead the group.
     pub fatal: watch::Sender<Option<String>>,
@@ -137,7 +137,7 @@ impl Default for GroupEvents {
 impl RaftGroup {
     /// Starts this node's replica of a Raft group. The replica stores its entries in `log` and passes committed ones to
     /// `applier`. Fails if the newest snapshot cannot be restored or openraft does not start.
-    pub async fn start(
+    pub(crate) async fn start(
         id: GroupId,
         members: GroupMembership,
         log: GroupLog,
@@ -157,8 +157,9 @@ impl RaftGroup {
             log_end: store.watch_last_index(),
             log: log.clone(),
         };
-        let raft = Raft::new(members.me.0, types::raft_config(), network, store, machine).await;
-        let raft = raft.map_err(|fatal| io::Error::other(format!("{id}: {fatal}")))?;
+        let raft = Raft::new(members.me.0, types::raft_config(), network, store, machine)
+            .await
+            .map_err(|fatal| io::Error::other(format!("{id}: {fatal}")))?;
         let closing = Arc::new(AtomicBool::new(false));
         let status = publish_status(&raft, (id, members.me), &deps, Arc::clone(&closing));
         Ok(Arc::new(Self {
@@ -184,13 +185,13 @@ impl RaftGroup {
         }))
     }
 
-    pub fn id(&self) -> GroupId {
+    pub(crate) fn id(&self) -> GroupId {
         self.id
     }
 
     /// Returns the nodes that vote in this Raft group, according to the newest membership entry in its log. Without
     /// such an entry, returns the nodes that have a replica according to the cluster metadata.
-    pub fn voters(&self) -> Voters {
+    pub(crate) fn voters(&self) -> Voters {
         let nodes: Vec<NodeId> = self.nodes().all().collect();
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -204,36 +205,36 @@ impl RaftGroup {
     }
 
     /// Returns the nodes to which the cluster metadata assigns a replica of this Raft group.
-    pub fn nodes(&self) -> Arc<ReplicaNodes> {
+    pub(crate) fn nodes(&self) -> Arc<ReplicaNodes> {
         Arc::clone(&self.nodes.read().expect("no holder panics"))
     }
 
     /// Updates the stored list of the nodes that host this Raft group, after the cluster metadata has changed. Does not
     /// change the Raft membership.
-    pub fn set_nodes(&self, nodes: ReplicaNodes) {
+    pub(crate) fn set_nodes(&self, nodes: ReplicaNodes) {
         *self.nodes.write().expect("no holder panics") = Arc::new(nodes);
     }
 
     /// The nodes that are reported to Kafka clients as this Raft group's replicas, with the preferred leader first.
-    pub fn replicas(&self) -> Vec<NodeId> {
+    pub(crate) fn replicas(&self) -> Vec<NodeId> {
         self.nodes().replicas.clone()
     }
 
-    pub fn log(&self) -> &GroupLog {
+    pub(crate) fn log(&self) -> &GroupLog {
         &self.log
     }
 
-    pub fn status(&self) -> RaftStatus {
+    pub(crate) fn status(&self) -> RaftStatus {
         *self.status.borrow()
     }
 
     /// The Raft term that this replica had on disk when the process started.
-    pub fn term_at_startup(&self) -> u64 {
+    pub(crate) fn term_at_startup(&self) -> u64 {
         self.first_term
     }
 
     /// Subscribes to changes of the Raft group's term and leader, as this node sees them.
-    pub fn watch_status(&self) -> watch::Receiver<RaftStatus> {
+    pub(crate) fn watch_status(&self) -> watch::Receiver<RaftStatus> {
         self.status.clone()
     }
 
@@ -242,7 +243,7 @@ impl RaftGroup {
     ///
     /// The future fails with `NotLeader` if this node does not lead in `term`. The call or the future fails with `Lost`
     /// if it is unknown whether the entry will be committed, as during shutdown.
-    pub async fn propose(
+    pub(crate) async fn propose(
         &self,
         data: Bytes,
         term: u64,
@@ -273,7 +274,7 @@ impl RaftGroup {
 
     /// Proposes `data` as a Raft entry of `term`, without waiting for the result. The entry can be lost without notice,
     /// for example when the leader changes. Use this only for entries that would then be proposed again.
-    pub fn propose_in_task(self: &Arc<Self>, data: Bytes, term: u64) {
+    pub(crate) fn propose_in_task(self: &Arc<Self>, data: Bytes, term: u64) {
         let group = Arc::clone(self);
         self.spawn(async move {
             let Some(guard) = group.begin_call().await else {
@@ -292,14 +293,14 @@ impl RaftGroup {
     ///
     /// Never hold the guard while waiting for a commit. If the followers have already stopped, as after a topic
     /// deletion, the shutdown would wait forever. This node could then not start or stop any other replica.
-    pub async fn begin_call(&self) -> Option<CallGuard<'_>> {
+    pub(crate) async fn begin_call(&self) -> Option<CallGuard<'_>> {
         let open = self.open.read().await;
         (*open == AcceptsCalls::Yes).then_some(CallGuard { _held: open })
     }
 
     /// Returns the log index that must be applied before a read is up to date (Raft's ReadIndex). Fails with
     /// `NotLeader` unless a majority confirms that this node leads, and with `Lost` on a timeout or shutdown.
-    pub async fn read_index(&self) -> Result<u64, WriteError> {
+    pub(crate) async fn read_index(&self) -> Result<u64, WriteError> {
         let guard = self.begin_call().await.ok_or(WriteError::Lost)?;
         self.read_index_locked(&guard).await
     }
@@ -309,7 +310,10 @@ impl RaftGroup {
     ///
     /// Use this if you already hold a `CallGuard`, the lock that delays the Raft group's shutdown.
     /// [`RaftGroup::read_index`] would take that lock again, which can deadlock.
-    pub async fn read_index_locked(&self, _guard: &CallGuard<'_>) -> Result<u64, WriteError> {
+    pub(crate) async fn read_index_locked(
+        &self,
+        _guard: &CallGuard<'_>,
+    ) -> Result<u64, WriteError> {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let read = tokio::time::timeout(RPC_TIMEOUT, read).await;
         match read.map_err(|_| WriteError::Lost)? {
@@ -320,11 +324,13 @@ impl RaftGroup {
     }
 
     /// The last index known to be replicated to each follower; empty if this node does not lead.
-    pub fn match_indexes(&self) -> BTreeMap<NodeId, u64> {
+    pub(crate) fn match_indexes(&self) -> BTreeMap<NodeId, u64> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.iter().flatten();
-        replication
+        metrics
+            .replication
+            .iter()
+            .flatten()
             .map(|(node, id)| {
                 (
                     MemberId(*node).node(),
@@ -335,7 +341,7 @@ impl RaftGroup {
     }
 
     /// Returns a handle that waits for changes in replication progress after this call.
-    pub fn watch_progress(&self) -> ReplicationProgress {
+    pub(crate) fn watch_progress(&self) -> ReplicationProgress {
         let mut metrics = self.raft.data_metrics();
         // Marks the current value as seen, so that only later changes wake the receiver.
         metrics.borrow_and_update();
@@ -343,14 +349,14 @@ impl RaftGroup {
     }
 
     /// The last index that this node knows to be committed.
-    pub fn committed(&self) -> u64 {
+    pub(crate) fn committed(&self) -> u64 {
         let metrics = self.raft.data_metrics();
         let committed = metrics.borrow_watched().local_committed;
         committed.map_or(0, |id| id.index())
     }
 
     /// The index of the last Raft entry that this replica has applied; 0 if it has applied none.
-    pub fn applied_index(&self) -> u64 {
+    pub(crate) fn applied_index(&self) -> u64 {
         let metrics = self.raft.data_metrics();
         let applied = metrics.borrow_watched().last_applied;
         applied.map_or(0, |id| id.index())
@@ -358,7 +364,7 @@ impl RaftGroup {
 
     /// Waits until at least `count` replicas, including this node's, have the log entry at `index`. Returns `None` if
     /// the Raft group shuts down first. This node must be the leader and already have the entry.
-    pub async fn wait_replicated(&self, index: u64, count: usize) -> Option<()> {
+    pub(crate) async fn wait_replicated(&self, index: u64, count: usize) -> Option<()> {
         let mut metrics = self.raft.data_metrics();
         loop {
             metrics.borrow_and_update();
@@ -378,7 +384,7 @@ impl RaftGroup {
     ///
     /// openraft removes only entries that a snapshot covers, so this first triggers a snapshot at `last_entry`. If the
     /// snapshot takes longer than `RPC_TIMEOUT`, returns without removing anything.
-    pub async fn purge(&self, last_entry: LogPosition) {
+    pub(crate) async fn purge(&self, last_entry: LogPosition) {
         *self.next_snapshot.lock().expect("no holder panics") = Some(last_entry);
         drop(self.raft.trigger().snapshot().await);
         let mut snapshot = self.raft.watch_snapshot_progress();
@@ -390,13 +396,13 @@ impl RaftGroup {
     }
 
     /// Runs `task` as one of this node's background tasks. Stopping the Raft group does not cancel it.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(task);
     }
 
     /// Stops this node's replica of the Raft group, once the running calls into openraft have finished. Its files stay
     /// on disk. A shutdown error is only logged.
-    pub async fn shutdown(&self) {
+    pub(crate) async fn shutdown(&self) {
         self.closing.store(true, Ordering::Relaxed);
         *self.open.write().await = AcceptsCalls::No;
         if let Err(error) = self.raft.shutdown().await {
@@ -405,26 +411,26 @@ impl RaftGroup {
     }
 
     /// The id of this node.
-    pub fn node_id(&self) -> NodeId {
+    pub(crate) fn node_id(&self) -> NodeId {
         self.me.node()
     }
 
     /// Returns the underlying openraft handle.
-    pub fn raft(&self) -> &Raft<TypeConfig, GroupStateMachine> {
+    pub(crate) fn raft(&self) -> &Raft<TypeConfig, GroupStateMachine> {
         &self.raft
     }
 }
 
-pub struct ReplicationProgress(WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>);
+pub(crate) struct ReplicationProgress(WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>);
 
 impl ReplicationProgress {
     /// Waits until the replication progress changes. Returns `false` if the Raft group has shut down.
-    pub async fn changed(&mut self) -> bool {
+    pub(crate) async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 }
 
-pub struct GroupDeps<'a> {
+pub(crate) struct GroupDeps<'a> {
     pub links: &'a Links,
     pub signals: &'a GroupEvents,
     pub tasks: &'a TaskTracker,

@@ -26,12 +26,12 @@ use crate::storage::LogPosition;
 
 /// How long a new leader has to commit an entry of its term. This takes milliseconds unless a disk
 /// or a connection is at fault. After that, other replicas may campaign.
-pub const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const FIRST_COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl RaftGroup {
     /// Bootstraps a new Raft group: stores its initial voters and starts its first election. Call it once, on only one
     /// of the group's nodes. A failure, for example because the group is already initialized, is only logged.
-    pub async fn initialize(&self) {
+    pub(crate) async fn initialize(&self) {
         self.initialized_at.get_or_init(Instant::now);
         match self.raft.initialize(self.member_ids()).await {
             Ok(()) => {
@@ -44,7 +44,7 @@ impl RaftGroup {
 
     /// Tries to make this replica the Raft leader. It first asks the voters whether they would vote for it (a
     /// pre-vote). It starts an election only if a majority agrees within `timeout`, and otherwise does nothing.
-    pub async fn campaign(&self, timeout: Duration) {
+    pub(crate) async fn campaign(&self, timeout: Duration) {
         // The only replica wins its first election once its vote is synced. A second election would raise the first
         // leader epoch, and librdkafka would ignore the lower epoch of a later topic with the same name.
         if self.member_ids().len() == 1
@@ -65,7 +65,7 @@ impl RaftGroup {
 
     /// Raises the term and starts a Raft election at once. Skips the pre-vote, which would first check that this
     /// replica can win. Does not wait for the result. Only logs a warning if Raft has stopped.
-    pub async fn start_election(&self) {
+    pub(crate) async fn start_election(&self) {
         self.elections.count_campaign();
         tracing::info!(group = %self.id, "starting an election");
         if let Err(fatal) = self.raft.trigger().elect(false).await {
@@ -76,19 +76,27 @@ impl RaftGroup {
     async fn has_support(&self, timeout: Duration) -> bool {
         let request = (self.node_id().0, self.log().state().last);
         let ask = async |voter: NodeId| {
-            let (method, payload) = (
-                PeerMethod::PreVote,
-                codec::encode_for(self.voter_on(voter)?, &request),
-            );
-            let (channel, links) = (Channel::Control, &self.links);
-            let response = links.call(voter, channel, method, self.id, payload, timeout);
-            let response = response.await;
+            let payload = codec::encode_for(self.voter_on(voter)?, &request);
+            let response = self
+                .links
+                .call(
+                    voter,
+                    Channel::Control,
+                    PeerMethod::PreVote,
+                    self.id,
+                    payload,
+                    timeout,
+                )
+                .await;
             let supports = response.is_ok_and(|response| codec::decode(response).unwrap_or(false));
             supports.then_some(voter)
         };
         let voters = self.voters();
-        let others = voters.iter().filter(|voter| *voter != self.node_id());
-        let mut responses = others.map(ask).collect::<FuturesUnordered<_>>();
+        let mut responses = voters
+            .iter()
+            .filter(|voter| *voter != self.node_id())
+            .map(ask)
+            .collect::<FuturesUnordered<_>>();
         let mut supporters = vec![self.node_id()];
         while !voters.have_majority(|voter| supporters.contains(&voter)) {
             match responses.next().await {
@@ -103,7 +111,7 @@ impl RaftGroup {
     ///
     /// During the call, this node rejects pre-votes and starts no election. A new election would raise the term and
     /// depose the leader that this node has just voted for.
-    pub async fn vote(
+    pub(crate) async fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
@@ -148,7 +156,7 @@ impl RaftGroup {
 
     /// Returns the encoded response to a Raft pre-vote request: whether this replica would vote for the sender. Fails
     /// if the request cannot be decoded.
-    pub fn handle_pre_vote(&self, request: Bytes) -> io::Result<Bytes> {
+    pub(crate) fn handle_pre_vote(&self, request: Bytes) -> io::Result<Bytes> {
         let (candidate, end): (u64, Option<LogPosition>) = codec::decode(request)?;
         let is_up_to_date =
             end >= self.log().state().last && self.recovery_state().allows_vote(end);

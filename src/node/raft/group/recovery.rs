@@ -16,11 +16,11 @@ use crate::raft::types;
 use crate::storage::{LogPosition, Lost};
 
 /// An id that no node has: a vote for it supports no candidate.
-pub const NO_CANDIDATE: u64 = 0;
+pub(super) const NO_CANDIDATE: u64 = 0;
 
 /// Whether a replica has every entry that it ever acknowledged, and so may take part in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RecoveryState {
+pub(crate) enum RecoveryState {
     /// The replica has every entry that it ever acknowledged.
     Complete,
     /// The log may once have reached `to`. Until it reaches `to` again, the replica acknowledges
@@ -40,14 +40,14 @@ pub enum RecoveryState {
 impl RecoveryState {
     /// Whether this replica must first learn where the other voters' logs end, because its own log is empty or damaged.
     /// Until then, it may neither vote nor acknowledge entries.
-    pub fn needs_log_ends(self) -> bool {
+    pub(crate) fn needs_log_ends(self) -> bool {
         matches!(self, Self::Empty | Self::Damaged)
     }
 
     /// Whether a replica in this recovery state may vote for a candidate whose log ends at `candidate_log_end` (`None`
     /// for an empty log). A replica that may have lost entries votes only if it knows how far its log could have
     /// reached, and the candidate's log reaches that far.
-    pub fn allows_vote(self, candidate_log_end: Option<LogPosition>) -> bool {
+    pub(crate) fn allows_vote(self, candidate_log_end: Option<LogPosition>) -> bool {
         match self {
             Self::Complete => true,
             Self::CatchesUp { to } => candidate_log_end >= Some(to),
@@ -58,7 +58,7 @@ impl RecoveryState {
 
 impl RaftGroup {
     /// Whether this replica's log is complete, possibly lost, damaged, or catching up after a loss.
-    pub fn recovery_state(&self) -> RecoveryState {
+    pub(crate) fn recovery_state(&self) -> RecoveryState {
         let state = self.log.state();
         let may_be_lost = || {
             let lost = state.last.is_none() && self.may_be_lost.load(Ordering::Acquire);
@@ -74,7 +74,7 @@ impl RaftGroup {
 
     /// Whether this replica may start a Raft election. It must be a voter with a non-empty log, and must still have
     /// every entry that it ever acknowledged.
-    pub fn can_campaign(&self) -> bool {
+    pub(crate) fn can_campaign(&self) -> bool {
         // Right after the start, openraft has not published the log's membership yet.
         let is_voter = || self.is_voter() || self.members().entry.is_none();
         self.log.state().last.is_some()
@@ -84,7 +84,7 @@ impl RaftGroup {
 
     /// Whether this replica may vote for a candidate of `term` whose log ends at `log_end` (`None` for an empty log).
     /// Returns false if this replica may have lost entries that the candidate lacks.
-    pub fn may_vote_for(&self, term: u64, log_end: Option<LogPosition>) -> bool {
+    pub(crate) fn may_vote_for(&self, term: u64, log_end: Option<LogPosition>) -> bool {
         match self.recovery_state() {
             RecoveryState::Empty => {
                 // Term 1 of the metadata group begins only after all nodes have reported empty
@@ -107,7 +107,11 @@ impl RaftGroup {
     /// before the loss; `None` if nothing was lost.
     ///
     /// Fails if the replica is shutting down or cannot store these values.
-    pub async fn recover(&self, term: u64, lost_up_to: Option<LogPosition>) -> io::Result<()> {
+    pub(crate) async fn recover(
+        &self,
+        term: u64,
+        lost_up_to: Option<LogPosition>,
+    ) -> io::Result<()> {
         let guard = self.begin_call().await;
         let _guard = guard.ok_or_else(|| io::Error::other("the replica is shutting down"))?;
         if term > 0 {

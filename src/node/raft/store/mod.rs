@@ -19,21 +19,21 @@ const READ_BYTES: usize = 1 << 20;
 
 /// Clones use the same log.
 #[derive(Clone)]
-pub struct RaftLogStore {
+pub(super) struct RaftLogStore {
     log: GroupLog,
     /// The log's last index; changes when entries are appended.
     end: watch::Sender<u64>,
 }
 
 impl RaftLogStore {
-    pub fn new(log: GroupLog) -> Self {
+    pub(super) fn new(log: GroupLog) -> Self {
         let end = log.state().last.map_or(0, |last| last.index);
         let end = watch::Sender::new(end);
         Self { log, end }
     }
 
     /// Watches the index of the last log entry.
-    pub fn watch_last_index(&self) -> watch::Receiver<u64> {
+    pub(super) fn watch_last_index(&self) -> watch::Receiver<u64> {
         self.end.subscribe()
     }
 
@@ -154,8 +154,11 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries = entries.into_iter().map(types::log_entry);
-        let entries: Vec<_> = entries.map(with_planted_bug).collect();
+        let entries: Vec<_> = entries
+            .into_iter()
+            .map(types::log_entry)
+            .map(with_planted_bug)
+            .collect();
         let last = entries.last().map(|entry| entry.at.index);
         self.log.wait_for_capacity().await;
         if planted_bugs::planted(Bug::AckBeforeSync) {
@@ -172,7 +175,8 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let (log, last) = (self.log.clone(), last.as_ref().map(types::position));
+        let log = self.log.clone();
+        let last = last.as_ref().map(types::position);
         // Runs on a blocking thread, because it may read a file to find the offset after `last`.
         tokio::task::spawn_blocking(move || log.truncate_after(last)).await?
     }
@@ -188,7 +192,9 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
 
 /// Calls `write` to start a storage write, and waits until the data is synced. `write` must pass the callback that it
 /// receives on to the storage. Fails if the write or the sync fails, or the storage is closed.
-pub async fn write_and_sync(write: impl FnOnce(OnSynced) -> io::Result<()>) -> io::Result<()> {
+pub(super) async fn write_and_sync(
+    write: impl FnOnce(OnSynced) -> io::Result<()>,
+) -> io::Result<()> {
     let (sender, result) = oneshot::channel();
     // Sending fails if the receiver was dropped, which happens when the group shuts down.
     write(Box::new(move |result| drop(sender.send(result))))?;

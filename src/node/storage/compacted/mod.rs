@@ -25,8 +25,8 @@ use std::io;
 use std::sync::MutexGuard;
 
 use bytes::{Buf, Bytes};
-pub use transfer::{CompactedSegments, CopiedFile};
-pub use writer::CompactedWriter;
+pub(crate) use transfer::{CompactedSegments, CopiedFile};
+pub(crate) use writer::CompactedWriter;
 
 use super::GroupLog;
 use super::group::VisibleLog;
@@ -40,7 +40,7 @@ const TAG: [u8; 4] = *b"seal";
 /// How far compaction goes. The leader writes it into the log, so that all replicas remove the same
 /// records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CompactionPlan {
+pub(crate) struct CompactionPlan {
     /// Before this offset, only the last record of each key stays.
     pub upto: i64,
     /// Before this offset, tombstones and transaction markers are removed, too.
@@ -53,7 +53,7 @@ pub struct CompactionPlan {
 
 /// The part of a log that is not compacted yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DirtyLog {
+pub(crate) struct DirtyLog {
     /// Compaction can go up to this offset now.
     pub upto: i64,
     /// Size of the segments up to `upto`.
@@ -66,14 +66,14 @@ pub struct DirtyLog {
 
 impl DirtyLog {
     /// Size of all segments that are not compacted.
-    pub fn all_dirty_bytes(&self) -> u64 {
+    pub(crate) fn all_dirty_bytes(&self) -> u64 {
         self.bytes + self.unsealed.map_or(0, |(_, bytes)| bytes)
     }
 }
 
 impl CompactionPlan {
     /// Encodes the compaction plan as the payload of a Raft log entry.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let fields = [
             self.upto,
             self.tombstones_upto,
@@ -85,7 +85,7 @@ impl CompactionPlan {
 
     /// Decodes a compaction plan from the payload of a Raft log entry. Returns `None` if the payload is not a
     /// compaction plan.
-    pub fn decode(data: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(data: &[u8]) -> Option<Self> {
         let mut fields = data.strip_prefix(&TAG)?;
         let plan = Self {
             upto: fields.try_get_i64().ok()?,
@@ -100,21 +100,23 @@ impl CompactionPlan {
 impl LogView {
     /// The first offset that the log stores, including compacted segments. After `DeleteRecords`, the log start offset
     /// that clients see can be higher.
-    pub fn first_offset(&self) -> i64 {
-        let first = self.compacted.first();
-        first.map_or(self.log_start, |segment| segment.base_offset)
+    pub(crate) fn first_offset(&self) -> i64 {
+        self.compacted
+            .first()
+            .map_or(self.log_start, |segment| segment.base_offset)
     }
 
     /// The offset at which the compacted part of the log ends (exclusive); the log start offset if there are no
     /// compacted segments.
-    pub fn compacted_end(&self) -> i64 {
-        let last = self.compacted.last();
-        last.map_or(self.log_start, |segment| segment.end_offset)
+    pub(crate) fn compacted_end(&self) -> i64 {
+        self.compacted
+            .last()
+            .map_or(self.log_start, |segment| segment.end_offset)
     }
 
     /// Adds a segment written by log compaction. Removes and returns the older compacted segments that end within its
     /// offset range.
-    pub fn add_compacted_segment(&mut self, new_segment: Segment) -> Vec<Segment> {
+    pub(crate) fn add_compacted_segment(&mut self, new_segment: Segment) -> Vec<Segment> {
         let is_replaced = |old: &mut Segment| {
             new_segment.base_offset < old.end_offset && old.end_offset <= new_segment.end_offset
         };
@@ -129,7 +131,7 @@ impl LogView {
     ///
     /// Keeps the last compacted segment while the Raft log still holds its uncompacted records, because clients would
     /// otherwise see those records again.
-    pub fn trim_compacted(&mut self, log_start: i64, tombstones_upto: i64) -> Vec<Segment> {
+    pub(crate) fn trim_compacted(&mut self, log_start: i64, tombstones_upto: i64) -> Vec<Segment> {
         self.tombstones_upto = self.tombstones_upto.max(tombstones_upto);
         let removed = self.trimmed(log_start);
         self.compacted.drain(..removed).collect()
@@ -137,12 +139,13 @@ impl LogView {
 
     /// Whether [`Self::trim_compacted`] can remove a compacted segment because all its records lie before the offset
     /// `log_start`.
-    pub fn can_trim_compacted(&self, log_start: i64) -> bool {
+    pub(crate) fn can_trim_compacted(&self, log_start: i64) -> bool {
         self.trimmed(log_start) > 0
     }
 
     fn trimmed(&self, log_start: i64) -> usize {
-        let (last, purged_upto) = (self.compacted_end(), self.log_start);
+        let last = self.compacted_end();
+        let purged_upto = self.log_start;
         self.compacted.partition_point(|old| {
             old.end_offset <= log_start && (old.end_offset < last || last <= purged_upto)
         })
@@ -152,14 +155,14 @@ impl LogView {
 impl GroupLog {
     /// Returns how far to compact this log: the offset before which superseded records are removed, and the one before
     /// which tombstones are removed too. The leader chooses both, so that all replicas remove the same records.
-    pub fn compaction_plan(&self) -> CompactionPlan {
+    pub(crate) fn compaction_plan(&self) -> CompactionPlan {
         self.inner.lock().plan
     }
 
     /// Sets the two offsets up to which compaction may remove data: one for superseded records, and one for tombstones.
     /// Neither offset moves backward, because compaction cannot be undone. The plan reaches the disk only with a Raft
     /// snapshot.
-    pub fn set_compaction_plan(&self, plan: CompactionPlan) {
+    pub(crate) fn set_compaction_plan(&self, plan: CompactionPlan) {
         let last = &mut self.inner.lock().plan;
         *last = CompactionPlan {
             upto: plan.upto.max(last.upto),
@@ -170,13 +173,13 @@ impl GroupLog {
 
     /// Returns the size in bytes at which this log rolls a segment: `topic_segment_bytes`, capped at the node-wide
     /// segment size.
-    pub fn segment_bytes(&self, topic_segment_bytes: u64) -> u64 {
+    pub(crate) fn segment_bytes(&self, topic_segment_bytes: u64) -> u64 {
         topic_segment_bytes.min(self.shared().segment_bytes)
     }
 
     /// Returns this replica's compaction progress as two offsets. Records before the first offset are compacted.
     /// Tombstones before the second offset are removed.
-    pub fn compacted_upto(&self) -> (i64, i64) {
+    pub(crate) fn compacted_upto(&self) -> (i64, i64) {
         let view = &self.inner.lock().view;
         (view.compacted_end(), view.tombstones_upto)
     }
@@ -186,7 +189,7 @@ impl GroupLog {
     ///
     /// A segment is ready if it accepts no more appends, ends at or before `last_stable_offset`, and has no timestamp
     /// after `max_timestamp` (Unix time in ms).
-    pub fn compactable_part(&self, max_timestamp: i64, last_stable_offset: i64) -> DirtyLog {
+    pub(crate) fn compactable_part(&self, max_timestamp: i64, last_stable_offset: i64) -> DirtyLog {
         let segment_bytes = self.shared().segment_bytes;
         let view = &self.inner.lock().view;
         let from = view.compacted_end();
@@ -217,7 +220,7 @@ impl GroupLog {
     /// Adds a compacted segment to this log or trims old ones, as `change` specifies. Readers see the result at once,
     /// and the disk write is queued. `log_guard` is the caller's lock on this log's in-memory state. Fails if the
     /// storage has stopped.
-    pub fn change_compacted(
+    pub(crate) fn change_compacted(
         &self,
         mut log_guard: MutexGuard<'_, VisibleLog>,
         change: LogChange,

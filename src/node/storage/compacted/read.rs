@@ -16,7 +16,7 @@ impl Reader<'_> {
     /// Reads record batches from the compacted segments into `collector`, starting at offset `start_offset`. Returns
     /// the offset at which the caller continues in the uncompacted part of the log. Fails if a segment is damaged or
     /// cannot be read.
-    pub fn compacted_batches(
+    pub(crate) fn compacted_batches(
         &self,
         start_offset: i64,
         collector: &mut BatchCollector,
@@ -47,7 +47,7 @@ impl Reader<'_> {
     ///
     /// Returns the part of `offsets` that is not compacted, which the caller must read from the Raft log. Fails if a
     /// segment is damaged or cannot be read.
-    pub fn scan_compacted(
+    pub(crate) fn scan_compacted(
         &self,
         offsets: &Range<i64>,
         timestamp_filter: impl Fn(i64) -> bool,
@@ -79,9 +79,11 @@ impl Reader<'_> {
 
     fn headers(&self, segment: &Segment, rows: Vec<IndexRow>) -> io::Result<Vec<BatchHeader>> {
         let pieces = self.blocks(segment, rows)?.into_batch_buffers();
-        let batches = pieces.iter().flat_map(|piece| batches::iter_batches(piece));
-        let headers = batches.map(|batch| batch.map(|batch| batch.header));
-        headers.collect()
+        pieces
+            .iter()
+            .flat_map(|piece| batches::iter_batches(piece))
+            .map(|batch| batch.map(|batch| batch.header))
+            .collect()
     }
 
     /// The compacted segments with offsets in a range, and the end of all of them.
@@ -95,7 +97,8 @@ impl Reader<'_> {
 
     /// Finds the row whose offsets contain `offset`, or the first row.
     fn first_row(&self, segment: &Segment, offset: i64) -> io::Result<u64> {
-        let (mut low, mut high) = (segment.first, segment.last.index);
+        let mut low = segment.first;
+        let mut high = segment.last.index;
         while low < high {
             let middle = low + (high - low) / 2;
             if self.row(segment, middle)?.end_offset() <= offset {
@@ -108,7 +111,8 @@ impl Reader<'_> {
     }
 
     fn row(&self, segment: &Segment, index: u64) -> io::Result<IndexRow> {
-        let (id, directory) = (self.log.id, &self.log.directory);
+        let id = self.log.id;
+        let directory = &self.log.directory;
         let rows = self
             .file_cache()?
             .read_rows(id, directory, segment, index, 1)?;
@@ -125,7 +129,8 @@ impl Reader<'_> {
         /// One row stands for 64 KiB.
         const AT_ONCE: u64 = 16;
         let count = (segment.last.index + 1 - from).min(AT_ONCE);
-        let (id, directory) = (self.log.id, &self.log.directory);
+        let id = self.log.id;
+        let directory = &self.log.directory;
         let mut rows = self
             .file_cache()?
             .read_rows(id, directory, segment, from, count)?;

@@ -24,7 +24,7 @@ const COPY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The compacted segments of a log.
 #[derive(Clone, PartialEq, Message)]
-pub struct CompactedSegments {
+pub(crate) struct CompactedSegments {
     #[prost(message, repeated, tag = "1")]
     pub segments: Vec<Segment>,
     #[prost(sint64, tag = "2")]
@@ -33,7 +33,7 @@ pub struct CompactedSegments {
 
 impl CompactedSegments {
     /// Converts these compacted segments into the `LogChange` operations that add them to a log.
-    pub fn into_changes(self) -> impl Iterator<Item = LogChange> {
+    pub(crate) fn into_changes(self) -> impl Iterator<Item = LogChange> {
         let trim = LogChange::TrimCompacted {
             log_start: 0,
             tombstones_upto: self.tombstones_upto,
@@ -46,7 +46,7 @@ impl CompactedSegments {
 }
 
 /// A file that is being copied.
-pub struct CopiedFile {
+pub(crate) struct CopiedFile {
     /// Its name on the sender.
     pub name: String,
     pub length: u64,
@@ -56,8 +56,9 @@ pub struct CopiedFile {
 impl CopiedFile {
     /// Writes a chunk received from another replica at byte `position`, and syncs the file after its last chunk. Fails
     /// if the disk is out of space, or if the write or the sync fails.
-    pub fn write(&self, chunk: &[u8], position: u64) -> io::Result<()> {
-        let (capacity, length) = (self.file.capacity(), chunk.len() as u64);
+    pub(crate) fn write(&self, chunk: &[u8], position: u64) -> io::Result<()> {
+        let capacity = self.file.capacity();
+        let length = chunk.len() as u64;
         if length > capacity.bytes_above_reserve() {
             return Err(no_space());
         }
@@ -71,7 +72,7 @@ impl CopiedFile {
 }
 
 impl GroupLog {
-    pub fn compacted_segments(&self) -> CompactedSegments {
+    pub(crate) fn compacted_segments(&self) -> CompactedSegments {
         let view = &self.inner.lock().view;
         CompactedSegments {
             segments: view.compacted.clone(),
@@ -81,18 +82,23 @@ impl GroupLog {
 
     /// Whether another replica is copying this log's compacted segments, that is, has requested a part of them in the
     /// last five seconds. Compaction does not start during a copy.
-    pub fn is_being_copied(&self) -> bool {
+    pub(crate) fn is_being_copied(&self) -> bool {
         let copied_at = self.inner.lock().copied_at;
         copied_at.is_some_and(|at| at.elapsed() < COPY_PAUSE)
     }
 
     /// Reads up to 1 MiB of the compacted segment file `name`, starting at byte `position`. Does blocking I/O. Fails if
     /// the log has no such file, if `position` is at or past its end, or on an I/O error.
-    pub fn read_compacted(&self, name: &str, position: u64) -> io::Result<Bytes> {
+    pub(crate) fn read_compacted(&self, name: &str, position: u64) -> io::Result<Bytes> {
         let mut visible = self.inner.lock();
         visible.copied_at = Some(Instant::now());
-        let files = visible.view.compacted.iter().flat_map(files);
-        let file = files.into_iter().find(|(known, _)| known == name);
+        let file = visible
+            .view
+            .compacted
+            .iter()
+            .flat_map(files)
+            .into_iter()
+            .find(|(known, _)| known == name);
         drop(visible);
         let (_, length) = file.ok_or(io::ErrorKind::NotFound)?;
         let left = length.saturating_sub(position);
@@ -114,7 +120,7 @@ impl GroupLog {
     ///
     /// Does blocking I/O. Fails if the disk is out of space, a segment ends before it starts, or a file cannot be
     /// created.
-    pub fn create_copy(
+    pub(crate) fn create_copy(
         &self,
         source_segments: CompactedSegments,
     ) -> io::Result<(CompactedSegments, Vec<CopiedFile>)> {
@@ -129,7 +135,8 @@ impl GroupLog {
         }
         shared.disk.create_dir(&self.inner.directory)?;
         shared.disk.sync_dir("groups")?;
-        let (mut copy, mut copied) = (source_segments, Vec::new());
+        let mut copy = source_segments;
+        let mut copied = Vec::new();
         for segment in &mut copy.segments {
             if segment.last.index < segment.first {
                 return Err(damaged(
@@ -152,7 +159,7 @@ impl GroupLog {
     /// log when [`GroupLog::reset`] next replaces its contents.
     ///
     /// Does blocking I/O. Fails on an I/O error, or if a segment is damaged or the log was removed.
-    pub fn stage_copy(&self, copy: CompactedSegments) -> io::Result<()> {
+    pub(crate) fn stage_copy(&self, copy: CompactedSegments) -> io::Result<()> {
         for segment in &copy.segments {
             check_segment(&self.shared().file_cache, self.inner.id, segment)?;
         }
@@ -163,7 +170,7 @@ impl GroupLog {
 
     /// Deletes the compacted segments that were copied from another replica but did not become part of this log. Does
     /// blocking I/O. Fails if a file cannot be deleted.
-    pub fn discard_unused(&self, copied_segments: &CompactedSegments) -> io::Result<()> {
+    pub(crate) fn discard_unused(&self, copied_segments: &CompactedSegments) -> io::Result<()> {
         let mut visible = self.inner.lock();
         visible.staged = None;
         let is_used = |segment: &&Segment| visible.view.compacted.contains(segment);

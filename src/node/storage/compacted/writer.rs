@@ -22,7 +22,7 @@ const MIN_BYTES: u64 = 1 << 20;
 const MAX_OFFSETS: i64 = u32::MAX as i64;
 
 /// Writes the batches that a compaction pass keeps, in the order of their offsets.
-pub struct CompactedWriter<'a> {
+pub(crate) struct CompactedWriter<'a> {
     log: &'a GroupLog,
     /// The log's number of resets when the pass began.
     resets: u64,
@@ -46,7 +46,7 @@ struct OpenSegment {
 impl<'a> CompactedWriter<'a> {
     /// Creates a writer for the segments that result from compacting `log`, beginning at `start_offset`.
     /// `segment_bytes` is the target size of each segment.
-    pub fn new(log: &'a GroupLog, start_offset: i64, segment_bytes: u64) -> Self {
+    pub(crate) fn new(log: &'a GroupLog, start_offset: i64, segment_bytes: u64) -> Self {
         Self {
             segment_bytes: segment_bytes.max(MIN_BYTES),
             log,
@@ -63,7 +63,12 @@ impl<'a> CompactedWriter<'a> {
     /// `end_offset` is the offset that compaction has reached (exclusive), counting the records that it removed.
     ///
     /// Fails if a segment cannot be written, or if the log was reset or removed since this writer was created.
-    pub fn add(&mut self, batches: &[u8], max_timestamp: i64, end_offset: i64) -> io::Result<()> {
+    pub(crate) fn add(
+        &mut self,
+        batches: &[u8],
+        max_timestamp: i64,
+        end_offset: i64,
+    ) -> io::Result<()> {
         if end_offset - self.written_upto > MAX_OFFSETS {
             self.write_gap(end_offset)?;
         }
@@ -86,7 +91,7 @@ impl<'a> CompactedWriter<'a> {
     /// stores `tombstones_upto`, the offset before which tombstones have been removed.
     ///
     /// Fails if a segment cannot be written, or if the log was reset or removed in the meantime.
-    pub fn finish(mut self, end_offset: i64, tombstones_upto: i64) -> io::Result<()> {
+    pub(crate) fn finish(mut self, end_offset: i64, tombstones_upto: i64) -> io::Result<()> {
         if end_offset > self.written_upto {
             self.write_block(end_offset)?;
         }
@@ -139,7 +144,8 @@ impl<'a> CompactedWriter<'a> {
             .disk
             .capacity
             .record_write(block.len() as u64);
-        (self.written_upto, self.max_timestamp) = (upto, -1);
+        self.written_upto = upto;
+        self.max_timestamp = -1;
         Ok(())
     }
 
@@ -155,7 +161,8 @@ impl<'a> CompactedWriter<'a> {
     }
 
     fn sync(&self, open: &OpenSegment) -> io::Result<()> {
-        let (disk, directory) = (&self.log.shared().disk, &self.log.inner.directory);
+        let disk = &self.log.shared().disk;
+        let directory = &self.log.inner.directory;
         open.data.sync()?;
         let rows = disk.create(&format!("{directory}/{}", open.segment.index_file_name()))?;
         rows.write_at(&open.rows, 0)?;
@@ -170,7 +177,7 @@ impl Segment {
     /// Updates this compacted segment's metadata for an appended `block` of record batches, and returns the segment
     /// index row that locates the block. `block_index` counts the segment's blocks from 0. `offset_count` is the number
     /// of offsets that the block spans.
-    pub fn add_block(
+    pub(crate) fn add_block(
         &mut self,
         block_index: u64,
         block: &[u8],
@@ -193,7 +200,9 @@ impl Segment {
             batch_seq: 0,
             unsynced: true,
         };
-        (self.last, self.bytes, self.end_offset) = (row.at, row.end_position(), row.end_offset());
+        self.last = row.at;
+        self.bytes = row.end_position();
+        self.end_offset = row.end_offset();
         self.max_timestamp = self.max_timestamp.max(max_timestamp);
         row
     }

@@ -31,7 +31,7 @@ const MIN_FULL_TIME: Duration = Duration::from_millis(500);
 
 /// What the node may still store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SpaceLevel {
+pub(crate) enum SpaceLevel {
     /// The node stores only votes and metadata.
     Reserve,
     /// The node stores votes, metadata, and records that a leader on another node has accepted.
@@ -41,13 +41,13 @@ pub enum SpaceLevel {
 
 /// Whether a write waits or fails if the disk is full and the reserve file is used up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WhenFull {
+pub(crate) enum WhenFull {
     Wait,
     /// The storage starts or stops, which must not take forever.
     Fail,
 }
 
-pub struct Capacity {
+pub(crate) struct Capacity {
     root: PathBuf,
     pub reserve: ReserveFile,
     /// Free bytes under the quota; `i64::MAX` if there is no quota.
@@ -69,7 +69,7 @@ struct SpaceState {
 }
 
 /// Whether the error is ENOSPC or EDQUOT.
-pub fn is_out_of_space(error: &io::Error) -> bool {
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -79,7 +79,7 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
 impl Capacity {
     /// Creates a tracker of the free disk space for the storage directory `root`, and takes the first measurement.
     /// Fails if the directory's quota file is unreadable or invalid.
-    pub fn of(root: &Path, wal_bytes: u64) -> io::Result<Self> {
+    pub(crate) fn of(root: &Path, wal_bytes: u64) -> io::Result<Self> {
         let capacity = Self {
             root: root.to_owned(),
             reserve: ReserveFile::new(root, wal_bytes),
@@ -98,7 +98,7 @@ impl Capacity {
 
     /// Measures the free space, and refills the reserve file. If the quota file is invalid, keeps the last quota and
     /// fails.
-    pub fn measure(&self) -> io::Result<()> {
+    pub(crate) fn measure(&self) -> io::Result<()> {
         let measured = self.measure_quota();
         match self.reserve.refill(self.remaining_bytes()) {
             Err(error) if is_out_of_space(&error) => self.record_failure(),
@@ -125,7 +125,7 @@ impl Capacity {
 
     /// Fails with ENOSPC if the quota is used up and the directory cannot grow by `growth` bytes, which are negative
     /// if a file shrinks.
-    pub fn check_quota(&self, growth: impl FnOnce() -> io::Result<i64>) -> io::Result<()> {
+    pub(crate) fn check_quota(&self, growth: impl FnOnce() -> io::Result<i64>) -> io::Result<()> {
         let Some(max_stored) = self.state().max_stored else {
             return Ok(());
         };
@@ -148,7 +148,10 @@ impl Capacity {
     /// returns. Fails on any other error, on any failed sync, and instead of waiting under [`WhenFull::Fail`].
     ///
     /// `write` must have the same result after a partial attempt. The caller must hold no lock, because this may block for hours.
-    pub fn retry_while_full<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    pub(crate) fn retry_while_full<T>(
+        &self,
+        mut write: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
         loop {
             let error = match write() {
                 Err(error) if is_out_of_space(&error) => error,
@@ -165,7 +168,7 @@ impl Capacity {
         }
     }
 
-    pub fn set_when_full(&self, when_full: WhenFull) {
+    pub(crate) fn set_when_full(&self, when_full: WhenFull) {
         self.state().when_full = when_full;
     }
 
@@ -174,31 +177,32 @@ impl Capacity {
     }
 
     /// Reduces the remaining disk quota by `bytes`, after a write to a segment file.
-    pub fn record_write(&self, bytes: u64) {
+    pub(crate) fn record_write(&self, bytes: u64) {
         self.quota_left.fetch_sub(bytes as i64, Ordering::Relaxed);
         self.update();
     }
 
     /// Number of bytes that can be written without exceeding the quota or filling the file system.
-    pub fn remaining_bytes(&self) -> i64 {
+    pub(crate) fn remaining_bytes(&self) -> i64 {
         // If the file system does not report its free space, writes are allowed until one fails.
-        let free = disk_space(&self.root).map_or(i64::MAX, |space| space.free as i64);
-        free.min(self.quota_left.load(Ordering::Relaxed))
+        disk_space(&self.root)
+            .map_or(i64::MAX, |space| space.free as i64)
+            .min(self.quota_left.load(Ordering::Relaxed))
     }
 
     /// Returns the number of bytes that can still be written without using the space reserved for Raft votes and
     /// metadata.
-    pub fn bytes_above_reserve(&self) -> u64 {
+    pub(crate) fn bytes_above_reserve(&self) -> u64 {
         u64::try_from(self.remaining_bytes() - RESERVE).unwrap_or(0)
     }
 
     /// The size of the file system in bytes. Fails if the file system does not report its size.
-    pub fn total(&self) -> io::Result<i64> {
+    pub(crate) fn total(&self) -> io::Result<i64> {
         Ok(disk_space(&self.root)?.total as i64)
     }
 
     /// Returns how full the disk is. The level decides which kinds of writes the node still accepts.
-    pub fn space(&self) -> SpaceLevel {
+    pub(crate) fn space(&self) -> SpaceLevel {
         let state = self.state();
         state.failed_at.map_or(state.level, |_| SpaceLevel::Reserve)
     }

@@ -15,12 +15,12 @@ use chronik_platform::open_direct;
 use super::{Disk, DiskFile, DiskOperation, SECTOR, describe};
 
 /// Alignment of memory, file positions and lengths for direct I/O. No disk needs a larger one.
-pub const BLOCK: usize = 4096;
+pub(crate) const BLOCK: usize = 4096;
 /// Maximum size of one write. A longer append uses several.
 const MAX_WRITE: usize = 1 << 20;
 
 /// A file that is only appended to. Every append is synced.
-pub struct DirectFile {
+pub(crate) struct DirectFile {
     disk: Arc<Disk>,
     path: String,
     file: File,
@@ -34,7 +34,7 @@ impl DirectFile {
     /// support direct I/O.
     ///
     /// Direct I/O writes whole blocks, so this loads the partial block before `end`. Fails if that read fails.
-    pub fn reopen(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
+    pub(crate) fn reopen(file: &DiskFile, end: u64) -> io::Result<Option<Self>> {
         let Some(direct) = open_direct(&file.disk.full(&file.path)) else {
             return Ok(None);
         };
@@ -54,7 +54,7 @@ impl DirectFile {
     ///
     /// Fails on an I/O error or an injected fault. The caller must then stop writing to the file, because it is unknown
     /// which bytes reached the disk.
-    pub fn append(&mut self, slices: &[IoSlice<'_>]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, slices: &[IoSlice<'_>]) -> io::Result<()> {
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
         // A power loss can destroy the whole first sector of the append, not only the new bytes.
         let changed = self.end - self.end % SECTOR..self.end + length as u64;

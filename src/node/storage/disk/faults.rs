@@ -15,7 +15,7 @@
 use std::io;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskOperation {
+pub(crate) enum DiskOperation {
     /// Reads bytes of a segment.
     Read,
     /// Writes bytes or sets a length.
@@ -27,23 +27,23 @@ pub enum DiskOperation {
 }
 
 #[cfg(not(any(test, feature = "planted-bugs")))]
-pub use disabled::Faults;
+pub(crate) use disabled::Faults;
 #[cfg(any(test, feature = "planted-bugs"))]
-pub use planted::Faults;
+pub(crate) use planted::Faults;
 #[cfg(test)]
-pub use planted::{FaultPlan, SyncKind};
+pub(crate) use planted::{FaultPlan, SyncKind};
 
 #[cfg(not(any(test, feature = "planted-bugs")))]
 mod disabled {
     use super::{DiskOperation, io};
 
     #[derive(Default)]
-    pub struct Faults;
+    pub(crate) struct Faults;
 
     impl Faults {
         /// Creates a disk fault injector that never injects a fault. This is the stub for normal builds, so it ignores
         /// the storage directory `_root`.
-        pub fn of_directory(_root: &std::path::Path) -> Self {
+        pub(crate) fn of_directory(_root: &std::path::Path) -> Self {
             Self
         }
 
@@ -54,21 +54,21 @@ mod disabled {
         )]
         /// Does nothing and returns `Ok`. In builds with disk fault injection, this hook runs before each disk
         /// operation and can make it fail.
-        pub fn inject_before(&self, _: DiskOperation, _: &str) -> io::Result<()> {
+        pub(crate) fn inject_before(&self, _: DiskOperation, _: &str) -> io::Result<()> {
             Ok(())
         }
 
         /// Whether an injected disk fault suppresses fsync for the file at the given path. Always false, because this
         /// is the stub for builds without disk fault injection.
         #[expect(clippy::unused_self, reason = "the planted twin")]
-        pub fn skips_sync(&self, _: &str) -> bool {
+        pub(crate) fn skips_sync(&self, _: &str) -> bool {
             false
         }
 
         /// Whether an injected fault makes the storage skip directory syncs. Always false, because this build excludes
         /// that fault.
         #[expect(clippy::unused_self, reason = "the planted twin")]
-        pub fn skips_directory_syncs(&self) -> bool {
+        pub(crate) fn skips_directory_syncs(&self) -> bool {
             false
         }
     }
@@ -84,7 +84,7 @@ mod planted {
 
     /// What a sync makes durable.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub enum SyncKind {
+    pub(crate) enum SyncKind {
         /// Write-ahead log files.
         Wal,
         /// Segment files: payloads (`.log`) and index rows (`.idx`).
@@ -95,7 +95,7 @@ mod planted {
     }
 
     #[derive(Debug, Clone, Default)]
-    pub struct FaultPlan {
+    pub(crate) struct FaultPlan {
         /// The kind of syncs to skip.
         pub forget: Option<SyncKind>,
         /// From this operation on all operations fail, as after a power loss.
@@ -108,7 +108,7 @@ mod planted {
 
     /// The planned faults, and the number of operations so far.
     #[derive(Default)]
-    pub struct Faults {
+    pub(crate) struct Faults {
         plan: FaultPlan,
         seen: Mutex<OperationCounts>,
     }
@@ -122,13 +122,13 @@ mod planted {
     impl Faults {
         /// Reads the disk faults to inject from the file `faults` in the storage directory `root`. Invalid lines are
         /// skipped. If the file is missing, no faults are injected.
-        pub fn of_directory(root: &Path) -> Self {
+        pub(crate) fn of_directory(root: &Path) -> Self {
             let text = std::fs::read_to_string(root.join("faults")).unwrap_or_default();
             Self::from_plan(FaultPlan::parse(&text))
         }
 
         /// Creates an injector of the disk faults in `plan`.
-        pub fn from_plan(plan: FaultPlan) -> Self {
+        pub(crate) fn from_plan(plan: FaultPlan) -> Self {
             Self {
                 plan,
                 seen: Mutex::default(),
@@ -137,7 +137,7 @@ mod planted {
 
         /// Whether the operation of [`FaultPlan::fail`] has been reached.
         #[cfg(test)]
-        pub fn has_failed(&self) -> bool {
+        pub(crate) fn has_failed(&self) -> bool {
             let matching = self.seen.lock().unwrap().matching;
             self.plan
                 .fail
@@ -147,7 +147,7 @@ mod planted {
         /// Simulates the disk fault that a test has configured for this `kind` of operation on `path`: blocks for a
         /// delay, or returns an I/O error. Returns `Ok` if the operation may proceed. Call this before each disk
         /// operation.
-        pub fn inject_before(&self, kind: DiskOperation, path: &str) -> io::Result<()> {
+        pub(crate) fn inject_before(&self, kind: DiskOperation, path: &str) -> io::Result<()> {
             if kind == DiskOperation::Read && !path.starts_with("groups/") {
                 return Ok(());
             }
@@ -175,7 +175,7 @@ mod planted {
         }
 
         /// Whether an injected disk fault suppresses fsync for the file at `path`.
-        pub fn skips_sync(&self, path: &str) -> bool {
+        pub(crate) fn skips_sync(&self, path: &str) -> bool {
             let class = if path.starts_with("wal/") {
                 SyncKind::Wal
             } else if path
@@ -190,7 +190,7 @@ mod planted {
         }
 
         /// Whether an injected disk fault suppresses fsync for directories.
-        pub fn skips_directory_syncs(&self) -> bool {
+        pub(crate) fn skips_directory_syncs(&self) -> bool {
             self.plan.forget == Some(SyncKind::Directories)
         }
     }

@@ -20,15 +20,15 @@ use std::sync::{Mutex, MutexGuard};
 use super::parent;
 
 /// Suffix of a file that was replaced or removed, until that change is synced.
-pub const UNDO: &str = ".~undo";
+pub(super) const UNDO: &str = ".~undo";
 /// The ledger's file name in the storage directory.
-pub const NAME: &str = "ledger";
+pub(super) const NAME: &str = "ledger";
 const SLOT: usize = 256;
 const FIXED: usize = 32;
 
 /// Whether a file name is durable, and what has changed since the directory was synced.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NameState {
+pub(super) enum NameState {
     Synced,
     /// Created since the last sync of the directory.
     Created,
@@ -39,7 +39,7 @@ pub enum NameState {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FileSyncState {
+pub(super) struct FileSyncState {
     /// Relative to the storage directory.
     pub path: String,
     pub name: NameState,
@@ -50,7 +50,7 @@ pub struct FileSyncState {
 
 /// Tracks unsynced data for simulated power losses. Methods fail if the ledger file or an undo link cannot be
 /// read or written.
-pub struct Ledger {
+pub(super) struct Ledger {
     root: PathBuf,
     inner: Mutex<LedgerState>,
 }
@@ -64,7 +64,7 @@ struct LedgerState {
 impl Ledger {
     /// Opens the ledger of the directory `root`: the file that tracks unsynced changes, so that a simulated power loss
     /// can discard them. Returns `None` if the file does not exist. Fails if it cannot be opened or read.
-    pub fn open_if_exists(root: &Path) -> io::Result<Option<Self>> {
+    pub(super) fn open_if_exists(root: &Path) -> io::Result<Option<Self>> {
         let path = root.join(NAME);
         if !path.exists() {
             return Ok(None);
@@ -86,7 +86,7 @@ impl Ledger {
 
     /// Starts tracking an existing file for power loss simulation, and treats its `length` bytes as synced. Does
     /// nothing if the file is already tracked. Fails if the ledger file cannot be written.
-    pub fn track_existing(&self, path: &str, length: u64) -> io::Result<()> {
+    pub(super) fn track_existing(&self, path: &str, length: u64) -> io::Result<()> {
         let mut inner = self.inner();
         if inner.by_path.contains_key(path) {
             return Ok(());
@@ -96,20 +96,20 @@ impl Ledger {
 
     /// Records that the file `path` was created but its directory is not synced yet, so a simulated power loss may
     /// remove the file. Fails if the ledger file cannot be written.
-    pub fn record_new_file(&self, path: &str) -> io::Result<()> {
+    pub(super) fn record_new_file(&self, path: &str) -> io::Result<()> {
         self.inner()
             .put(FileSyncState::new(path, NameState::Created, 0))
     }
 
     /// Records that the directory `path` was created but not synced yet, so a simulated power loss may remove it. Fails
     /// if the ledger file cannot be written.
-    pub fn record_new_directory(&self, path: &str) -> io::Result<()> {
+    pub(super) fn record_new_directory(&self, path: &str) -> io::Result<()> {
         self.record_new_file(path)
     }
 
     /// Marks a byte range of the file `path` as unsynced, so that a simulated power loss can discard it. Call this
     /// before the write, in case the process is killed in between. Fails if the ledger file cannot be written.
-    pub fn record_write(&self, path: &str, range: Range<u64>) -> io::Result<()> {
+    pub(super) fn record_write(&self, path: &str, range: Range<u64>) -> io::Result<()> {
         self.inner().change(path, |slot| {
             let dirty = &slot.dirty;
             slot.dirty = if dirty.is_empty() {
@@ -122,7 +122,7 @@ impl Ledger {
 
     /// Records that the file `path` was synced at a size of `length` bytes, so that a simulated power loss keeps that
     /// data. Fails if the ledger's own file cannot be written.
-    pub fn record_sync(&self, path: &str, length: u64) -> io::Result<()> {
+    pub(super) fn record_sync(&self, path: &str, length: u64) -> io::Result<()> {
         self.inner().change(path, |slot| {
             slot.dirty = 0..0;
             slot.synced_len = length;
@@ -131,7 +131,7 @@ impl Ledger {
 
     /// Records a rename that is not durable yet. Call this before the rename: it backs up the file at `to`, so that a
     /// simulated power loss can restore it. Fails on an I/O error.
-    pub fn record_rename(&self, from: &str, to: &str) -> io::Result<()> {
+    pub(super) fn record_rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.keep_undo(to)?;
         let mut inner = self.inner();
         let mut slot = inner.take(from)?.unwrap_or_else(|| {
@@ -150,7 +150,7 @@ impl Ledger {
 
     /// Records that the file `path` is about to be deleted. A fully synced file is backed up, so that a simulated power
     /// loss can undo the deletion. Fails on an I/O error.
-    pub fn record_deletion(&self, path: &str) -> io::Result<()> {
+    pub(super) fn record_deletion(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let Some(slot) = inner.take(path)? else {
             return Ok(());
@@ -167,7 +167,7 @@ impl Ledger {
 
     /// Stops tracking unsynced changes to the directory `path` and its contents, so that a simulated power loss does
     /// not restore them. Fails if the ledger file cannot be written.
-    pub fn forget_directory(&self, path: &str) -> io::Result<()> {
+    pub(super) fn forget_directory(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         for inside in inner.below(path) {
             inner.take(&inside)?;
@@ -178,7 +178,7 @@ impl Ledger {
 
     /// Records that the directory `path` was synced. A simulated power loss then keeps the earlier creations, renames
     /// and removals in it. Fails if the ledger file cannot be written.
-    pub fn record_directory_sync(&self, path: &str) -> io::Result<()> {
+    pub(super) fn record_directory_sync(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
         let children: Vec<String> = (inner.slots.iter().flatten())
             .filter(|slot| slot.name != NameState::Synced && parent(&slot.path) == path)
@@ -259,8 +259,8 @@ impl LedgerState {
 
     fn below(&self, directory: &str) -> Vec<String> {
         let prefix = format!("{directory}/");
-        let paths = self.by_path.keys();
-        paths
+        self.by_path
+            .keys()
             .filter(|path| path.starts_with(&prefix))
             .cloned()
             .collect()
@@ -342,7 +342,7 @@ impl FileSyncState {
 
 /// Decodes the ledger, a file that tracks unsynced writes so that tests can simulate a power loss. Each slot of the
 /// ledger describes one tracked file; a free slot yields `None`.
-pub fn read_slots(bytes: &[u8]) -> Vec<Option<FileSyncState>> {
+pub(super) fn read_slots(bytes: &[u8]) -> Vec<Option<FileSyncState>> {
     bytes.chunks(SLOT).map(FileSyncState::from_bytes).collect()
 }
 

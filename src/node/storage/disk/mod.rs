@@ -26,19 +26,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use capacity::Capacity;
-pub use capacity::{SpaceLevel, WhenFull, is_out_of_space};
+pub(super) use capacity::WhenFull;
+pub(crate) use capacity::{SpaceLevel, is_out_of_space};
 use chronik_model::SyncMode;
-pub use direct::{BLOCK, DirectFile};
-pub use faults::{DiskOperation, Faults};
+pub(super) use direct::{BLOCK, DirectFile};
+pub(super) use faults::{DiskOperation, Faults};
 #[cfg(test)]
-pub use faults::{FaultPlan, SyncKind};
+pub(super) use faults::{FaultPlan, SyncKind};
 use ledger::Ledger;
 use nix::errno::Errno;
 use nix::libc::off_t;
 use nix::sys::uio::pwritev;
 #[cfg(test)]
-pub use power_loss::simulate_power_loss;
-pub use power_loss::simulate_requested_power_loss;
+pub(super) use power_loss::simulate_power_loss;
+pub(super) use power_loss::simulate_requested_power_loss;
 use rustix::buffer::spare_capacity;
 use rustix::io::{pread, retry_on_intr};
 use sync_delay::SyncDelay;
@@ -48,7 +49,7 @@ use super::StorageOptions;
 /// A storage directory.
 ///
 /// Methods fail on an error of the file system or an injected fault.
-pub struct Disk {
+pub(crate) struct Disk {
     root: PathBuf,
     root_handle: File,
     pub capacity: Capacity,
@@ -60,7 +61,7 @@ pub struct Disk {
 
 /// The paths for [`Disk::sync_together`].
 #[derive(Default)]
-pub struct UnsyncedPaths {
+pub(crate) struct UnsyncedPaths {
     pub files: Vec<String>,
     pub directories: Vec<String>,
 }
@@ -68,7 +69,7 @@ pub struct UnsyncedPaths {
 /// An open file. Reads and writes take a position.
 ///
 /// Methods fail on an error of the file system or an injected fault.
-pub struct DiskFile {
+pub(crate) struct DiskFile {
     disk: Arc<Disk>,
     path: String,
     file: File,
@@ -77,7 +78,11 @@ pub struct DiskFile {
 impl Disk {
     /// Opens the existing storage directory `root`. `faults` holds the disk faults that a test injects. Fails if the
     /// directory has a control file for simulating a full disk or a power loss, and that file cannot be loaded.
-    pub fn open(root: &Path, options: StorageOptions, faults: Faults) -> io::Result<Arc<Self>> {
+    pub(crate) fn open(
+        root: &Path,
+        options: StorageOptions,
+        faults: Faults,
+    ) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             root: root.to_owned(),
             root_handle: File::open(root)?,
@@ -90,7 +95,7 @@ impl Disk {
     }
 
     /// Opens a file for reading and writing. Fails if it is missing, or on an I/O error.
-    pub fn open_file(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
+    pub(crate) fn open_file(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
         let file = self.named("open", path, |full| {
             OpenOptions::new().read(true).write(true).open(full)
         })?;
@@ -100,7 +105,7 @@ impl Disk {
 
     /// Creates an empty file, or empties an existing one. The name is durable after [`Disk::sync_dir`]. Fails if the
     /// parent is missing, or on an I/O error.
-    pub fn create(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
+    pub(crate) fn create(self: &Arc<Self>, path: &str) -> io::Result<DiskFile> {
         self.faults.inject_before(DiskOperation::Name, path)?;
         let file = self.named("create", path, |full| {
             let growth = || {
@@ -121,7 +126,7 @@ impl Disk {
     }
 
     /// Creates a directory. Returns `false` if it already existed. Fails if the parent is missing, or on an I/O error.
-    pub fn create_dir(&self, path: &str) -> io::Result<bool> {
+    pub(crate) fn create_dir(&self, path: &str) -> io::Result<bool> {
         if self.full(path).is_dir() {
             return Ok(false);
         }
@@ -139,19 +144,20 @@ impl Disk {
         Ok(true)
     }
 
-    pub fn exists(&self, path: &str) -> bool {
+    pub(crate) fn exists(&self, path: &str) -> bool {
         self.full(path).exists()
     }
 
     /// Returns an unused name under which to set a damaged file aside: `<path>.bad-<n>`, with the lowest free n.
-    pub fn unused_bad_name(&self, path: &str) -> String {
-        let names = (1_u64..).map(|n| format!("{path}.bad-{n}"));
-        let mut free = names.filter(|name| !self.exists(name));
-        free.next().expect("a directory has fewer than 2^64 files")
+    pub(crate) fn unused_bad_name(&self, path: &str) -> String {
+        let mut candidates = (1_u64..).map(|n| format!("{path}.bad-{n}"));
+        candidates
+            .find(|name| !self.exists(name))
+            .expect("a directory has fewer than 2^64 files")
     }
 
     /// Lists the names in a directory, sorted. A missing directory counts as empty. Fails on an I/O error.
-    pub fn list(&self, path: &str) -> io::Result<Vec<String>> {
+    pub(crate) fn list(&self, path: &str) -> io::Result<Vec<String>> {
         let entries = match fs::read_dir(self.full(path)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             other => other.map_err(|error| describe("list", path, &error))?,
@@ -168,7 +174,7 @@ impl Disk {
     }
 
     /// Reads a whole file. `None` if it does not exist. Fails on any other I/O error.
-    pub fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
         match fs::read(self.full(path)) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -178,7 +184,7 @@ impl Disk {
 
     /// Replaces the content of `path`: writes and syncs a new file, renames it, and syncs the directory. After a power
     /// loss either the old or the new content is there. Fails on an I/O error.
-    pub fn replace(self: &Arc<Self>, path: &str, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn replace(self: &Arc<Self>, path: &str, bytes: &[u8]) -> io::Result<()> {
         let beside = format!("{path}.new");
         let file = self.create(&beside)?;
         file.write_at(bytes, 0)?;
@@ -189,21 +195,21 @@ impl Disk {
 
     /// Renames a file and replaces an existing `to`. Durable after [`Disk::sync_dir`]. Fails if `from` is missing, or
     /// on an I/O error.
-    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+    pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.faults.inject_before(DiskOperation::Name, from)?;
         self.update_ledger(|ledger| ledger.record_rename(from, to))?;
         self.named("rename", from, |full| fs::rename(full, self.full(to)))
     }
 
     /// Deletes a file, if it exists. Fails on an I/O error.
-    pub fn remove(&self, path: &str) -> io::Result<()> {
+    pub(crate) fn remove(&self, path: &str) -> io::Result<()> {
         self.faults.inject_before(DiskOperation::Name, path)?;
         self.update_ledger(|ledger| ledger.record_deletion(path))?;
         tolerate_missing(self.named("remove", path, fs::remove_file))
     }
 
     /// Deletes a directory with its content, if it exists. Fails on an I/O error.
-    pub fn remove_dir(&self, path: &str) -> io::Result<()> {
+    pub(crate) fn remove_dir(&self, path: &str) -> io::Result<()> {
         self.faults.inject_before(DiskOperation::Name, path)?;
         self.update_ledger(|ledger| ledger.forget_directory(path))?;
         tolerate_missing(self.named("remove", path, fs::remove_dir_all))
@@ -211,14 +217,14 @@ impl Disk {
 
     /// Creates `to` as a hard link to the damaged file `from`, to keep it for analysis. Do not write to the file
     /// afterward, because both names share its content. Does nothing if `from` does not exist. Fails on an I/O error.
-    pub fn link(&self, from: &str, to: &str) -> io::Result<()> {
+    pub(crate) fn link(&self, from: &str, to: &str) -> io::Result<()> {
         let link = |full: PathBuf| fs::hard_link(full, self.full(to));
         tolerate_missing(self.named("link", from, link))
     }
 
     /// Fsyncs the directory `path`, so that file creations, renames and deletions in it are durable. Fails if it is
     /// missing, or on an I/O error.
-    pub fn sync_dir(&self, path: &str) -> io::Result<()> {
+    pub(crate) fn sync_dir(&self, path: &str) -> io::Result<()> {
         self.sync_names(path).map_err(failed_sync)
     }
 
@@ -237,7 +243,7 @@ impl Disk {
 
     /// Has the effect of [`DiskFile::sync`] and [`Self::sync_dir`] on all `paths`, with fewer system calls where
     /// the system allows that. An error is final. For injected faults, it counts as one sync.
-    pub fn sync_together(&self, paths: UnsyncedPaths) -> io::Result<()> {
+    pub(crate) fn sync_together(&self, paths: UnsyncedPaths) -> io::Result<()> {
         self.sync_paths(paths).map_err(failed_sync)
     }
 
@@ -261,8 +267,10 @@ impl Disk {
             for path in &paths.files {
                 ledger.record_sync(path, fs::metadata(self.full(path))?.len())?;
             }
-            let mut directories = paths.directories.iter();
-            directories.try_for_each(|path| ledger.record_directory_sync(path))
+            paths
+                .directories
+                .iter()
+                .try_for_each(|path| ledger.record_directory_sync(path))
         })
     }
 
@@ -294,22 +302,22 @@ impl Disk {
 
 impl DiskFile {
     /// The file's path, relative to the storage directory.
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
     /// The free space tracker of the disk that holds this file.
-    pub fn capacity(&self) -> &Capacity {
+    pub(crate) fn capacity(&self) -> &Capacity {
         &self.disk.capacity
     }
 
     /// The file's size in bytes. Fails if its metadata cannot be read.
-    pub fn len(&self) -> io::Result<u64> {
+    pub(crate) fn len(&self) -> io::Result<u64> {
         Ok(self.failed("inspect", self.file.metadata())?.len())
     }
 
     /// Fills `buffer` from byte `position`. Fails if the file ends before the buffer is full, or on an I/O error.
-    pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+    pub(crate) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         self.disk
             .faults
             .inject_before(DiskOperation::Read, &self.path)?;
@@ -319,7 +327,7 @@ impl DiskFile {
     /// Reads `length` bytes from byte `position` into new memory. Fails if the file ends earlier, or on an I/O error.
     ///
     /// The memory is not zeroed first: for that, the allocator would replace its pages with new ones.
-    pub fn read_new(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_new(&self, length: usize, position: u64) -> io::Result<Vec<u8>> {
         self.disk
             .faults
             .inject_before(DiskOperation::Read, &self.path)?;
@@ -336,12 +344,12 @@ impl DiskFile {
     }
 
     /// Writes all of `bytes` at byte `position`, without syncing. Fails on an I/O error, such as a full disk.
-    pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+    pub(crate) fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.write_all_at(&mut [IoSlice::new(bytes)], position)
     }
 
     /// Writes all slices in order from byte `position`, without syncing. Fails on an I/O error, such as a full disk.
-    pub fn write_all_at(
+    pub(crate) fn write_all_at(
         &self,
         mut slices: &mut [IoSlice<'_>],
         mut position: u64,
@@ -374,13 +382,13 @@ impl DiskFile {
     }
 
     /// Like [`Self::write_all_at`], but a full disk delays the write: see [`Capacity::retry_while_full`].
-    pub fn write_with_retry(&self, slices: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+    pub(crate) fn write_with_retry(&self, slices: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         self.capacity()
             .retry_while_full(|| self.write_all_at(&mut slices.to_vec(), position))
     }
 
     /// Truncates or extends the file to `length` bytes, without syncing. Fails on an I/O error.
-    pub fn set_len(&self, length: u64) -> io::Result<()> {
+    pub(crate) fn set_len(&self, length: u64) -> io::Result<()> {
         self.disk
             .faults
             .inject_before(DiskOperation::Write, &self.path)?;
@@ -391,7 +399,7 @@ impl DiskFile {
     ///
     /// An error is final, and the caller must stop. The kernel has marked the pages as clean, so a
     /// second sync would succeed without writing them.
-    pub fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         self.sync_data().map_err(failed_sync)
     }
 
@@ -414,14 +422,14 @@ impl DiskFile {
 }
 
 /// A disk writes a sector of this many bytes completely or not at all.
-pub const SECTOR: u64 = 512;
+pub(super) const SECTOR: u64 = 512;
 /// A new name needs this much room under a quota.
 const NAME_BYTES: i64 = 1;
 /// Maximum number of slices per system call; Linux accepts 1,024.
 const MAX_SLICES: usize = 1024;
 
 /// Returns the part of `path` before its last `/`, or an empty string if it has no `/`.
-pub fn parent(path: &str) -> &str {
+pub(super) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 

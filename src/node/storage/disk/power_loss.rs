@@ -26,7 +26,7 @@ const REQUEST_FILE: &str = "power-cut";
 /// `power-cut`. The file holds the seed for the random choice of what is lost, and is deleted afterward.
 ///
 /// Fails on an I/O error, an invalid seed, or if the ledger file that tracks unsynced writes is missing.
-pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
+pub(crate) fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
     let request = root.join(REQUEST_FILE);
     let seed = match fs::read_to_string(&request) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -36,8 +36,10 @@ pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
         let what = format!("{}: {why}", request.display());
         io::Error::new(io::ErrorKind::InvalidInput, what)
     };
-    let seed = seed.trim().parse();
-    let seed = seed.map_err(|_| unfit("there is no decimal seed in it"))?;
+    let seed = seed
+        .trim()
+        .parse()
+        .map_err(|_| unfit("there is no decimal seed in it"))?;
     if !root.join(ledger::NAME).exists() {
         return Err(unfit("there is no ledger of what was synced"));
     }
@@ -50,7 +52,7 @@ pub fn simulate_requested_power_loss(root: &Path) -> io::Result<()> {
 ///
 /// A ledger file tracks those changes, and is emptied afterward. Does nothing if there is no ledger. Fails if the
 /// ledger or a tracked file cannot be read or changed.
-pub fn simulate_power_loss(root: &Path, seed: u64) -> io::Result<()> {
+pub(crate) fn simulate_power_loss(root: &Path, seed: u64) -> io::Result<()> {
     let ledger = root.join(ledger::NAME);
     if !ledger.exists() {
         return Ok(());

@@ -17,7 +17,7 @@ const MAX_BYTES: u64 = 8 << 20;
 /// The file is released in this many steps, because a program that is still writing takes the rest of each step.
 const STEPS: u64 = 64;
 
-pub struct ReserveFile {
+pub(crate) struct ReserveFile {
     /// Locked while the length changes.
     path: Mutex<PathBuf>,
     full_length: u64,
@@ -26,7 +26,7 @@ pub struct ReserveFile {
 
 impl ReserveFile {
     /// Does no I/O. A storage with small write-ahead log files gets a small reserve.
-    pub fn new(root: &Path, wal_bytes: u64) -> Self {
+    pub(crate) fn new(root: &Path, wal_bytes: u64) -> Self {
         Self {
             path: Mutex::new(root.join(NAME)),
             full_length: MAX_BYTES.min(wal_bytes / 2),
@@ -36,7 +36,7 @@ impl ReserveFile {
 
     /// Allocates the whole file, if that takes at most half of `free_bytes`. Fails if there is no space after all, or if
     /// the file system cannot allocate blocks in advance.
-    pub fn refill(&self, free_bytes: i64) -> io::Result<()> {
+    pub(crate) fn refill(&self, free_bytes: i64) -> io::Result<()> {
         self.resize(|file, length| {
             let missing = self.full_length.saturating_sub(length);
             if missing > 0 && missing as i64 <= free_bytes / 2 {
@@ -47,7 +47,7 @@ impl ReserveFile {
     }
 
     /// Returns one step to the file system. False if nothing is left.
-    pub fn release_step(&self) -> bool {
+    pub(crate) fn release_step(&self) -> bool {
         let step = self.full_length.div_ceil(STEPS);
         let released = self.resize(|file, length| match length {
             0 => Err(io::ErrorKind::StorageFull.into()),
@@ -56,7 +56,7 @@ impl ReserveFile {
         released.is_ok()
     }
 
-    pub fn is_half_used(&self) -> bool {
+    pub(crate) fn is_half_used(&self) -> bool {
         self.length.load(Ordering::Relaxed) <= self.full_length / 2
     }
 

@@ -8,7 +8,7 @@ const FILE: &str = "sync-delay";
 /// Syncs read the file again after this time, so under load the fault begins and ends almost at once.
 const READ_EVERY_MS: u64 = 50;
 
-pub struct SyncDelay {
+pub(crate) struct SyncDelay {
     path: PathBuf,
     opened: Instant,
     /// Counted from `opened`.
@@ -17,7 +17,7 @@ pub struct SyncDelay {
 }
 
 impl SyncDelay {
-    pub fn of(root: &Path) -> Self {
+    pub(crate) fn of(root: &Path) -> Self {
         Self {
             path: root.join(FILE),
             opened: Instant::now(),
@@ -27,12 +27,12 @@ impl SyncDelay {
     }
 
     /// The delay that was last read; `None` without the fault.
-    pub fn micros(&self) -> Option<u64> {
+    pub(crate) fn micros(&self) -> Option<u64> {
         Some(self.micros.load(Ordering::Relaxed)).filter(|micros| *micros > 0)
     }
 
     /// Reads the file, unless that was just done. Blocks.
-    pub fn refresh(&self) {
+    pub(crate) fn refresh(&self) {
         let now_ms = self.opened.elapsed().as_millis() as u64;
         if now_ms >= self.next_read_ms.load(Ordering::Relaxed) {
             self.next_read_ms
@@ -44,7 +44,7 @@ impl SyncDelay {
     }
 
     /// Blocks until the delay has passed, or the fault has ended.
-    pub fn wait(&self) {
+    pub(crate) fn wait(&self) {
         let began = Instant::now();
         loop {
             self.refresh();

@@ -20,12 +20,12 @@ use super::view::Segment;
 use super::{GroupId, LogKind, LogPosition, Lost, SavedVote};
 
 /// Size of a record's header in bytes.
-pub const HEADER: usize = 96;
+pub(super) const HEADER: usize = 96;
 /// Records start at multiples of this.
-pub const ALIGN: usize = 8;
+pub(super) const ALIGN: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EntryKind {
+pub(crate) enum EntryKind {
     /// The first entry of a term.
     Blank,
     /// Record batches or opaque bytes. They are stored in the segment.
@@ -40,7 +40,7 @@ pub enum EntryKind {
 
 /// An entry with the values that the storage adds to it, such as offsets and a checksum.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredEntry {
+pub(crate) struct StoredEntry {
     pub at: LogPosition,
     pub kind: EntryKind,
     /// Offset of the first record in this entry or after it.
@@ -56,7 +56,7 @@ pub struct StoredEntry {
 
 /// A change of one group's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LogChange {
+pub(crate) enum LogChange {
     Create(LogKind),
     Append(StoredEntry),
     Vote(SavedVote),
@@ -96,7 +96,7 @@ pub enum LogChange {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WalRecord {
+pub(crate) struct WalRecord {
     pub group: GroupId,
     /// Sequence number within the group.
     pub group_seq: u64,
@@ -105,7 +105,7 @@ pub struct WalRecord {
 
 /// A record's header, as it is stored in the file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct WalRecordHeader {
+pub(crate) struct WalRecordHeader {
     pub payload_len: u32,
     pub batch_seq: u64,
     pub group_seq: u64,
@@ -124,7 +124,7 @@ pub struct WalRecordHeader {
 
 /// Type of the header that starts a batch. In this header, `records` is the number of records in
 /// the batch, and `extra` is their size in bytes.
-pub const BATCH: u8 = 1;
+pub(super) const BATCH: u8 = 1;
 const CREATE: u8 = 2;
 const APPEND: u8 = 3;
 const VOTE: u8 = 4;
@@ -140,13 +140,13 @@ const TRIM_COMPACTED: u8 = 13;
 const LAST: u8 = TRIM_COMPACTED;
 
 /// Flag of a batch that was acknowledged before it was synced (`storage.sync=os`).
-pub const UNSYNCED: u16 = 1;
+pub(super) const UNSYNCED: u16 = 1;
 const HAS_VALUE: u16 = 2;
 
 impl WalRecordHeader {
     /// Appends the encoded header to `buffer`. The checksum covers `file_number`, so the header is invalid in any other
     /// WAL file.
-    pub fn encode(&self, file_number: u64, buffer: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, file_number: u64, buffer: &mut Vec<u8>) {
         let start = buffer.len();
         buffer.extend([0; 4]);
         buffer.extend(self.payload_len.to_le_bytes());
@@ -168,7 +168,7 @@ impl WalRecordHeader {
 
     /// Decodes the record header at the start of `bytes`, or returns `None` if it is invalid. The checksum covers
     /// `file_number`, so a header written for another WAL file is invalid.
-    pub fn decode(file_number: u64, bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(file_number: u64, bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..HEADER)?;
         let kind = bytes[44];
         if !(BATCH..=LAST).contains(&kind) {
@@ -197,14 +197,14 @@ impl WalRecordHeader {
 
     /// Reads the write batch's sequence number from the header at the start of `bytes`. Skips the checksum, so that
     /// recovery can scan a file for headers quickly. Returns `None` if `bytes` is shorter than a header.
-    pub fn batch_seq(bytes: &[u8]) -> Option<u64> {
+    pub(crate) fn batch_seq(bytes: &[u8]) -> Option<u64> {
         bytes
             .get(..HEADER)
             .map(|bytes| u64::from_le_bytes(field(bytes, 8)))
     }
 
     /// Size of the record in the file, with padding.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         HEADER + padded(self.payload_len as usize)
     }
 
@@ -221,7 +221,7 @@ impl WalRecordHeader {
 }
 
 /// Rounds a length up to the alignment of records.
-pub fn padded(length: usize) -> usize {
+pub(super) fn padded(length: usize) -> usize {
     length.next_multiple_of(ALIGN)
 }
 
@@ -238,7 +238,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 impl WalRecord {
     /// Builds this record's header in the write-ahead log. `batch_seq` is the sequence number of the write batch that
     /// contains the record.
-    pub fn header(&self, batch_seq: u64) -> WalRecordHeader {
+    pub(crate) fn header(&self, batch_seq: u64) -> WalRecordHeader {
         let header = WalRecordHeader {
             batch_seq,
             group_seq: self.group_seq,
@@ -302,7 +302,7 @@ impl WalRecord {
 
     /// Decodes a write-ahead log record from its header and payload. Returns `None` if the header does not describe a
     /// known kind of change to a Raft group's log.
-    pub fn from_header(header: &WalRecordHeader, payload: Bytes) -> Option<Self> {
+    pub(crate) fn from_header(header: &WalRecordHeader, payload: Bytes) -> Option<Self> {
         let change = match header.kind {
             CREATE if header.detail == 0 => LogChange::Create(LogKind::Records),
             CREATE => LogChange::Create(LogKind::Opaque),
@@ -344,7 +344,7 @@ impl WalRecord {
     }
 
     /// The bytes that follow the record's header.
-    pub fn payload(&self) -> &[u8] {
+    pub(crate) fn payload(&self) -> &[u8] {
         match &self.change {
             LogChange::Append(entry) => &entry.payload,
             _ => &[],
@@ -426,14 +426,14 @@ impl StoredEntry {
     }
 
     /// The number of bytes that the entry takes in its segment's data file.
-    pub fn data_len(&self) -> u64 {
+    pub(crate) fn data_len(&self) -> u64 {
         self.kind.data_len(self.payload.len() as u64)
     }
 }
 
 impl EntryKind {
     /// The byte for this type in record headers and index rows.
-    pub fn to_byte(self) -> u8 {
+    pub(crate) fn to_byte(self) -> u8 {
         match self {
             Self::Blank => 0,
             Self::Data => 1,
@@ -444,7 +444,7 @@ impl EntryKind {
     }
 
     /// Reverses [`Self::to_byte`]; `None` for an unknown byte.
-    pub fn from_byte(byte: u8) -> Option<Self> {
+    pub(crate) fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             0 => Some(Self::Blank),
             1 => Some(Self::Data),
@@ -457,7 +457,7 @@ impl EntryKind {
 
     /// Returns how many bytes a Raft entry of this kind takes in a segment's data file. That is `payload_len`, or 0 for
     /// Raft's own entries (no-ops and membership changes).
-    pub fn data_len(self, payload_len: u64) -> u64 {
+    pub(crate) fn data_len(self, payload_len: u64) -> u64 {
         match self {
             Self::Data | Self::Control | Self::Seal => payload_len,
             Self::Blank | Self::Membership => 0,

@@ -25,7 +25,7 @@ impl Recovery {
     /// If the uncompacted entries still exist, undoes the compaction. If not, empties the log and removes its entry
     /// from `snapshots`, so that another replica can restore it. If `voter_check` shows that this node is the only
     /// voter, no replica could do that, so only the damaged data is dropped.
-    pub fn repair_compacted(
+    pub(super) fn repair_compacted(
         &mut self,
         snapshots: &mut BTreeMap<GroupId, SnapshotFiles>,
         voter_check: Option<VoterCheck>,
@@ -71,7 +71,7 @@ impl Recovery {
 
     /// Tries to repair the log of the Raft group `id` by removing damaged segments for which a compacted replacement
     /// exists. Returns `true` if segments were removed and the rest of the log is intact. Fails on an I/O error.
-    pub fn purge_damaged(&mut self, id: GroupId) -> io::Result<bool> {
+    pub(super) fn purge_damaged(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let Some(compacted) = view.compacted.last() else {
             return Ok(false);
@@ -87,7 +87,8 @@ impl Recovery {
         let Some((_, what)) = damage else {
             return Ok(false);
         };
-        let (last, view) = (view.segments[last], self.view_mut(id));
+        let last = view.segments[last];
+        let view = self.view_mut(id);
         let removed = view.purge_whole_segments(&last);
         self.discard_copies(id, &removed, what.to_string());
         let view = &self.segment_writer.groups[&id].view;
@@ -124,8 +125,11 @@ impl Recovery {
         if let Some(entry) = view.members.values().next_back() {
             return Ok(Some(StoredMembers::Entry(entry.clone())));
         }
-        let newest = snapshots.map(SnapshotFiles::newest).transpose()?.flatten();
-        Ok(newest.map(|(_, state)| StoredMembers::Snapshot(state)))
+        Ok(snapshots
+            .map(SnapshotFiles::newest)
+            .transpose()?
+            .flatten()
+            .map(|(_, state)| StoredMembers::Snapshot(state)))
     }
 
     /// Replaces each damaged segment by a copy of its valid blocks. The damaged files are kept in `<group>.bad-<n>`.
@@ -178,7 +182,8 @@ impl Recovery {
     }
 
     fn valid_blocks(&self, id: GroupId, segment: &Segment) -> io::Result<Vec<(IndexRow, Bytes)>> {
-        let (directory, mut blocks) = (directory(id), Vec::new());
+        let directory = directory(id);
+        let mut blocks = Vec::new();
         for index in segment.first..=segment.last.index {
             let rows = self.file_cache.read_rows(id, &directory, segment, index, 1);
             match rows.and_then(|rows| {

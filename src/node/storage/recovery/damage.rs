@@ -14,7 +14,7 @@ use crate::storage::{DamagedLog, GroupId, KeptRecords, Lost};
 impl Recovery {
     /// Restores a log's damaged segments from their backup copies on the local disk. Returns whether all segments are
     /// now intact. Fails on an I/O error.
-    pub fn restore(&mut self, id: GroupId) -> io::Result<bool> {
+    pub(super) fn restore(&mut self, id: GroupId) -> io::Result<bool> {
         let view = &self.segment_writer.groups[&id].view;
         let directory = directory(id);
         let mut restored = BTreeSet::new();
@@ -40,7 +40,7 @@ impl Recovery {
 
     /// Truncates the log of the Raft group `id` before its first damaged entry. The files that hold the removed entries
     /// are kept in a directory `<group>.bad-<n>`. Fails on an I/O error.
-    pub fn truncate_damaged(&mut self, id: GroupId) -> io::Result<()> {
+    pub(super) fn truncate_damaged(&mut self, id: GroupId) -> io::Result<()> {
         let Some(written) = self.segment_writer.groups.get_mut(&id) else {
             return Ok(());
         };
@@ -54,7 +54,8 @@ impl Recovery {
         for segment in rest {
             let names = [segment.data_file(), segment.index_file_name()];
             for name in &names {
-                let (path, bad) = (format!("{directory}/{name}"), format!("{bad}/{name}"));
+                let path = format!("{directory}/{name}");
+                let bad = format!("{bad}/{name}");
                 self.disk.link(&path, &bad)?;
             }
             if Some(segment.number) != kept {
@@ -66,7 +67,7 @@ impl Recovery {
 
     /// Marks the log of the Raft group `id` as damaged, which means that it may lack entries. Recovery then skips the
     /// remaining WAL records of that log.
-    pub fn mark_damaged(&mut self, id: GroupId, description: String) {
+    pub(super) fn mark_damaged(&mut self, id: GroupId, description: String) {
         let written = self.segment_writer.groups.remove(&id);
         self.failed.entry(id).or_insert_with(|| FailedLog {
             what: description,
@@ -76,7 +77,7 @@ impl Recovery {
 
     /// Salvages the state of damaged Raft logs from the WAL `records`. Applies only votes and the creation or removal
     /// of a log, because these do not depend on the lost entries. Ignores the records of undamaged logs.
-    pub fn salvage_state(&mut self, records: &[WalRecord]) {
+    pub(super) fn salvage_state(&mut self, records: &[WalRecord]) {
         for record in records {
             let Some(FailedLog { written, .. }) = self.failed.get_mut(&record.group) else {
                 continue;
@@ -98,7 +99,11 @@ impl Recovery {
     ///
     /// If no entry is valid, moves the log's directory aside and starts with an empty log. Fails if the directory
     /// cannot be moved.
-    pub fn keep_valid_part(&mut self, id: GroupId, damaged_log: FailedLog) -> io::Result<()> {
+    pub(super) fn keep_valid_part(
+        &mut self,
+        id: GroupId,
+        damaged_log: FailedLog,
+    ) -> io::Result<()> {
         let FailedLog { what, mut written } = damaged_log;
         let view = &mut written.view;
         view.lost = Some(Lost::Unknown);
@@ -119,7 +124,7 @@ impl Recovery {
 
     /// Replaces a damaged log with an empty one that keeps the Raft vote, and reports the damage with `description`.
     /// The old directory is renamed to `<group>.bad-<n>`. Fails if the rename fails.
-    pub fn reset_damaged(&mut self, id: GroupId, description: &str) -> io::Result<()> {
+    pub(super) fn reset_damaged(&mut self, id: GroupId, description: &str) -> io::Result<()> {
         let directory = directory(id);
         let bad = self.disk.unused_bad_name(&directory);
         self.file_cache.close_files_in(&directory);

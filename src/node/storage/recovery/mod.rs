@@ -27,7 +27,7 @@ use std::sync::Arc;
 use chronik_model::{Bug, SyncMode, TopicId};
 use scan::WalReader;
 use verify::SyncEvidence;
-pub use verify::check_segment;
+pub(super) use verify::check_segment;
 
 use super::checkpoint::{self, Checkpoint};
 use super::disk::Disk;
@@ -41,7 +41,7 @@ use super::wal::{self, WalFileAllocator, WalPosition};
 use super::{DamagedLog, GroupId, KeptRecords, StorageOptions, VoterCheck, sealed, synced};
 use crate::planted_bugs;
 
-pub struct Recovered {
+pub(super) struct Recovered {
     pub segment_writer: SegmentWriter,
     /// The position where the write-ahead log continues.
     pub wal_position: WalPosition,
@@ -91,7 +91,7 @@ enum ReplayStart {
 
 /// Recovers the storage at startup: replays the write-ahead log from the last checkpoint, and verifies the log of each
 /// Raft group. Damaged logs are reported in the result. Fails on an I/O error.
-pub fn recover(
+pub(super) fn recover(
     disk: &Arc<Disk>,
     file_cache: &Arc<SegmentFileCache>,
     allocator: &WalFileAllocator,
@@ -296,7 +296,8 @@ impl Recovery {
         let known = written.map_or(0, |written| written.group_seq);
         let expected = (known + 1..).take(records.len());
         if !records.iter().map(|record| record.group_seq).eq(expected) {
-            let (missing, found) = (known + 1, first.group_seq);
+            let missing = known + 1;
+            let found = first.group_seq;
             let what = format!("record {missing} is missing before record {found}");
             self.mark_damaged(id, what);
             self.salvage_state(records);

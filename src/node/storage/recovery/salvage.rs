@@ -26,7 +26,7 @@ use crate::storage::wal::{START, WalPosition};
 const MAX_AHEAD: u64 = 1 << 26;
 
 /// Where the complete batches of the write-ahead log end, and whether they were synced.
-pub struct WalEnd {
+pub(super) struct WalEnd {
     pub wal_position: WalPosition,
     /// Whether the write-ahead log still contains the checkpoint's position, where replay starts.
     pub reachable: bool,
@@ -44,7 +44,7 @@ impl Recovery {
     /// is salvaged.
     ///
     /// Returns the position at which writing resumes. Fails on an I/O error.
-    pub fn recover_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
+    pub(super) fn recover_tail(&mut self, end: &WalEnd) -> io::Result<WalPosition> {
         let newest = end.wal_position.seq.saturating_add(MAX_AHEAD);
         let found = self.reader.headers_after(end.wal_position, newest)?;
         let flags = found.iter().find(|found| found.header.kind == BATCH);

@@ -22,7 +22,7 @@ const BLOCK: usize = 4096;
 const WINDOW: usize = 1 << 20;
 
 /// A complete batch of the write-ahead log.
-pub struct WalBatch {
+pub(super) struct WalBatch {
     pub id: BatchId,
     pub records: Vec<WalRecord>,
     /// The position after the batch.
@@ -31,7 +31,7 @@ pub struct WalBatch {
 
 /// A record that was found after the last complete batch.
 #[derive(Debug)]
-pub struct TrailingRecord {
+pub(super) struct TrailingRecord {
     pub file: u64,
     pub position: u64,
     pub header: WalRecordHeader,
@@ -41,7 +41,7 @@ pub struct TrailingRecord {
 
 /// Methods fail if the files of the write-ahead log cannot be listed or read. Damaged records are not an
 /// error.
-pub struct WalReader {
+pub(super) struct WalReader {
     disk: Arc<Disk>,
     /// The numbers of the write-ahead log files, in ascending order.
     pub numbers: Vec<u64>,
@@ -50,7 +50,7 @@ pub struct WalReader {
 
 impl WalReader {
     /// Creates a reader over the write-ahead log's files. Fails if their directory cannot be listed.
-    pub fn new(disk: Arc<Disk>) -> io::Result<Self> {
+    pub(super) fn new(disk: Arc<Disk>) -> io::Result<Self> {
         let names = disk.list(wal::DIRECTORY)?;
         let mut numbers: Vec<u64> = names
             .iter()
@@ -65,14 +65,14 @@ impl WalReader {
     }
 
     /// Whether the WAL file of `wal_position` exists and extends to that position. Fails if its size cannot be read.
-    pub fn reaches(&mut self, wal_position: WalPosition) -> io::Result<bool> {
+    pub(super) fn reaches(&mut self, wal_position: WalPosition) -> io::Result<bool> {
         Ok(self.numbers.contains(&wal_position.file)
             && wal_position.position <= self.length(wal_position.file)?)
     }
 
     /// Reads the complete write-ahead log batch at `wal_position`. If there is none, tries the start of the next file,
     /// where the log may continue. Returns `None` if there is none there either. Fails if a file cannot be read.
-    pub fn next(&mut self, wal_position: WalPosition) -> io::Result<Option<WalBatch>> {
+    pub(super) fn next(&mut self, wal_position: WalPosition) -> io::Result<Option<WalBatch>> {
         if let Some(batch) = self.batch_at(wal_position)? {
             return Ok(Some(batch));
         }
@@ -117,7 +117,7 @@ impl WalReader {
     /// was written after that point. Returns them in file order. Fails if a file cannot be read.
     ///
     /// `max_sequence` is the highest plausible write sequence number. Headers with a higher one are skipped.
-    pub fn headers_after(
+    pub(super) fn headers_after(
         &mut self,
         wal_position: WalPosition,
         max_sequence: u64,
@@ -194,8 +194,10 @@ impl WalReader {
             let length = file.len()?;
             self.open = Some((number, file, length));
         }
-        let open = self.open.as_ref().map(|(_, file, _)| file);
-        open.ok_or(io::ErrorKind::NotFound.into())
+        self.open
+            .as_ref()
+            .map(|(_, file, _)| file)
+            .ok_or(io::ErrorKind::NotFound.into())
     }
 }
 

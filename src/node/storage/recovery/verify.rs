@@ -25,13 +25,16 @@ const MAX_THREADS: usize = 4;
 
 /// Verifies the segments that `segments_of` selects from each log. Returns a description of the first damage in each
 /// damaged log. An error means that the disk failed.
-pub fn verify_all(
+pub(super) fn verify_all(
     file_cache: &SegmentFileCache,
     logs: &BTreeMap<GroupId, FlushedLog>,
     segments_of: fn(&LogView) -> &[Segment],
 ) -> io::Result<BTreeMap<GroupId, String>> {
-    let segments = logs.values().flat_map(|log| segments_of(&log.view));
-    let bytes: u64 = segments.map(|segment| segment.bytes).sum();
+    let bytes: u64 = logs
+        .values()
+        .flat_map(|log| segments_of(&log.view))
+        .map(|segment| segment.bytes)
+        .sum();
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = if bytes < PARALLEL_BYTES {
         1
@@ -63,7 +66,7 @@ pub fn verify_all(
 
 /// Verifies `segments`, which belong to the log of the Raft group `id`. Returns the first damaged segment and an error
 /// that describes the damage, or `None` if all are valid. Fails on an I/O error that does not indicate damaged data.
-pub fn first_damage<'a>(
+pub(super) fn first_damage<'a>(
     file_cache: &SegmentFileCache,
     id: GroupId,
     view: &LogView,
@@ -81,7 +84,7 @@ pub fn first_damage<'a>(
 }
 
 /// Reads one log segment of the Raft group `id` from disk and verifies it. Fails if it is damaged or cannot be read.
-pub fn check_segment(
+pub(crate) fn check_segment(
     file_cache: &SegmentFileCache,
     id: GroupId,
     segment: &Segment,
@@ -96,7 +99,7 @@ pub fn check_segment(
 ///
 /// If the damaged segment begins with valid entries, they stay in the log, so the caller must not delete that segment's
 /// files.
-pub fn truncate_damaged(
+pub(super) fn truncate_damaged(
     file_cache: &SegmentFileCache,
     id: GroupId,
     view: &mut LogView,
@@ -106,16 +109,19 @@ pub fn truncate_damaged(
     };
     let damaged = *damaged;
     let (last, _) = SegmentCheck::new(file_cache, id, view, &damaged).run(1);
-    let rest = view.segments.iter();
-    let rest = rest.filter(|one| one.first >= damaged.first);
-    let rest = rest.copied().collect();
+    let rest = view
+        .segments
+        .iter()
+        .filter(|one| one.first >= damaged.first)
+        .copied()
+        .collect();
     view.truncate_at_damage(&damaged, last.as_ref());
     Ok(rest)
 }
 
 /// Whether `error` means that a file is missing, truncated or corrupt. Callers treat any other error as a failure of
 /// the disk itself.
-pub fn is_damage(error: &io::Error) -> bool {
+pub(super) fn is_damage(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData
@@ -243,7 +249,7 @@ fn check_data(
 
 /// What a group's segment files show: the newest synced batch and the highest segment number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SyncEvidence {
+pub(super) struct SyncEvidence {
     /// The newest synced write-ahead log batch in the index rows; 0 if there is none.
     pub batch_seq: u64,
     /// The highest number in the segments' file names. New segments get higher numbers.
@@ -253,7 +259,7 @@ pub struct SyncEvidence {
 /// Scans the segment files of the Raft group `id` to learn how far its log was written before a restart. Returns the
 /// highest segment number, and the sequence number of the newest write-ahead log batch known to be synced. Fails on an
 /// I/O error.
-pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
+pub(super) fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<SyncEvidence> {
     let directory = directory(id);
     let mut evidence = SyncEvidence::default();
     for name in disk.list(&directory)? {
@@ -272,7 +278,7 @@ pub fn sync_evidence(disk: &std::sync::Arc<Disk>, id: GroupId) -> io::Result<Syn
 }
 
 /// Parses the number in the name of a segment's file. `None` for the name of any other file.
-pub fn segment_number(name: &str) -> Option<u64> {
+pub(super) fn segment_number(name: &str) -> Option<u64> {
     let name = name.strip_suffix(".copy").unwrap_or(name);
     let stem = name
         .strip_suffix(".idx")

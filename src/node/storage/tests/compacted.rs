@@ -15,7 +15,8 @@ fn is_kept(offset: i64) -> bool {
 
 /// All batches in a range. The last offsets may have none.
 fn batches(log: &GroupLog, offsets: Range<i64>) -> io::Result<Vec<(BatchHeader, Bytes)>> {
-    let (mut next, mut found) = (offsets.start, Vec::new());
+    let mut next = offsets.start;
+    let mut found = Vec::new();
     while next < offsets.end {
         let read = log.read_batches(next, offsets.end, 700)?;
         if read.is_empty() {
@@ -134,7 +135,8 @@ fn retention_removes_the_oldest_compacted_segments_first() {
     fill(&log, 400).unwrap();
     compact(&log, 312).unwrap();
     purge(&log).unwrap();
-    let (_, upto) = (log.log_start(), log.compacted_upto().0);
+    let _ = log.log_start();
+    let upto = log.compacted_upto().0;
     assert_eq!((upto, log.state().purged), (312, Some(at(1, 311))));
     log.expire_compacted(limits(1100, 0, -1)).unwrap();
     let start = log.log_start();
@@ -271,7 +273,8 @@ fn recovery_resets_a_compacted_log_to_empty_if_its_directory_is_missing() {
 fn a_follower_installs_the_leaders_compacted_segments_along_with_a_snapshot() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let storages = dirs.each_ref().map(|dir| open(dir.path()));
-    let (leader, follower) = (records(&storages[0], 0), records(&storages[1], 0));
+    let leader = records(&storages[0], 0);
+    let follower = records(&storages[1], 0);
     fill(&leader, 200).unwrap();
     compact(&leader, 156).unwrap();
     fill(&follower, 10).unwrap();

@@ -70,7 +70,8 @@ fn a_cleanly_closed_storage_needs_no_wal_replay() {
     let log = records(&storage, 0);
     grow(&log, 50);
     log.save_committed(Some(at(1, 40))).unwrap();
-    let (state, entries) = (log.state(), all(&log));
+    let state = log.state();
+    let entries = all(&log);
     storage.close().unwrap();
     drop((storage, log));
     let wal = dir.path().join("wal/wal-0000000000000001.log");
@@ -306,12 +307,13 @@ fn recovery_recreates_missing_backup_copies_of_metadata_log_files() {
     };
     append(&log, vec![member(1, 0)]);
     (1..100).for_each(|index| append(&log, vec![opaque(index)]));
-    let (before, directory) = (all(&log), dir.path().join(&log.inner.directory));
+    let before = all(&log);
+    let directory = dir.path().join(&log.inner.directory);
     storage.close().unwrap();
     drop((log, storage));
-    let names = fs::read_dir(&directory).unwrap();
-    let names = names.map(|entry| entry.unwrap().path());
-    let copies: Vec<_> = names
+    let copies: Vec<_> = fs::read_dir(&directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
         .filter(|path| {
             path.extension()
                 .is_some_and(|extension| extension == "copy")

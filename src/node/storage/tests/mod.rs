@@ -22,12 +22,12 @@ use super::*;
 
 impl GroupLog {
     /// [`GroupLog::entries`] for tests without a runtime.
-    pub fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
+    pub(crate) fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         self.reader().entries(range, max_bytes)
     }
 }
 
-pub const OPTIONS: StorageOptions = StorageOptions {
+pub(super) const OPTIONS: StorageOptions = StorageOptions {
     sync: SyncMode::Always,
     wal_bytes: 64 << 10,
     segment_bytes: 4096,
@@ -36,31 +36,31 @@ pub const OPTIONS: StorageOptions = StorageOptions {
 
 /// A directory in memory, if the system has one. The ledger simulates the lost data, so a real disk
 /// is not needed, and syncs cost nothing.
-pub fn ram_dir() -> tempfile::TempDir {
+pub(super) fn ram_dir() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 
 /// A separate group for each number.
-pub fn group_id(n: u32) -> GroupId {
+pub(super) fn group_id(n: u32) -> GroupId {
     GroupId::partition(TopicId(uuid::Uuid::from_u128(7)), n)
 }
 
-pub fn at(term: u64, index: u64) -> LogPosition {
+pub(super) fn at(term: u64, index: u64) -> LogPosition {
     LogPosition { term, index }
 }
 
-pub fn open(dir: &Path) -> Storage {
+pub(super) fn open(dir: &Path) -> Storage {
     let (storage, damage) = Storage::open(dir, OPTIONS).unwrap();
     assert_eq!(damage, []);
     storage
 }
 
-pub fn records(storage: &Storage, n: u32) -> GroupLog {
+pub(super) fn records(storage: &Storage, n: u32) -> GroupLog {
     storage.open_log(group_id(n), LogKind::Records).unwrap()
 }
 
 /// An entry with one batch.
-pub fn data(term: u64, index: u64, records: i32) -> LogEntry {
+pub(super) fn data(term: u64, index: u64, records: i32) -> LogEntry {
     let bytes = batch(records, 1000 + index as i64, 100);
     LogEntry {
         at: at(term, index),
@@ -69,21 +69,21 @@ pub fn data(term: u64, index: u64, records: i32) -> LogEntry {
 }
 
 /// An entry that moves the log start to `offset`.
-pub fn new_log_start(term: u64, index: u64, offset: i64) -> LogEntry {
+pub(super) fn new_log_start(term: u64, index: u64, offset: i64) -> LogEntry {
     LogEntry {
         at: at(term, index),
         payload: Payload::Data(encode_log_start(offset)),
     }
 }
 
-pub fn blank(term: u64, index: u64) -> LogEntry {
+pub(super) fn blank(term: u64, index: u64) -> LogEntry {
     LogEntry {
         at: at(term, index),
         payload: Payload::Blank,
     }
 }
 
-pub fn member(term: u64, index: u64) -> LogEntry {
+pub(super) fn member(term: u64, index: u64) -> LogEntry {
     LogEntry {
         at: at(term, index),
         payload: Payload::Membership(Bytes::from(format!("members of {index}"))),
@@ -91,34 +91,34 @@ pub fn member(term: u64, index: u64) -> LogEntry {
 }
 
 /// A callback, and a receiver for its result.
-pub fn done() -> (OnSynced, mpsc::Receiver<io::Result<()>>) {
+pub(super) fn done() -> (OnSynced, mpsc::Receiver<io::Result<()>>) {
     let (sender, receiver) = mpsc::channel();
     (Box::new(move |result| drop(sender.send(result))), receiver)
 }
 
 /// Appends entries and waits for the sync.
-pub fn append(log: &GroupLog, entries: Vec<LogEntry>) {
+pub(super) fn append(log: &GroupLog, entries: Vec<LogEntry>) {
     let (done, result) = done();
     log.append(entries, done).unwrap();
     result.recv().unwrap().unwrap();
 }
 
-pub fn all(log: &GroupLog) -> Vec<LogEntry> {
+pub(super) fn all(log: &GroupLog) -> Vec<LogEntry> {
     log.read(0..u64::MAX, usize::MAX).unwrap()
 }
 
 /// Waits until all earlier appends are synced.
-pub fn settle(log: &GroupLog) {
+pub(super) fn settle(log: &GroupLog) {
     append(log, Vec::new());
 }
 
 /// Opens a storage with planned disk faults.
-pub fn open_faulty(dir: &Path, faults: Faults) -> Result<Storage, StorageError> {
+pub(super) fn open_faulty(dir: &Path, faults: Faults) -> Result<Storage, StorageError> {
     Storage::open_with(dir, OPTIONS, faults).map(|(storage, _)| storage)
 }
 
 /// Copies a directory as it would be after a kill of the process.
-pub fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let target = to.join(entry.file_name());
@@ -132,7 +132,7 @@ pub fn copy(from: &Path, to: &Path) {
 }
 
 /// Appends a membership, a blank entry, and then `count` entries of two records.
-pub fn grow(log: &GroupLog, count: u64) {
+pub(super) fn grow(log: &GroupLog, count: u64) {
     append(log, vec![member(1, 0), blank(1, 1)]);
     append(log, (2..2 + count).map(|index| data(1, index, 2)).collect());
 }

@@ -9,7 +9,7 @@ use super::*;
 
 /// The expected content of a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Model {
+pub(super) struct Model {
     pub entries: Vec<LogEntry>,
     pub purged: Option<LogPosition>,
     pub vote: Option<SavedVote>,
@@ -19,7 +19,7 @@ pub struct Model {
 
 /// A random call. Its numbers are adjusted to the log when the call is made.
 #[derive(Debug, Clone)]
-pub enum Step {
+pub(super) enum Step {
     Append { entries: u64, term_up: u64 },
     Vote,
     Truncate { keep: u64 },
@@ -32,7 +32,7 @@ pub enum Step {
 }
 
 /// A log, its model after each step, and the number of acknowledged steps.
-pub struct Pair {
+pub(super) struct Pair {
     pub log: Option<GroupLog>,
     pub history: Vec<Model>,
     pub acknowledged: Arc<AtomicUsize>,
@@ -42,7 +42,7 @@ pub struct Pair {
 
 impl Model {
     /// Reads the content of a real log.
-    pub fn of(log: &GroupLog) -> Self {
+    pub(super) fn of(log: &GroupLog) -> Self {
         let state = log.state();
         Self {
             entries: all(log),
@@ -99,7 +99,7 @@ fn entry(at: LogPosition) -> LogEntry {
 }
 
 impl Pair {
-    pub fn new(n: u32) -> Self {
+    pub(super) fn new(n: u32) -> Self {
         Self {
             log: None,
             history: vec![Model::default()],
@@ -110,7 +110,7 @@ impl Pair {
     }
 
     /// Opens the log after a restart of the storage. It must contain all acknowledged steps.
-    pub fn reopen(&mut self, storage: &Storage) -> Result<(), String> {
+    pub(super) fn reopen(&mut self, storage: &Storage) -> Result<(), String> {
         let log = records(storage, self.n);
         let found = Model::of(&log);
         let acknowledged = self.acknowledged.load(Ordering::SeqCst);
@@ -148,7 +148,7 @@ impl Pair {
     }
 
     /// Makes a call on the log and on the model. After a disk error the log is not used any more.
-    pub fn step(&mut self, step: &Step) -> io::Result<()> {
+    pub(super) fn step(&mut self, step: &Step) -> io::Result<()> {
         let log = self.log.clone().unwrap();
         let mut model = self.history.last().unwrap().clone();
         let number = self.history.len();
@@ -233,7 +233,7 @@ impl Pair {
     }
 }
 
-pub fn steps() -> impl Strategy<Value = Step> {
+pub(super) fn steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => (0..20_u64, 0..2_u64).prop_map(|(entries, up)| Step::Append { entries, term_up: up }),
         2 => Just(Step::Vote),

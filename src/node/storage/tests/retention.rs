@@ -99,7 +99,8 @@ fn a_log_reset_to_a_snapshot_appends_new_records_at_the_end_offset_of_the_snapsh
 fn a_raft_group_starts_with_an_empty_log_when_recreated() {
     let dir = tempfile::tempdir().unwrap();
     let storage = open(dir.path());
-    let (first, second) = (records(&storage, 0), records(&storage, 1));
+    let first = records(&storage, 0);
+    let second = records(&storage, 1);
     grow(&first, 10);
     grow(&second, 10);
     storage.remove_group(group_id(0)).unwrap();

@@ -27,7 +27,7 @@ type PartitionResult = Result<(), ResponseError>;
 
 /// Adds the partitions in an AddPartitionsToTxn request to their transactions. Each partition gets its own error code
 /// in the response.
-pub async fn handle(
+pub(crate) async fn handle(
     coordinators: &TransactionCoordinators,
     version: i16,
     request: AddPartitionsToTxnRequest,
@@ -53,7 +53,7 @@ pub async fn handle(
 }
 
 /// Builds the AddPartitionsToTxn response. Before version 4, it holds the result of only one transaction.
-pub fn build_response(
+pub(crate) fn build_response(
     version: i16,
     mut results: Vec<AddPartitionsToTxnResult>,
 ) -> AddPartitionsToTxnResponse {
@@ -71,7 +71,7 @@ impl TransactionCoordinators {
     ///
     /// Fails if this node is not the coordinator, or the producer is unknown or fenced. Also fails while the
     /// transaction is committing, aborting or waiting for an earlier change to be stored.
-    pub async fn add_partitions(
+    pub(crate) async fn add_partitions(
         &self,
         version: i16,
         id: &str,
@@ -95,17 +95,22 @@ fn client_error(version: i16, error: ResponseError) -> ResponseError {
 /// were already added (KIP-890). Returns an error code for each partition.
 ///
 /// `version` is the request's API version, which decides the error codes that the client understands.
-pub async fn add<L: StateLog>(
+pub(crate) async fn add<L: StateLog>(
     coordinator: CoordinatorLookup<L>,
     image: &MetadataImage,
     version: i16,
     transaction: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
-    let partitions = transaction.topics.iter().flat_map(|topic| {
-        let indexes = topic.partitions.iter();
-        indexes.map(|index| (topic.name.to_string(), *index))
-    });
-    let partitions: Vec<(String, i32)> = partitions.collect();
+    let partitions: Vec<(String, i32)> = transaction
+        .topics
+        .iter()
+        .flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|index| (topic.name.to_string(), *index))
+        })
+        .collect();
     let results = match check_partitions(image, &partitions) {
         Err(results) => results,
         Ok(()) if transaction.verify_only => verify(coordinator, &transaction, &partitions).await,
@@ -118,19 +123,25 @@ pub async fn add<L: StateLog>(
         Ok(()) => 0,
         Err(error) => client_error(version, error).code(),
     });
-    let topics = transaction.topics.into_iter().map(|topic| {
-        let results = topic.partitions.iter().zip(codes.by_ref());
-        let results = results.map(|(index, code)| {
-            AddPartitionsToTxnPartitionResult::default()
-                .with_partition_index(*index)
-                .with_partition_error_code(code)
-        });
-        let results = results.collect();
-        AddPartitionsToTxnTopicResult::default()
-            .with_name(topic.name)
-            .with_results_by_partition(results)
-    });
-    let topics = topics.collect();
+    let topics = transaction
+        .topics
+        .into_iter()
+        .map(|topic| {
+            let results = topic
+                .partitions
+                .iter()
+                .zip(codes.by_ref())
+                .map(|(index, code)| {
+                    AddPartitionsToTxnPartitionResult::default()
+                        .with_partition_index(*index)
+                        .with_partition_error_code(code)
+                })
+                .collect();
+            AddPartitionsToTxnTopicResult::default()
+                .with_name(topic.name)
+                .with_results_by_partition(results)
+        })
+        .collect();
     AddPartitionsToTxnResult::default()
         .with_transactional_id(transaction.transactional_id)
         .with_topic_results(topics)
@@ -200,9 +211,10 @@ async fn verify<L: StateLog>(
             let known = table
                 .get(id)
                 .ok_or(ResponseError::InvalidProducerIdMapping)?;
-            let results = partitions.iter();
-            let results = results.map(|partition| known.verify(producer(transaction), partition));
-            Ok(results.collect())
+            Ok(partitions
+                .iter()
+                .map(|partition| known.verify(producer(transaction), partition))
+                .collect())
         };
         // A newer coordinator may know a producer or a partition that this one rejects.
         let is_accepted = |results: &Result<Vec<PartitionResult>, ResponseError>| {
@@ -225,12 +237,13 @@ fn producer(transaction: &AddPartitionsToTxnTransaction) -> Producer {
 
 /// Returns the first partition error in `response`, or `Ok` if there is none. Skips `OperationNotAttempted`, which only
 /// means that another partition failed.
-pub fn first_error(response: &AddPartitionsToTxnResponse) -> PartitionResult {
-    let topics = response.results_by_transaction.iter();
-    let topics = topics.flat_map(|transaction| &transaction.topic_results);
-    let results = topics.flat_map(|topic| &topic.results_by_partition);
-    let mut errors =
-        results.filter_map(|result| ResponseError::try_from_code(result.partition_error_code));
-    let error = errors.find(|error| *error != ResponseError::OperationNotAttempted);
-    error.map_or(Ok(()), Err)
+pub(crate) fn first_error(response: &AddPartitionsToTxnResponse) -> PartitionResult {
+    response
+        .results_by_transaction
+        .iter()
+        .flat_map(|transaction| &transaction.topic_results)
+        .flat_map(|topic| &topic.results_by_partition)
+        .filter_map(|result| ResponseError::try_from_code(result.partition_error_code))
+        .find(|error| *error != ResponseError::OperationNotAttempted)
+        .map_or(Ok(()), Err)
 }

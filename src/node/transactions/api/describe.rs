@@ -21,15 +21,15 @@ use crate::transactions::table::TransactionTable;
 
 /// Handles DescribeTransactions (KIP-664): returns the state of each requested transaction, or an error code for it.
 /// `find_coordinator` finds the coordinator of a transactional id.
-pub async fn describe<L: StateLog>(
+pub(crate) async fn describe<L: StateLog>(
     find_coordinator: impl Fn(&str) -> CoordinatorLookup<L>,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let states = request.transactional_ids.into_iter().map(|id| {
         let find_coordinator = find_coordinator(&id);
         async move {
-            let described = try_describe(find_coordinator, &id).await;
-            let described = described
+            let described = try_describe(find_coordinator, &id)
+                .await
                 .unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
             described.with_transactional_id(id)
         }
@@ -43,8 +43,10 @@ async fn try_describe<L: StateLog>(
 ) -> Result<TransactionState, ResponseError> {
     check_id(id)?;
     let stored = |table: &mut TransactionTable, _: &mut _| Some(table.get(id)?.stored.clone());
-    let stored = shard?.execute(stored).await?;
-    let stored = stored.ok_or(ResponseError::TransactionalIdNotFound)?;
+    let stored = shard?
+        .execute(stored)
+        .await?
+        .ok_or(ResponseError::TransactionalIdNotFound)?;
     let partitions: Vec<_> = stored.partitions.iter().collect();
     let topics = partitions
         .chunk_by(|one, next| one.0 == next.0)
@@ -65,13 +67,15 @@ async fn try_describe<L: StateLog>(
 
 /// Responds to ListTransactions (KIP-664) with the transactions of this node's `coordinators` that match the request's
 /// filters. The response has an error code if a coordinator is still loading, or if the id pattern is invalid.
-pub async fn list<L: StateLog>(
+pub(crate) async fn list<L: StateLog>(
     coordinators: Vec<Arc<CoordinatorShard<TransactionTable, L>>>,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
     let mut response = ListTransactionsResponse::default();
-    let filters = request.state_filters.iter();
-    let unknown = filters.filter(|name| !records::TransactionState::is_name(name));
+    let unknown = request
+        .state_filters
+        .iter()
+        .filter(|name| !records::TransactionState::is_name(name));
     response.unknown_state_filters = unknown.cloned().collect();
     let Ok(pattern) = pattern(&request) else {
         return response.with_error_code(ResponseError::InvalidRegularExpression.code());
@@ -79,10 +83,10 @@ pub async fn list<L: StateLog>(
     let is_wanted = |id: &str| pattern.as_ref().is_none_or(|pattern| pattern.is_match(id));
     for shard in coordinators {
         let listed = shard.execute(|table, _| {
-            let all = table
+            table
                 .all()
-                .filter(|(id, stored)| is_wanted(id) && matches(&request, stored));
-            all.map(|(id, stored)| listed(id, stored))
+                .filter(|(id, stored)| is_wanted(id) && matches(&request, stored))
+                .map(|(id, stored)| listed(id, stored))
                 .collect::<Vec<_>>()
         });
         match listed.await {

@@ -23,7 +23,7 @@ const ABORTABLE: i16 = 4;
 const NEW_EPOCHS: i16 = 5;
 
 /// What an EndTxn needs from the cluster.
-pub struct EndContext {
+pub(crate) struct EndContext {
     /// A new producer id, if the epochs of the current one are exhausted.
     pub new_id: i64,
     pub image: Arc<MetadataImage>,
@@ -33,7 +33,7 @@ impl EndContext {
     /// Collects what an EndTxn request needs from the cluster: the metadata, and a new producer id if the producer has
     /// used up its epochs and `version` is 5 or later (KIP-890). Either may require a call to the metadata leader;
     /// fails with `CoordinatorNotAvailable` if that call gets no response.
-    pub async fn collect(
+    pub(crate) async fn collect(
         cluster: &Cluster,
         version: i16,
         request: &EndTxnRequest,
@@ -57,7 +57,7 @@ impl EndContext {
 ///
 /// `coordinator` is the result of looking up the transaction's coordinator. `context` is the result of
 /// [`EndContext::collect`], which provides the cluster metadata. If either is an error, the request fails.
-pub async fn handle<L: StateLog>(
+pub(crate) async fn handle<L: StateLog>(
     coordinator: CoordinatorLookup<L>,
     version: i16,
     request: &EndTxnRequest,
@@ -84,7 +84,8 @@ async fn end<L: StateLog>(
     request: &EndTxnRequest,
     image: &MetadataImage,
 ) -> TransactionResponse {
-    let (id, is_commit) = (&request.transactional_id, request.committed);
+    let id = &request.transactional_id;
+    let is_commit = request.committed;
     check_id(id)?;
     let has_lost_records = |open: &Transaction| open.has_lost_records(ending.producer, image);
     write(shard, |table, request, effects| {

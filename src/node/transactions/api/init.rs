@@ -14,7 +14,7 @@ use crate::transactions::transaction::{Initialization, Producer, TransactionResp
 const FENCED: i16 = 4;
 
 #[derive(Debug, Clone, Copy)]
-pub struct InitContext {
+pub(crate) struct InitContext {
     /// An unused producer id.
     pub new_id: i64,
     pub max_timeout: Duration,
@@ -23,7 +23,11 @@ pub struct InitContext {
 impl TransactionCoordinators {
     /// Handles InitProducerId for a transactional producer (KIP-98): returns the producer id and epoch that it must use
     /// from now on. Fails if no producer id can be allocated or the transaction coordinator rejects the request.
-    pub async fn init(&self, version: i16, request: &InitProducerIdRequest) -> TransactionResponse {
+    pub(crate) async fn init(
+        &self,
+        version: i16,
+        request: &InitProducerIdRequest,
+    ) -> TransactionResponse {
         let id = request.transactional_id.as_ref();
         let shard = self.hosted.coordinator_for(id.map_or("", |id| id));
         let new_id = self.hosted.cluster.allocate_producer_id().await?;
@@ -52,7 +56,7 @@ impl TransactionCoordinators {
 /// Fails if the request's transactional id or transaction timeout is invalid, this node is not the coordinator, or the
 /// requesting producer is itself fenced. Also fails while the coordinator is still updating or ending a transaction of
 /// this transactional id.
-pub async fn init<L: StateLog>(
+pub(crate) async fn init<L: StateLog>(
     lookup: CoordinatorLookup<L>,
     version: i16,
     request: &InitProducerIdRequest,

@@ -1,9 +1,9 @@
 //! The transaction APIs: convert requests for the coordinator and build the responses.
 
-pub mod add_partitions;
-pub mod describe;
-pub mod end;
-pub mod init;
+pub(super) mod add_partitions;
+pub(super) mod describe;
+pub(super) mod end;
+pub(super) mod init;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -18,7 +18,7 @@ use crate::coordinator::{self, RequestId, StateLog};
 impl TransactionCoordinators {
     /// Executes an AddPartitionsToTxn, EndTxn, DescribeTransactions or ListTransactions request, and returns its
     /// response. Returns `None` for any other request.
-    pub async fn handle(&self, version: i16, request: RequestKind) -> Option<ResponseKind> {
+    pub(crate) async fn handle(&self, version: i16, request: RequestKind) -> Option<ResponseKind> {
         let shard = |id: &str| self.hosted.coordinator_for(id);
         Some(match request {
             RequestKind::AddPartitionsToTxn(it) => {
@@ -67,7 +67,7 @@ fn without_fenced(error: ResponseError) -> ResponseError {
 }
 
 /// Groups adjacent (topic, partition index) pairs by topic, for an AddPartitionsToTxn request.
-pub fn group_by_topic(partitions: &[(TopicName, i32)]) -> Vec<AddPartitionsToTxnTopic> {
+pub(super) fn group_by_topic(partitions: &[(TopicName, i32)]) -> Vec<AddPartitionsToTxnTopic> {
     let topics = partitions
         .chunk_by(|one, next| one.0 == next.0)
         .map(|topic| {

@@ -133,12 +133,13 @@ async fn add(shard: &Shard, version: i16, asked: AddPartitionsToTxnTransaction) 
         results_by_topic_v3_and_below: topics,
         ..
     } = read;
-    let batched = results_by_transaction.into_iter();
-    let topics = batched
+    results_by_transaction
+        .into_iter()
         .flat_map(|transaction| transaction.topic_results)
-        .chain(topics);
-    let results = topics.flat_map(|topic| topic.results_by_partition);
-    results.map(|result| result.partition_error_code).collect()
+        .chain(topics)
+        .flat_map(|topic| topic.results_by_partition)
+        .map(|result| result.partition_error_code)
+        .collect()
 }
 
 fn end_context() -> end::EndContext {

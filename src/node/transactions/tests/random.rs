@@ -116,7 +116,8 @@ impl Model {
 proptest! {
     #[test]
     fn only_the_newest_producer_of_a_transactional_id_can_commit_or_abort(events in prop::collection::vec(event(), 1..60)) {
-        let (mut bench, mut model) = (Bench::new(), Model::default());
+        let mut bench = Bench::new();
+        let mut model = Model::default();
         for event in events {
             model.apply(&mut bench, event);
             bench.effects.responses.clear();

@@ -35,7 +35,7 @@ const MAX_VARINT: usize = 5;
 /// Validates a Kafka request frame (without its length field) against the schema of the API `key` in `version`, which
 /// must be supported. Returns the number of trailing bytes after the last field. Fails if the frame is malformed, or
 /// has more than [`MAX_REQUEST_ELEMENTS`] array elements and tagged fields.
-pub fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, FrameError> {
+pub(super) fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, FrameError> {
     let mut walker = FrameChecker::new(version, frame, MAX_REQUEST_ELEMENTS);
     walker.skip(REQUEST_PREFIX)?;
     walker.client_id()?;
@@ -50,7 +50,7 @@ pub fn check_request(key: ApiKey, version: i16, frame: &[u8]) -> Result<usize, F
 /// Validates a Kafka response frame (without its length field) against the schema of the API `key` in `version`, which
 /// must be supported. Fails if the frame is malformed, has trailing bytes, or has more than [`MAX_RESPONSE_ELEMENTS`]
 /// array elements and tagged fields.
-pub fn check_response(key: ApiKey, version: i16, frame: &[u8]) -> Result<(), FrameError> {
+pub(super) fn check_response(key: ApiKey, version: i16, frame: &[u8]) -> Result<(), FrameError> {
     let mut walker = FrameChecker::new(version, frame, MAX_RESPONSE_ELEMENTS);
     walker.skip(RESPONSE_PREFIX)?;
     if key.response_header_version(version) >= 1 {
@@ -191,9 +191,12 @@ impl<'a> FrameChecker<'a> {
         match kind {
             WireType::Fixed(width) => width,
             WireType::Struct(fields) => {
-                let inline = fields.iter().filter(|field| field.is_inline(self.version));
-                let lengths = inline.map(|field| self.min_len(field.kind));
-                lengths.sum::<usize>() + usize::from(self.flexible)
+                fields
+                    .iter()
+                    .filter(|field| field.is_inline(self.version))
+                    .map(|field| self.min_len(field.kind))
+                    .sum::<usize>()
+                    + usize::from(self.flexible)
             }
             WireType::NullableStruct(_) => 1,
             _ if self.flexible => 1,

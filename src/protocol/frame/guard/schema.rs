@@ -10,7 +10,7 @@ use kafka_protocol::messages::ApiKey;
 use crate::api::{SUPPORTED_APIS, SupportedApi};
 
 /// The fields of an API's request and response.
-pub struct ApiSchema {
+pub(super) struct ApiSchema {
     key: ApiKey,
     pub request: &'static [Field],
     pub response: &'static [Field],
@@ -26,14 +26,15 @@ static SCHEMAS: LazyLock<Vec<ApiSchema>> = LazyLock::new(|| {
 });
 
 /// The field layout of an API's requests and responses. Panics if the API is not supported.
-pub fn schema_of(key: ApiKey) -> &'static ApiSchema {
-    let mut rows = SCHEMAS.iter();
-    rows.find(|row| row.key == key)
+pub(super) fn schema_of(key: ApiKey) -> &'static ApiSchema {
+    SCHEMAS
+        .iter()
+        .find(|row| row.key == key)
         .expect("only supported APIs are checked")
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Field {
+pub(super) struct Field {
     pub name: &'static str,
     pub kind: WireType,
     pub nullable: bool,
@@ -43,7 +44,7 @@ pub struct Field {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub enum WireType {
+pub(super) enum WireType {
     /// A number, flag or id with this many bytes.
     Fixed(usize),
     String,
@@ -57,12 +58,12 @@ pub enum WireType {
 
 impl Field {
     /// Whether the field exists in this version and is not a tagged field.
-    pub fn is_inline(&self, version: i16) -> bool {
+    pub(super) fn is_inline(&self, version: i16) -> bool {
         self.tag.is_none() && self.is_in(version)
     }
 
     /// Whether the field exists in this version as a tagged field with this tag.
-    pub fn is_tagged(&self, tag: u32, version: i16) -> bool {
+    pub(super) fn is_tagged(&self, tag: u32, version: i16) -> bool {
         self.tag == Some(tag) && self.is_in(version)
     }
 

@@ -57,7 +57,8 @@ fn golden_records() -> Vec<Record> {
 
 fn build(mut builder: BatchBuilder, records: &[Record]) -> Bytes {
     for record in records {
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         builder.push(record.timestamp, key, value, &record.headers);
     }
     builder.build()
@@ -167,7 +168,8 @@ fn a_missing_max_timestamp_is_computed_from_the_records() {
 
 #[test]
 fn splitting_bytes_into_record_batches_stops_before_a_truncated_batch() {
-    let (first, second) = (golden::bytes(golden::NONE), golden::bytes(golden::GZIP));
+    let first = golden::bytes(golden::NONE);
+    let second = golden::bytes(golden::GZIP);
     let all: Bytes = [&first[..], &second[..]].concat().into();
     assert_eq!(split(all.clone()), Ok(vec![first.clone(), second.clone()]));
     assert_eq!(split(Bytes::new()), Ok(vec![]));

@@ -14,7 +14,7 @@ struct Resolution<'a> {
 }
 
 /// Fails unless `reader` can read every record of `writer`.
-pub fn check(reader: &AvroSchema, writer: &AvroSchema) -> Result<()> {
+pub(crate) fn check(reader: &AvroSchema, writer: &AvroSchema) -> Result<()> {
     Resolution { reader, writer }.check(&mut Proof::new(), &reader.root, &writer.root)
 }
 
@@ -22,11 +22,12 @@ impl Resolution<'_> {
     fn check(&self, proof: &mut Proof, reader: &Type, writer: &Type) -> Result<()> {
         for branch in writer.branches() {
             let written = self.writer.resolve(branch);
-            let branches = reader
+            let matching: Vec<_> = reader
                 .branches()
                 .iter()
-                .map(|read| self.reader.resolve(read));
-            let matching: Vec<_> = branches.filter(|read| matches(read, written)).collect();
+                .map(|read| self.reader.resolve(read))
+                .filter(|read| matches(read, written))
+                .collect();
             require(
                 !matching.is_empty(),
                 format_args!("{} cannot be read as {}", written.name, reader.name),

@@ -71,7 +71,7 @@ fn mismatch(input: &Input, schema: &Type) -> SchemaError {
 }
 
 impl<'a> Encoder<'a> {
-    pub fn new(schema: &'a AvroSchema, record_bytes: usize) -> Self {
+    pub(super) fn new(schema: &'a AvroSchema, record_bytes: usize) -> Self {
         Self {
             schema,
             notation: Notation::Record,
@@ -203,7 +203,7 @@ impl<'a> Encoder<'a> {
 
     /// Takes the branch that fits best, or the one that the value names, as in `{"string": "a"}`. If such an object also
     /// fits a map or a record, it names a branch only where the name is needed. Fails if no branch fits.
-    pub fn choose(&mut self, input: &Input, branches: &[Type]) -> Result<Branch> {
+    pub(super) fn choose(&mut self, input: &Input, branches: &[Type]) -> Result<Branch> {
         let plain = self.best_fit(input, branches);
         if let Input::Object(entries) = input
             && let Some((name, inner)) = entries.first_key_value().filter(|_| entries.len() == 1)

@@ -32,7 +32,7 @@ pub(super) enum Logical {
 }
 
 impl Logical {
-    pub fn of(schema: &Type) -> Option<Self> {
+    pub(super) fn of(schema: &Type) -> Option<Self> {
         Some(
             match (
                 schema.properties.get("logicalType")?.as_str()?,
@@ -69,7 +69,7 @@ impl Logical {
     }
 
     /// Fails unless the type can hold the value exactly.
-    pub fn encode(self, input: &Input, kind: &Kind) -> Result<Vec<u8>> {
+    pub(super) fn encode(self, input: &Input, kind: &Kind) -> Result<Vec<u8>> {
         self.try_encode(input, kind).ok_or_else(|| {
             error(format_args!(
                 "expected {}, found {input}",
@@ -102,10 +102,11 @@ impl Logical {
                 }
             }
             (Self::Duration, Input::Object(parts)) if parts.len() == DURATION_PARTS.len() => {
-                let parts = DURATION_PARTS
+                DURATION_PARTS
                     .iter()
-                    .map(|name| parts.get(*name)?.integer().map(u32::to_le_bytes));
-                parts.collect::<Option<Vec<_>>>()?.concat()
+                    .map(|name| parts.get(*name)?.integer().map(u32::to_le_bytes))
+                    .collect::<Option<Vec<_>>>()?
+                    .concat()
             }
             (Self::Time { per_day }, Input::Number(_)) => {
                 return input
@@ -140,7 +141,7 @@ impl Logical {
     }
 
     /// `None` if the bytes are no value of this type. Decimals become strings, because readers of JSON round numbers.
-    pub fn decode(self, mut bytes: &[u8]) -> Option<Value> {
+    pub(super) fn decode(self, mut bytes: &[u8]) -> Option<Value> {
         let decimal = |digits: &[u8], scale: i64| {
             let is_printable = digits.len().max(scale.unsigned_abs() as usize) <= MAX_DIGITS;
             is_printable.then(|| {

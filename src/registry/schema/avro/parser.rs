@@ -207,8 +207,8 @@ impl Parser {
             .ok_or_else(|| error("`fields` must be an array"))?;
         let fields = fields
             .iter()
-            .map(|field| self.parse_field(field, namespace));
-        let fields = fields.collect::<Result<Vec<_>>>()?;
+            .map(|field| self.parse_field(field, namespace))
+            .collect::<Result<Vec<_>>>()?;
         check_unique(fields.iter().map(|field| &field.name))?;
         Ok(Kind::Record(fields))
     }
@@ -326,8 +326,10 @@ fn without_annotations(mut definition: Type) -> Value {
 }
 
 fn properties(json: &Value, reserved: &[&str]) -> Map<String, Value> {
-    let all = json.as_object().into_iter().flatten();
-    all.filter(|(key, _)| !reserved.contains(&key.as_str()))
+    json.as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(key, _)| !reserved.contains(&key.as_str()))
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect()
 }

@@ -15,7 +15,7 @@ use crate::schema::{Result, SchemaError, error, require, within};
 pub(super) type Proof<'a> = proof::Proof<[(*const Value, Constraint<'a>); 2]>;
 
 /// Fails unless `reader` is backward compatible with `writer`.
-pub fn check(reader: &JsonSchema, writer: &JsonSchema) -> Result<()> {
+pub(crate) fn check(reader: &JsonSchema, writer: &JsonSchema) -> Result<()> {
     compare(
         &mut Proof::new(),
         Subschema::root(reader),
@@ -83,12 +83,11 @@ fn compare_constraints<'a>(
         }),
         (Const, Const) => unchanged("const"),
         (Reference, Reference) => unchanged("$ref"),
-        (Not, Not) => {
-            let excluded = writer.child("not").zip(reader.child("not"));
-            excluded
-                .map_or(Ok(()), |(wider, narrower)| compare(proof, wider, narrower))
-                .map_err(within("not"))
-        }
+        (Not, Not) => writer
+            .child("not")
+            .zip(reader.child("not"))
+            .map_or(Ok(()), |(wider, narrower)| compare(proof, wider, narrower))
+            .map_err(within("not")),
         // Kafka Connect writes a decimal as a string or as a number.
         _ if [reader, writer]
             .iter()

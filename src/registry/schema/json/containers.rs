@@ -40,8 +40,9 @@ impl<'a> Content<'a> {
         let patterns = || schema.entries("patternProperties");
         let by_pattern =
             || patterns().find_map(|(pattern, child)| is_match(pattern, name).then_some(child));
-        let listed = schema.entry("properties", name).or_else(by_pattern);
-        listed
+        schema
+            .entry("properties", name)
+            .or_else(by_pattern)
             .map_or(Self::Open, Self::Limited)
             .or(Self::of(schema, "additionalProperties"))
             .or(Self::of(schema, "unevaluatedProperties"))

@@ -18,7 +18,7 @@ const BY_NAME: [&str; 6] = [
 ];
 const DATA: [&str; 4] = ["enum", "const", "default", "dependentRequired"];
 
-pub fn repaired(mut document: Value) -> Value {
+pub(super) fn repaired(mut document: Value) -> Value {
     repair(&mut document);
     // A reference to `$defs` also finds the `definitions`.
     if document.get("$defs").is_none()

@@ -26,11 +26,11 @@ pub struct JsonSchema {
 
 /// The schemas that a `$ref` may name, by the name of the reference.
 #[derive(Debug, Clone)]
-pub struct Imports(BTreeMap<String, Value>);
+pub(super) struct Imports(BTreeMap<String, Value>);
 
 impl Imports {
     /// The schema whose name is the longest end of `url`, because a relative name is resolved against `$id`.
-    pub fn find(&self, url: &str) -> Option<&Value> {
+    pub(super) fn find(&self, url: &str) -> Option<&Value> {
         let url = format!("/{url}");
         let found = self.0.iter().filter(|(name, _)| {
             url.ends_with(&format!("/{}", name.trim_start_matches(['.', '/'])))

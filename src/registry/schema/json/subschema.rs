@@ -61,7 +61,7 @@ const SINCE_2019: [&str; 7] = [
 const BEFORE_2019: [&str; 3] = ["additionalItems", "dependencies", "format"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Constraint<'a> {
+pub(super) enum Constraint<'a> {
     Anything,
     Nothing,
     /// All constraints of a schema that has several.
@@ -79,14 +79,14 @@ pub enum Constraint<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Criterion {
+pub(super) enum Criterion {
     All,
     Any,
     One,
 }
 
 impl Criterion {
-    pub fn keyword(self) -> &'static str {
+    pub(super) fn keyword(self) -> &'static str {
         match self {
             Self::All => "allOf",
             Self::Any => "anyOf",
@@ -96,7 +96,7 @@ impl Criterion {
 }
 
 #[derive(Clone, Copy)]
-pub struct Subschema<'a> {
+pub(super) struct Subschema<'a> {
     pub value: &'a Value,
     /// The keywords of `value` that this stands for.
     pub constraint: Constraint<'a>,
@@ -108,7 +108,7 @@ pub struct Subschema<'a> {
 }
 
 impl<'a> Subschema<'a> {
-    pub fn root(schema: &'a JsonSchema) -> Self {
+    pub(super) fn root(schema: &'a JsonSchema) -> Self {
         let value = &schema.root;
         let is_modern = value["$schema"]
             .as_str()
@@ -141,7 +141,7 @@ impl<'a> Subschema<'a> {
     }
 
     /// `None` also for a keyword of another draft.
-    pub fn get(self, keyword: &str) -> Option<&'a Value> {
+    pub(super) fn get(self, keyword: &str) -> Option<&'a Value> {
         let ignored: &[&str] = if self.is_modern {
             &BEFORE_2019
         } else {
@@ -152,38 +152,37 @@ impl<'a> Subschema<'a> {
             .filter(|_| !ignored.contains(&keyword))
     }
 
-    pub fn child(self, keyword: &str) -> Option<Self> {
+    pub(super) fn child(self, keyword: &str) -> Option<Self> {
         self.get(keyword).map(|value| self.at(value))
     }
 
-    pub fn values(self, keyword: &str) -> &'a [Value] {
+    pub(super) fn values(self, keyword: &str) -> &'a [Value] {
         self.get(keyword)
             .and_then(Value::as_array)
             .map_or(&[], Vec::as_slice)
     }
 
-    pub fn list(self, keyword: &str) -> Vec<Self> {
+    pub(super) fn list(self, keyword: &str) -> Vec<Self> {
         self.values(keyword)
             .iter()
             .map(|value| self.at(value))
             .collect()
     }
 
-    pub fn entry(self, keyword: &str, name: &str) -> Option<Self> {
+    pub(super) fn entry(self, keyword: &str, name: &str) -> Option<Self> {
         Some(self.at(self.get(keyword)?.get(name)?))
     }
 
-    pub fn entries(self, keyword: &str) -> impl Iterator<Item = (&'a str, Self)> + use<'a> {
-        let entries = self
-            .get(keyword)
+    pub(super) fn entries(self, keyword: &str) -> impl Iterator<Item = (&'a str, Self)> + use<'a> {
+        self.get(keyword)
             .and_then(Value::as_object)
             .into_iter()
-            .flatten();
-        entries.map(move |(name, value)| (name.as_str(), self.at(value)))
+            .flatten()
+            .map(move |(name, value)| (name.as_str(), self.at(value)))
     }
 
     /// The keywords for the first items of an array, and for the items after them.
-    pub fn tuple_keywords(self) -> [&'static str; 2] {
+    pub(super) fn tuple_keywords(self) -> [&'static str; 2] {
         if self.is_modern {
             ["prefixItems", "items"]
         } else {
@@ -219,13 +218,15 @@ impl<'a> Subschema<'a> {
                     .any(|listed| listed == *name || [listed, name] == ["integer", "number"])
             })
             .map(|(name, keywords)| (keywords, Constraint::Type(name)));
-        let all = explicit.into_iter().chain(implied);
-        all.filter(|(keywords, _)| keywords.iter().any(has))
+        explicit
+            .into_iter()
+            .chain(implied)
+            .filter(|(keywords, _)| keywords.iter().any(has))
             .map(|(_, constraint)| constraint)
             .collect()
     }
 
-    pub fn types(self) -> impl Iterator<Item = &'a str> {
+    pub(super) fn types(self) -> impl Iterator<Item = &'a str> {
         self.values("type")
             .iter()
             .chain(self.get("type"))
@@ -233,7 +234,7 @@ impl<'a> Subschema<'a> {
     }
 
     /// How the [`Self::parts`] combine; `None` if there are none.
-    pub fn criterion(self) -> Option<Criterion> {
+    pub(super) fn criterion(self) -> Option<Criterion> {
         match self.constraint {
             Constraint::Several => Some(Criterion::All),
             Constraint::Types => Some(Criterion::Any),
@@ -242,7 +243,7 @@ impl<'a> Subschema<'a> {
         }
     }
 
-    pub fn parts(self) -> Vec<Self> {
+    pub(super) fn parts(self) -> Vec<Self> {
         match self.constraint {
             Constraint::Several => self
                 .constraints()
@@ -275,7 +276,7 @@ impl<'a> Subschema<'a> {
     }
 
     /// Follows references. One to a meta-schema, or a cycle of them, stays a reference.
-    pub fn resolved(self) -> Self {
+    pub(super) fn resolved(self) -> Self {
         let chain = std::iter::successors(Some(self), |schema| schema.referenced());
         chain.take(MAX_NESTING).last().unwrap_or(self)
     }

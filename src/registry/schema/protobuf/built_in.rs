@@ -123,7 +123,7 @@ const WELL_KNOWN: [&str; 6] = [
 ];
 
 /// Fails if the file is not built in.
-pub fn open(name: &str) -> Result<File, protox::Error> {
+pub(super) fn open(name: &str) -> Result<File, protox::Error> {
     let Some((_, body)) = FILES.iter().find(|(path, _)| *path == name) else {
         return GoogleFileResolver::new().open_file(name);
     };
@@ -139,7 +139,7 @@ pub fn open(name: &str) -> Result<File, protox::Error> {
 }
 
 /// The files whose messages are decoded in an `Any`, even if the schema does not import them.
-pub fn packable() -> impl Iterator<Item = String> {
+pub(super) fn packable() -> impl Iterator<Item = String> {
     let well_known = WELL_KNOWN
         .iter()
         .map(|name| format!("google/protobuf/{name}.proto"));

@@ -12,30 +12,30 @@ use crate::schema::{Result, check_effort, error, require, within};
 type MessagePair = (MessageDescriptor, MessageDescriptor);
 
 /// Fails unless `reader` can read every message of `writer`.
-pub fn check(reader: &FileDescriptor, writer: &FileDescriptor) -> Result<()> {
+pub(crate) fn check(reader: &FileDescriptor, writer: &FileDescriptor) -> Result<()> {
     require(
         reader.package_name() == writer.package_name(),
         "the packages differ",
     )?;
-    let own = writer
+    let pairs = writer
         .parent_pool()
         .all_messages()
-        .filter(|message| message.parent_file() == *writer && !message.is_map_entry());
-    let pairs = own.map(|written| {
-        let read = reader
-            .parent_pool()
-            .get_message_by_name(written.full_name())
-            .filter(|read| read.parent_file() == *reader);
-        Ok((
-            read.ok_or_else(|| {
-                error(format_args!(
-                    "the message {} is missing",
-                    written.full_name()
-                ))
-            })?,
-            written,
-        ))
-    });
+        .filter(|message| message.parent_file() == *writer && !message.is_map_entry())
+        .map(|written| {
+            let read = reader
+                .parent_pool()
+                .get_message_by_name(written.full_name())
+                .filter(|read| read.parent_file() == *reader);
+            Ok((
+                read.ok_or_else(|| {
+                    error(format_args!(
+                        "the message {} is missing",
+                        written.full_name()
+                    ))
+                })?,
+                written,
+            ))
+        });
     let mut pending = pairs.collect::<Result<Vec<_>>>()?;
     let mut compared = HashSet::new();
     while let Some((read, written)) = pending.pop() {
@@ -150,7 +150,7 @@ fn is_required(field: &FieldDescriptor) -> bool {
 }
 
 /// `None` also for the oneof that `optional` stands for in proto3.
-pub fn oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
+pub(crate) fn oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field
         .containing_oneof()
         .filter(|_| !field.field_descriptor_proto().proto3_optional())

@@ -12,7 +12,7 @@ const LEGACY_REQUIRED: i32 = 3;
 const DELIMITED: i32 = 2;
 
 /// Leaves a file without an edition as it is. Fails if proto2 lacks one of the features.
-pub fn to_proto2(file: &mut DynamicMessage) -> Result<()> {
+pub(super) fn to_proto2(file: &mut DynamicMessage) -> Result<()> {
     if file.take_field_by_name("edition").is_none() {
         return Ok(());
     }

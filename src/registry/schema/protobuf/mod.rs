@@ -23,7 +23,7 @@ use super::{
 const ROOT: &str = "default";
 
 /// Serializers without a printer, such as that of Python, send a `FileDescriptorProto` in base64.
-pub fn is_serialized(text: &str) -> bool {
+pub(super) fn is_serialized(text: &str) -> bool {
     BASE64_STANDARD.decode(text).is_ok()
 }
 
@@ -85,7 +85,7 @@ fn check_options(part: &Value) -> Result<()> {
 }
 
 /// Fails if the schema is malformed, or imports a file that is neither a reference nor built in.
-pub fn parse(bundle: &Bundle) -> Result<FileDescriptor> {
+pub(super) fn parse(bundle: &Bundle) -> Result<FileDescriptor> {
     require(
         !without_comments(&bundle.text)
             .trim_start()
@@ -113,7 +113,11 @@ pub fn parse(bundle: &Bundle) -> Result<FileDescriptor> {
 }
 
 /// The same text for a schema as `source` and as a descriptor.
-pub fn canonical(file: &FileDescriptor, source: &str, normalization: Normalization) -> String {
+pub(super) fn canonical(
+    file: &FileDescriptor,
+    source: &str,
+    normalization: Normalization,
+) -> String {
     match normalization {
         Normalization::On => text::print(file, Order::Sorted),
         // Java's deserializer counts an entry type only if the text spells it out. It must not get a text with `map` for
@@ -128,13 +132,12 @@ pub fn canonical(file: &FileDescriptor, source: &str, normalization: Normalizati
 }
 
 fn has_message_after_map(file: &FileDescriptor) -> bool {
-    let mut own = file
-        .parent_pool()
+    file.parent_pool()
         .all_messages()
-        .filter(|message| message.parent_file() == *file);
-    own.any(|message| {
-        !message
-            .child_messages()
-            .is_sorted_by_key(|child| child.is_map_entry())
-    })
+        .filter(|message| message.parent_file() == *file)
+        .any(|message| {
+            !message
+                .child_messages()
+                .is_sorted_by_key(|child| child.is_map_entry())
+        })
 }

@@ -22,7 +22,7 @@ const OPAQUE: &str = "/chronik.opaque/google.protobuf.BytesValue";
 const MAX_MESSAGE_DEPTH: usize = 100;
 
 /// Encodes the first message of the file. Fails if the JSON does not fit it.
-pub fn encode(file: &FileDescriptor, input: &Input) -> Result<Vec<u8>> {
+pub(crate) fn encode(file: &FileDescriptor, input: &Input) -> Result<Vec<u8>> {
     let first = file
         .messages()
         .next()
@@ -44,10 +44,11 @@ fn exact(input: &Input, kind: &Kind) -> Result<Value> {
         (Kind::Message(message), _) => exact_message(input, message),
         (Kind::Enum(known), Input::Number(_)) => {
             let is_open = known.parent_file().syntax() == Syntax::Proto3;
-            let number = input
+            input
                 .integer()
-                .filter(|number| is_open || known.get_value(*number).is_some());
-            number.map(Value::from).ok_or_else(mismatch)
+                .filter(|number| is_open || known.get_value(*number).is_some())
+                .map(Value::from)
+                .ok_or_else(mismatch)
         }
         (Kind::Bool | Kind::String | Kind::Bytes | Kind::Enum(_), _) | (_, Input::Null) => {
             untyped(input)
@@ -162,7 +163,7 @@ fn check_required(message: &DynamicMessage) -> Result<()> {
 }
 
 /// Calls `action` for the messages in the fields of this one, until it fails.
-pub fn visit_inner(
+pub(crate) fn visit_inner(
     message: &mut DynamicMessage,
     action: impl FnMut(&mut DynamicMessage) -> Result<()>,
 ) -> Result<()> {
@@ -237,7 +238,7 @@ fn unwrap_opaque(message: &mut DynamicMessage) -> Result<()> {
 }
 
 /// Decodes the message that the data names. Fails if the data is malformed.
-pub fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<Value> {
+pub(crate) fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<Value> {
     let indexes = take_indexes(&mut data).ok_or_else(|| error("the record names no message"))?;
     let mut message = message_types(file, &indexes)
         .into_iter()

@@ -14,7 +14,7 @@ use super::compatibility::oneof;
 type Lines = Vec<String>;
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Order {
+pub(crate) enum Order {
     /// Keeps the index of each nested message, which the maps before it raise.
     Declared,
     /// As Confluent's registry prints a message: fields, then oneofs, then nested types.
@@ -34,7 +34,7 @@ impl Order {
 }
 
 /// The text of the file, without comments.
-pub fn print(file: &FileDescriptor, order: Order) -> String {
+pub(crate) fn print(file: &FileDescriptor, order: Order) -> String {
     let syntax = match file.syntax() {
         Syntax::Proto2 => "proto2",
         Syntax::Proto3 => "proto3",
@@ -184,8 +184,10 @@ fn oneof_block(choice: &OneofDescriptor, order: Order) -> Lines {
 }
 
 fn enumeration(descriptor: &EnumDescriptor, order: Order) -> Lines {
-    let declared = descriptor.enum_descriptor_proto().value.iter();
-    let values = declared
+    let values = descriptor
+        .enum_descriptor_proto()
+        .value
+        .iter()
         .filter_map(|value| descriptor.get_value_by_name(value.name()))
         .map(|value| {
             format!(
@@ -315,7 +317,7 @@ fn bracketed(options: &[String]) -> String {
 }
 
 /// The label in the text, with a space after it; empty if the field has none.
-pub fn label(field: &FieldDescriptorProto, syntax: Syntax) -> &'static str {
+pub(crate) fn label(field: &FieldDescriptorProto, syntax: Syntax) -> &'static str {
     match field.label() {
         Label::Repeated => "repeated ",
         Label::Required => "required ",

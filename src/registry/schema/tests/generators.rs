@@ -101,7 +101,7 @@ const PROTOBUF_DECLARATIONS: &[&str] = &[
     "message Gaps { reserved 1, 3 to 5; reserved 'a'; optional int32 b_c = 2 [json_name = 'BC']; }",
 ];
 
-pub fn example(format: Format, dice: &mut Dice) -> Example {
+pub(super) fn example(format: Format, dice: &mut Dice) -> Example {
     match format {
         Format::Avro => avro_record(dice, 3).within(dice.pick(&["%", "['string',%]"]), "%"),
         Format::Json => json_document(dice),

@@ -139,7 +139,8 @@ fn a_protobuf_schema_has_the_same_fingerprint_as_text_as_descriptor_and_printed_
 
 #[test]
 fn malformed_huge_and_deep_schemas_and_outside_references_are_refused() {
-    let (long, many) = ("a".repeat(100_000), ["{}"; 1000].join(","));
+    let long = "a".repeat(100_000);
+    let many = ["{}"; 1000].join(",");
     for (format, text, reason) in [
         (Avro, "{".to_owned(), "EOF"),
         (

@@ -9,11 +9,11 @@ use super::*;
 
 const SEEDS: Range<u64> = 0..100;
 /// The text of all descriptions and comments.
-pub const DESCRIPTION: &str = "first description";
+pub(super) const DESCRIPTION: &str = "first description";
 
 /// A type, and values as JSON with single quotes.
 #[derive(Clone, Default)]
-pub struct Example {
+pub(super) struct Example {
     pub schema: String,
     pub input: String,
     /// What `consume` prints for the input.
@@ -24,7 +24,7 @@ pub struct Example {
 
 impl Example {
     /// Reads `schema | input | printed | refused...`.
-    pub fn from_row(row: &str) -> Self {
+    pub(super) fn from_row(row: &str) -> Self {
         let mut cells = row.split(" | ").map(str::to_owned);
         Self {
             schema: cells.next().unwrap(),
@@ -35,7 +35,7 @@ impl Example {
     }
 
     /// Puts the schema and the values in place of `%` in these patterns.
-    pub fn within(&self, schema: &str, value: &str) -> Self {
+    pub(super) fn within(&self, schema: &str, value: &str) -> Self {
         Self {
             schema: schema.replace('%', &self.schema),
             input: value.replace('%', &self.input),
@@ -49,7 +49,7 @@ impl Example {
     }
 
     /// Joins the members of an object. A refused value has one wrong member, or one member twice.
-    pub fn join(members: &[Self], separator: &str) -> Self {
+    pub(super) fn join(members: &[Self], separator: &str) -> Self {
         let column = |cell: fn(&Self) -> &str| members.iter().map(cell).collect::<Vec<_>>();
         let inputs = column(|member| &member.input);
         let mut refused = vec![format!("{},{}", inputs[0], inputs.join(","))];
@@ -69,23 +69,23 @@ impl Example {
     }
 }
 
-pub struct Dice(StdRng);
+pub(super) struct Dice(StdRng);
 
 impl Dice {
-    pub fn below(&mut self, end: usize) -> usize {
+    pub(super) fn below(&mut self, end: usize) -> usize {
         self.0.random_range(0..end)
     }
 
-    pub fn pick<'a>(&mut self, choices: &[&'a str]) -> &'a str {
+    pub(super) fn pick<'a>(&mut self, choices: &[&'a str]) -> &'a str {
         choices[self.below(choices.len())]
     }
 
-    pub fn name(&mut self) -> String {
+    pub(super) fn name(&mut self) -> String {
         format!("N{}", self.0.random::<u32>())
     }
 
     /// Without zeros.
-    pub fn digits(&mut self, count: usize) -> String {
+    pub(super) fn digits(&mut self, count: usize) -> String {
         (0..count).map(|_| self.0.random_range('1'..='9')).collect()
     }
 }

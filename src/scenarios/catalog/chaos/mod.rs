@@ -112,7 +112,8 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let [.., deleting] = &mut operators;
     create_again_behind_cut(run, deleting, &invoices).await?;
 
-    let (nodes, began) = (run.nodes(), run.now());
+    let nodes = run.nodes();
+    let began = run.now();
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let original = movable(run, [&orders, &invoices], &operators).await?;
     let transactional = transactional_clients(&payments, &invoices);

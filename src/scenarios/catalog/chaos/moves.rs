@@ -21,7 +21,7 @@ const PAUSE: Range<u64> = 0..900;
 const MAX_REPLICAS: usize = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TimedMove {
+pub(super) struct TimedMove {
     /// From the answer until the next request for this partition.
     pause: Duration,
     broker: NodeId,
@@ -40,16 +40,17 @@ enum MoveRequest {
 ///
 /// If `source_node` names a node, one partition is reassigned to that node alone and then back. This forces its
 /// original replicas to copy their data from that node.
-pub fn plan_random_moves(
+pub(super) fn plan_random_moves(
     rng: &mut StdRng,
     nodes: &[NodeId],
     assignments: &[Vec<Placement>],
     source_node: Option<NodeId>,
 ) -> Vec<Vec<TimedMove>> {
-    let topics = assignments[..1]
+    let partitions: Vec<_> = assignments[..1]
         .iter()
-        .chain(assignments[1..].choose_multiple(rng, PARTITIONS - 1));
-    let partitions: Vec<_> = topics.filter_map(|topic| topic.choose(rng)).collect();
+        .chain(assignments[1..].choose_multiple(rng, PARTITIONS - 1))
+        .filter_map(|topic| topic.choose(rng))
+        .collect();
     let requests = |assignments| {
         (0..REQUESTS)
             .map(|number| draw_one(rng, nodes, assignments, number))
@@ -94,7 +95,7 @@ fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: us
 /// Sends the requests in `plan` that start or cancel reassignments; `plan` has one list per partition. Returns whether
 /// a broker listed any reassignment as ongoing. Ignores failed requests, because a broker may be down or a reassignment
 /// may end before it is canceled.
-pub async fn send_requests(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
+pub(super) async fn send_requests(mover: &Mover, plan: &[Vec<TimedMove>]) -> bool {
     let partitions = plan.iter().map(async |requests| {
         let mut has_moved = false;
         for timed in requests {

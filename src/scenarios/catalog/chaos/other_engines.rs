@@ -15,7 +15,7 @@ use crate::history::{ClientKind, FaultKind, MinimumEvidence, Phase};
 use crate::runner::{Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
-pub const SCENARIO: Scenario = Scenario {
+pub(super) const SCENARIO: Scenario = Scenario {
     faults: &[FaultKind::Kill, FaultKind::Pause],
     needs: &[Need::NewCluster],
     clients: &[
@@ -86,7 +86,8 @@ async fn run_round(run: &mut ScenarioRun, round: &ChaosRound) -> Result<(), Scen
     drop(overlapping);
     run.enter_phase(Phase::During, true);
     for topic in &run.topics {
-        run.wait_until_synced(&topic.name, topic.partitions).await?;
+        run.wait_poll_until_synced(&topic.name, topic.partitions)
+            .await?;
     }
     Ok(())
 }

@@ -19,20 +19,20 @@ const SLOW_BY: std::ops::Range<u64> = 20..300;
 /// Time of a sync on a slow disk, in ms.
 const SYNC_TAKES: std::ops::Range<u64> = 5..50;
 /// See [`ChaosRound::copies_from`]. A move without faults has ended by then.
-pub const MOVES_BACK_AT: Duration = Duration::from_secs(1);
+pub(super) const MOVES_BACK_AT: Duration = Duration::from_secs(1);
 /// From the request for a move until its source fails, in ms.
 const COPY_FAILS_AFTER: std::ops::Range<u64> = 200..1200;
 
 /// A fault with its start and end, both relative to the start of the round.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TimedFault {
+pub(super) struct TimedFault {
     pub act: Fault,
     pub begins: Duration,
     pub ends: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ChaosRound {
+pub(super) struct ChaosRound {
     /// Sorted by start time.
     pub acts: Vec<TimedFault>,
     /// A slow or full disk for the whole round. It is mostly slow, because a sync that takes no time hides races.
@@ -48,13 +48,16 @@ pub struct ChaosRound {
 
 impl ChaosRound {
     /// Chooses random faults for the next round. A node is killed or paused at most once per round.
-    pub fn random(rng: &mut StdRng, nodes: &[NodeId]) -> Self {
+    pub(super) fn random(rng: &mut StdRng, nodes: &[NodeId]) -> Self {
         let mut free = nodes.to_vec();
         free.shuffle(rng);
         // The node that loses data is the last one, so it is another.
         let disk_fault_node = free[0];
-        let disk = rng.random_bool(0.5).then(|| free.pop()).flatten();
-        let disk = disk.map(|node| (node, disk_act(rng)));
+        let disk = rng
+            .random_bool(0.5)
+            .then(|| free.pop())
+            .flatten()
+            .map(|node| (node, disk_act(rng)));
         let copies_from = rng.random_bool(0.4).then(|| free.pop()).flatten();
         let mut acts = copies_from.map_or_else(Vec::new, |source| {
             faults_of_copy(rng, nodes, source, &mut free)
@@ -137,7 +140,8 @@ fn timed(rng: &mut StdRng, nodes: &[NodeId], free: &mut Vec<NodeId>) -> TimedFau
     let ends = begins + rng.random_range(LASTS);
     let from = rng.random_range(0..nodes.len());
     let to = (from + rng.random_range(1..nodes.len())) % nodes.len();
-    let (from, to) = (nodes[from], nodes[to]);
+    let from = nodes[from];
+    let to = nodes[to];
     let act = match (rng.random_range(0..4), free.last()) {
         (0, Some(node)) => Fault::Process(*node, ProcessFault::Kill),
         (1, Some(node)) => Fault::Process(*node, ProcessFault::Pause),

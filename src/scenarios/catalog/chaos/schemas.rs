@@ -15,7 +15,7 @@ use crate::runner::ScenarioRun;
 
 const REGISTER_EVERY: Duration = Duration::from_millis(200);
 
-pub struct SchemaWriter {
+pub(super) struct SchemaWriter {
     registry: RegistryClient,
     brokers: BrokerAddresses,
     sent: u32,
@@ -24,7 +24,7 @@ pub struct SchemaWriter {
 
 impl SchemaWriter {
     /// Registers a first schema. Fails if that takes too long, or the supervisor does not answer.
-    pub async fn start(run: &mut ScenarioRun) -> Result<Self, ScenarioError> {
+    pub(super) async fn start(run: &mut ScenarioRun) -> Result<Self, ScenarioError> {
         let status = run.nemesis()?.handle()?.quick_status().await?;
         let ports: Vec<_> = status.nodes.iter().map(|node| node.ports).collect();
         let mut writer = Self {
@@ -41,7 +41,7 @@ impl SchemaWriter {
     }
 
     /// Registers schemas until it is dropped. Errors are expected during faults.
-    pub async fn run(&mut self) {
+    pub(super) async fn run(&mut self) {
         loop {
             drop(self.register().await);
             tokio::time::sleep(REGISTER_EVERY).await;
@@ -66,7 +66,7 @@ impl SchemaWriter {
     }
 
     /// Compares the acks with the topic, because the registry answers from its memory. Fails on a timeout.
-    pub async fn verify(&mut self, run: &ScenarioRun) -> Result<(), ScenarioError> {
+    pub(super) async fn verify(&mut self, run: &ScenarioRun) -> Result<(), ScenarioError> {
         let stored = poll_until(
             "the registry stores a schema",
             run.progress_timeout(),
@@ -95,11 +95,10 @@ impl SchemaWriter {
         let records = admin
             .last_records(SCHEMAS_TOPIC, &ranges, u32::MAX as usize)
             .await?;
-        let changes = records
+        Ok(records
             .iter()
             .rev()
-            .filter_map(|(_, record)| serde_json::from_slice::<Value>(record.value.as_ref()?).ok());
-        Ok(changes
+            .filter_map(|(_, record)| serde_json::from_slice::<Value>(record.value.as_ref()?).ok())
             .filter_map(|mut change| {
                 Some((
                     change["schema"][0].as_i64()?,

@@ -9,11 +9,11 @@ use crate::history::{History, Records, UnexpectedKind, ValueId, ValueRange, Valu
 /// The number of a record's content. For a sent value, this is its index in the [`ValueIndexMap`].
 /// Other contents have larger numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ContentId(pub u32);
+pub(crate) struct ContentId(pub u32);
 
 /// The content of a record that is not a sent value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum UnsentContent {
+pub(crate) enum UnsentContent {
     /// An intact value of this run that no producer sent.
     Phantom(ValueId),
     /// An unexpected record, with its kind and its hash.
@@ -22,7 +22,7 @@ pub enum UnsentContent {
 
 /// What the number in a [`ContentId`] stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ContentKind {
+pub(crate) enum ContentKind {
     /// The index of a sent value.
     Sent(u32),
     UnsentContent(UnsentContent),
@@ -30,7 +30,7 @@ pub enum ContentKind {
 
 /// All distinct contents of the records in a history, with their numbers.
 #[derive(Debug)]
-pub struct ContentTable {
+pub(crate) struct ContentTable {
     /// The values that were sent.
     pub values: ValueIndexMap,
     numbers: HashMap<UnsentContent, u32>,
@@ -39,7 +39,7 @@ pub struct ContentTable {
 
 impl ContentTable {
     /// Builds a table that assigns a number to each distinct record content that clients sent or read in `history`.
-    pub fn new(history: &History) -> Self {
+    pub(crate) fn new(history: &History) -> Self {
         let mut contents = Self {
             values: ValueIndexMap::new(history.attempts.iter().map(|attempt| attempt.values)),
             numbers: HashMap::new(),
@@ -53,7 +53,7 @@ impl ContentTable {
 
     /// Classifies the record value that `content` identifies: either a test producer sent it, or it appeared in a read
     /// without having been sent.
-    pub fn kind(&self, content: ContentId) -> ContentKind {
+    pub(crate) fn kind(&self, content: ContentId) -> ContentKind {
         match (content.0 as usize).checked_sub(self.values.len()) {
             None => ContentKind::Sent(content.0),
             Some(place) => ContentKind::UnsentContent(self.others[place]),
@@ -62,7 +62,7 @@ impl ContentTable {
 
     /// Describes a record's content for a report. A value that the scenario sent is shown as its id, such as `v3.17`.
     /// For any other value, the text says what is wrong, for example that it is corrupt.
-    pub fn describe(&self, content: ContentId) -> String {
+    pub(crate) fn describe(&self, content: ContentId) -> String {
         match self.kind(content) {
             ContentKind::Sent(index) => self.values.id(index).to_string(),
             ContentKind::UnsentContent(UnsentContent::Phantom(value)) => {
@@ -92,7 +92,7 @@ impl ContentTable {
 
     /// Calls `visit` with each record's offset and an id for its content; records with equal values get the same id.
     /// The calls are not necessarily in offset order.
-    pub fn for_each_record(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
+    pub(crate) fn for_each_record(&self, records: &Records, mut visit: impl FnMut(i64, ContentId)) {
         for run in &records.values {
             self.values
                 .for_each_piece(run.range(), |place, count, index| {
@@ -157,17 +157,19 @@ struct Span {
 
 /// Maps the sent values to indexes without gaps, and back.
 #[derive(Debug)]
-pub struct ValueIndexMap {
+pub(crate) struct ValueIndexMap {
     spans: Vec<Span>,
     len: u32,
 }
 
 impl ValueIndexMap {
     /// Maps the test record ids in `id_ranges` to consecutive indexes, starting at 0. The ranges may overlap.
-    pub fn new(id_ranges: impl Iterator<Item = ValueRange>) -> Self {
+    pub(crate) fn new(id_ranges: impl Iterator<Item = ValueRange>) -> Self {
         let mut len = 0;
         let spans = ValueSet::from_ranges(id_ranges).0.into_iter().map(|range| {
-            let (first, end, index) = (range.start, range.end, len);
+            let first = range.start;
+            let end = range.end;
+            let index = len;
             len += (end - first) as u32;
             Span { first, end, index }
         });
@@ -177,13 +179,13 @@ impl ValueIndexMap {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len as usize
     }
 
     /// The position of `value` among all record values that the test run sent, for use as an array index. Panics if the
     /// value was never sent.
-    pub fn index(&self, value: ValueId) -> usize {
+    pub(crate) fn index(&self, value: ValueId) -> usize {
         let next = self.spans.partition_point(|span| span.end <= value.0);
         let span = self.spans[next];
         assert!(span.first <= value.0, "the value was sent");
@@ -192,7 +194,7 @@ impl ValueIndexMap {
 
     /// Returns the id of the test record at `index`. This map numbers all sent records consecutively from 0, in the
     /// order of their ids.
-    pub fn id(&self, index: u32) -> ValueId {
+    pub(crate) fn id(&self, index: u32) -> ValueId {
         let after = self.spans.partition_point(|span| span.index <= index);
         let span = self.spans[after - 1];
         ValueId(span.first + u64::from(index - span.index))
@@ -203,12 +205,13 @@ impl ValueIndexMap {
     ///
     /// `start` is the piece's position within `id_range`. `index` is the number that this map assigns to the piece's
     /// first id, or `None` for an absent piece.
-    pub fn for_each_piece(
+    pub(crate) fn for_each_piece(
         &self,
         id_range: ValueRange,
         mut visit: impl FnMut(u32, u32, Option<u32>),
     ) {
-        let (start, end) = (id_range.0.0, id_range.0.0 + u64::from(id_range.1));
+        let start = id_range.0.0;
+        let end = id_range.0.0 + u64::from(id_range.1);
         let mut at = start;
         let mut next = self.spans.partition_point(|span| span.end <= at);
         while at < end {

@@ -14,11 +14,11 @@ mod watermarks;
 use std::collections::{BTreeMap, HashSet};
 
 use chronik_model::NodeId;
-pub use contents::{ContentId, ContentKind, ContentTable, UnsentContent};
-pub use offsets::ContentsByOffset;
-pub use sent::{AckedValue, PresenceOnReplicas, SentValue};
-pub use transactions::{TransactionIndex, Visibility, final_stable_reads};
-pub use watermarks::{ReplicaProcess, Watermarks};
+pub(super) use contents::{ContentId, ContentKind, ContentTable, UnsentContent};
+pub(super) use offsets::ContentsByOffset;
+pub(super) use sent::{AckedValue, PresenceOnReplicas, SentValue};
+pub(super) use transactions::{TransactionIndex, Visibility, final_stable_reads};
+pub(super) use watermarks::{ReplicaProcess, Watermarks};
 
 use crate::history::{
     EndReason, History, ProduceAttempt, Records, ReplicaRead, TopicPartition, ValueId, ValueRange,
@@ -26,7 +26,7 @@ use crate::history::{
 
 /// An offset with two different contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OffsetConflict {
+pub(super) struct OffsetConflict {
     pub partition: TopicPartition,
     pub offset: i64,
     /// The content in the first ack or read of this offset.
@@ -37,7 +37,7 @@ pub struct OffsetConflict {
 
 /// A value with two offsets in its partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DuplicateValue {
+pub(super) struct DuplicateValue {
     /// The value's index in [`HistoryIndex::sent`].
     pub index: u32,
     /// The offset in the first ack or read of this value.
@@ -47,7 +47,7 @@ pub struct DuplicateValue {
 }
 
 #[derive(Debug)]
-pub struct HistoryIndex<'a> {
+pub(super) struct HistoryIndex<'a> {
     pub history: &'a History,
     /// The contents of all records.
     pub contents: ContentTable,
@@ -74,7 +74,7 @@ pub struct HistoryIndex<'a> {
 
 impl<'a> HistoryIndex<'a> {
     /// Builds the lookup tables over a scenario's history that the invariant checks share.
-    pub fn new(history: &'a History) -> Self {
+    pub(super) fn new(history: &'a History) -> Self {
         let mut starts = Vec::with_capacity(history.topics.len());
         let mut next = 0;
         for topic in &history.topics {
@@ -103,19 +103,19 @@ impl<'a> HistoryIndex<'a> {
     }
 
     /// The zero-based index of a partition among the partitions of all topics.
-    pub fn partition_index(&self, partition: TopicPartition) -> usize {
+    pub(super) fn partition_index(&self, partition: TopicPartition) -> usize {
         number(&self.starts, partition)
     }
 
     /// Returns the original produce attempt that `attempt` retries, or the same attempt if it is not a retry.
-    pub fn original_attempt(&self, attempt: &ProduceAttempt) -> &'a ProduceAttempt {
+    pub(super) fn original_attempt(&self, attempt: &ProduceAttempt) -> &'a ProduceAttempt {
         let index = self.contents.values.index(attempt.values.0);
         &self.history.attempts[self.sent[index].first_attempt_index()]
     }
 
     /// Looks up what the history says about one produced record value, such as its partition and whether it was acked.
     /// `None` if no producer tried to send `value_id`.
-    pub fn sent_value(&self, value_id: ValueId) -> Option<&SentValue> {
+    pub(super) fn sent_value(&self, value_id: ValueId) -> Option<&SentValue> {
         let mut found = None;
         let values = &self.contents.values;
         values.for_each_piece(ValueRange(value_id, 1), |_, _, index| found = index);
@@ -124,7 +124,7 @@ impl<'a> HistoryIndex<'a> {
 
     /// The offset that the broker's ack gave to a produced record. `index` is the record's position in `self.sent`.
     /// `None` if the record was not acked, or the ack has no offset.
-    pub fn acked_offset(&self, index: u32) -> Option<i64> {
+    pub(super) fn acked_offset(&self, index: u32) -> Option<i64> {
         let attempt = &self.history.attempts[self.sent[index as usize].ack_event_index()?];
         let first = self.contents.values.index(attempt.values.0);
         Some(attempt.acked_offset()? + i64::from(index) - first as i64)
@@ -132,7 +132,7 @@ impl<'a> HistoryIndex<'a> {
 
     /// Returns the base offset of an acked batch. If the ack has no offset, uses the offset at which the batch was
     /// later read. Returns `None` if the batch was not acked, or its offset is unknown or ambiguous.
-    pub fn base_offset_of(&self, attempt: &ProduceAttempt) -> Option<i64> {
+    pub(super) fn base_offset_of(&self, attempt: &ProduceAttempt) -> Option<i64> {
         let sent = &self.sent[self.contents.values.index(attempt.values.0)];
         let found = sent
             .found
@@ -142,12 +142,15 @@ impl<'a> HistoryIndex<'a> {
 
     /// Returns the partition's log at the end of the run, taken from the first replica that was read completely. `None`
     /// if no replica was read completely.
-    pub fn final_log(&self, partition: TopicPartition) -> Option<&'a ReplicaRead> {
+    pub(super) fn final_log(&self, partition: TopicPartition) -> Option<&'a ReplicaRead> {
         self.final_reads(partition).find(|copy| copy.is_complete())
     }
 
     /// Returns what was read from each replica of `partition` at the end of the run.
-    pub fn final_reads(&self, partition: TopicPartition) -> impl Iterator<Item = &'a ReplicaRead> {
+    pub(super) fn final_reads(
+        &self,
+        partition: TopicPartition,
+    ) -> impl Iterator<Item = &'a ReplicaRead> {
         let all = (partition, NodeId(0))..=(partition, NodeId(u64::MAX));
         self.finals.range(all).map(|(_, replica)| *replica)
     }
@@ -232,13 +235,21 @@ fn number(starts: &[usize], partition: TopicPartition) -> usize {
 
 /// Returns all records that were read during a test run, with the node and partition they came from. This covers
 /// consumer fetches, direct reads of replicas, and `read_committed` reads.
-pub fn all_records(history: &History) -> impl Iterator<Item = (NodeId, TopicPartition, &Records)> {
-    let reads = history.reads.iter();
-    let reads = reads.filter_map(|read| Some((read.broker, read.partition, read.records()?)));
-    let replicas = history.replicas.iter();
-    let replicas = replicas.map(|replica| (replica.node, replica.partition, &replica.records));
-    let stable = history.stable_reads.iter();
-    let stable = stable.map(|read| (read.node, read.partition, &read.records));
+pub(super) fn all_records(
+    history: &History,
+) -> impl Iterator<Item = (NodeId, TopicPartition, &Records)> {
+    let reads = history
+        .reads
+        .iter()
+        .filter_map(|read| Some((read.broker, read.partition, read.records()?)));
+    let replicas = history
+        .replicas
+        .iter()
+        .map(|replica| (replica.node, replica.partition, &replica.records));
+    let stable = history
+        .stable_reads
+        .iter()
+        .map(|read| (read.node, read.partition, &read.records));
     reads.chain(replicas).chain(stable)
 }
 
@@ -281,8 +292,8 @@ fn tables(history: &History, number: impl Fn(TopicPartition) -> usize) -> Vec<Co
             note(partition, unexpected.offset, 1);
         }
     }
-    let tables = sizes.into_iter();
-    tables
+    sizes
+        .into_iter()
         .map(|(first, records)| ContentsByOffset::new(first, records))
         .collect()
 }

@@ -13,7 +13,7 @@ const ALWAYS: usize = 1 << 16;
 /// Maps the offsets of a partition to the first content seen there. The offsets of an intact log
 /// are dense, so most of them are in an array. Offsets outside the array are in a hash map.
 #[derive(Debug)]
-pub struct ContentsByOffset {
+pub(crate) struct ContentsByOffset {
     first: i64,
     cells: Vec<u32>,
     most: usize,
@@ -25,7 +25,7 @@ pub struct ContentsByOffset {
 impl ContentsByOffset {
     /// Creates an empty map from a partition's offsets to record contents. `first_offset` and `record_count` are
     /// estimates that only tune its memory layout.
-    pub fn new(first_offset: i64, record_count: usize) -> Self {
+    pub(crate) fn new(first_offset: i64, record_count: usize) -> Self {
         Self {
             first: first_offset,
             cells: Vec::new(),
@@ -37,7 +37,11 @@ impl ContentsByOffset {
 
     /// Stores `content` as the record at `offset`, unless that offset already has one. Returns the earlier record if it
     /// differs from `content`, and `None` otherwise.
-    pub fn insert_or_compare(&mut self, offset: i64, content: ContentId) -> Option<ContentId> {
+    pub(crate) fn insert_or_compare(
+        &mut self,
+        offset: i64,
+        content: ContentId,
+    ) -> Option<ContentId> {
         let cell = self.cell(offset);
         if *cell == EMPTY {
             *cell = content.0;
@@ -47,22 +51,25 @@ impl ContentsByOffset {
     }
 
     /// Builds the sorted list of the offsets that hold a record. Call it once, after adding the last record.
-    pub fn build_sorted_offsets(&mut self) {
-        let near = self.cells.iter().enumerate();
-        let near = near.filter(|(_, cell)| **cell != EMPTY);
+    pub(crate) fn build_sorted_offsets(&mut self) {
+        let near = self
+            .cells
+            .iter()
+            .enumerate()
+            .filter(|(_, cell)| **cell != EMPTY);
         self.present = near.map(|(place, _)| self.first + place as i64).collect();
         self.present.extend(self.far.keys());
         self.present.sort_unstable();
     }
 
     /// All offsets with a record, sorted.
-    pub fn offsets(&self) -> &[i64] {
+    pub(crate) fn offsets(&self) -> &[i64] {
         &self.present
     }
 
     /// Returns the content id of the record at each offset in [`Self::offsets`], in that order. A content id is the
     /// checker's number for a distinct record value.
-    pub fn contents(&self) -> impl Iterator<Item = ContentId> {
+    pub(crate) fn contents(&self) -> impl Iterator<Item = ContentId> {
         self.present.iter().map(|offset| {
             let near = || self.cells[(offset - self.first) as usize];
             ContentId(self.far.get(offset).copied().unwrap_or_else(near))

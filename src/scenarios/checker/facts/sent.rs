@@ -11,7 +11,7 @@ use crate::history::{
 const NONE: u32 = u32::MAX;
 
 #[derive(Debug, Clone, Copy)]
-pub struct SentValue {
+pub(crate) struct SentValue {
     first: u32,
     acked: u32,
     /// The number of the partition that the value was sent to.
@@ -31,31 +31,31 @@ pub struct SentValue {
 
 impl SentValue {
     /// Returns the index, in the recorded history, of the first produce attempt that sent this value.
-    pub fn first_attempt_index(&self) -> usize {
+    pub(crate) fn first_attempt_index(&self) -> usize {
         self.first as usize
     }
 
     /// The index of the history event for the produce attempt that got this record value acked. `None` if no attempt
     /// was acked.
-    pub fn ack_event_index(&self) -> Option<usize> {
+    pub(crate) fn ack_event_index(&self) -> Option<usize> {
         (self.acked != NONE).then_some(self.acked as usize)
     }
 
     /// Whether every attempt to send the value was rejected.
-    pub fn is_rejected(&self) -> bool {
+    pub(crate) fn is_rejected(&self) -> bool {
         self.may_be_stored == 0
     }
 
     /// Returns whether producer retries explain all duplicates of this record value. They do if the producer was not
     /// idempotent, and the log has at most one copy per send attempt that may have succeeded.
-    pub fn may_be_repeated(&self) -> bool {
+    pub(crate) fn may_be_repeated(&self) -> bool {
         !self.idempotent && self.copies <= self.may_be_stored
     }
 }
 
 /// Summarizes the produce attempts of each test record in `history`. `values` gives each record's index in the returned
 /// list. `partition_index` must map a partition to its index among the partitions of all topics.
-pub fn summarize_attempts(
+pub(super) fn summarize_attempts(
     history: &History,
     values: &ValueIndexMap,
     partition_index: impl Fn(TopicPartition) -> usize,
@@ -108,7 +108,7 @@ fn identity(attempt: &ProduceAttempt, value: ValueId) -> Option<(i64, i16, i64)>
 
 /// Whether the replicas have an acked value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PresenceOnReplicas {
+pub(crate) enum PresenceOnReplicas {
     /// All replicas have the value, as far as it has not expired.
     Everywhere,
     /// The replicas that were read up to the value's offset have the value, but not all were.
@@ -120,7 +120,7 @@ pub enum PresenceOnReplicas {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct AckedValue {
+pub(crate) struct AckedValue {
     /// The value's index.
     pub index: u32,
     /// The number of the value's partition.
@@ -132,19 +132,21 @@ pub struct AckedValue {
 
 /// Returns every acked record value with its offset and whether the replicas still had it at the end of the run. The
 /// order is that of `facts.sent`.
-pub fn acked_values(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
+pub(super) fn acked_values(facts: &HistoryIndex<'_>) -> Vec<AckedValue> {
     let finals = facts.finals.values();
     let copies = count_copies(facts, finals.map(|read| (read.partition, &read.records)));
-    let partitions = facts.partitions.iter();
-    let replicas: Vec<Vec<&ReplicaRead>> = partitions
+    let replicas: Vec<Vec<&ReplicaRead>> = facts
+        .partitions
+        .iter()
         .map(|partition| facts.final_reads(*partition).collect())
         .collect();
     let acked = (0..).zip(&facts.sent).filter_map(|(index, sent)| {
         sent.ack_event_index()?;
         let offset = facts.acked_offset(index).or(sent.found);
         let partition = sent.partition as usize;
-        let expected = replicas[partition].iter();
-        let expected = expected.filter(|replica| must_have(facts, replica, offset));
+        let expected = replicas[partition]
+            .iter()
+            .filter(|replica| must_have(facts, replica, offset));
         let read = replicas[partition]
             .iter()
             .filter(|replica| was_read(replica, offset));
@@ -183,7 +185,7 @@ fn was_read(replica: &ReplicaRead, offset: Option<i64>) -> bool {
 
 /// Counts, for each produced record value, how many of the replica `logs` contain it. The counts are in the order of
 /// `facts.sent`. A value in the wrong partition is not counted.
-pub fn count_copies<'a>(
+pub(super) fn count_copies<'a>(
     facts: &HistoryIndex<'_>,
     logs: impl Iterator<Item = (TopicPartition, &'a Records)>,
 ) -> Vec<u16> {

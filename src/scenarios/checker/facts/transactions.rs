@@ -11,7 +11,7 @@ use crate::history::{History, StableRead, Transaction, TransactionOutcome, Value
 const NONE: u32 = u32::MAX;
 
 #[derive(Debug, Default)]
-pub struct TransactionIndex {
+pub(crate) struct TransactionIndex {
     /// The index of each value's transaction. Empty if the history has no transactions.
     owners: Vec<u32>,
     /// The visibility of each transaction, in the order of the history.
@@ -20,7 +20,7 @@ pub struct TransactionIndex {
 
 /// Which records of a transaction clients with `read_committed` get at the end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Visibility {
+pub(crate) enum Visibility {
     /// All, from each replica.
     All,
     None,
@@ -37,7 +37,7 @@ pub enum Visibility {
 impl TransactionIndex {
     /// Builds an index of the transactions in a scenario run. For each transaction, it stores which records were
     /// written and whether they were readable at the end of the run.
-    pub fn new(facts: &HistoryIndex<'_>) -> Self {
+    pub(crate) fn new(facts: &HistoryIndex<'_>) -> Self {
         let transactions = &facts.history.transactions;
         if transactions.is_empty() {
             return Self::default();
@@ -76,7 +76,7 @@ impl TransactionIndex {
 
     /// Returns the transaction in `history` that wrote the record identified by `content`. `None` if the record was not
     /// written in a transaction.
-    pub fn transaction_of<'a>(
+    pub(crate) fn transaction_of<'a>(
         &self,
         history: &'a History,
         content: ContentId,
@@ -88,14 +88,14 @@ impl TransactionIndex {
     /// Whether the record identified by `content` belongs to a transaction that `read_committed` consumers cannot see.
     /// That is the case if no replica returned any record of the transaction when the logs were read at the end of the
     /// scenario.
-    pub fn is_hidden(&self, content: ContentId) -> bool {
+    pub(crate) fn is_hidden(&self, content: ContentId) -> bool {
         let owner = self.owners.get(content.0 as usize);
         owner.and_then(|owner| self.visibility.get(*owner as usize)) == Some(&Visibility::None)
     }
 
     /// Returns each transaction in `history` with its visibility: how much of it `read_committed` consumers could read
     /// at the end of the run.
-    pub fn all<'a>(
+    pub(crate) fn all<'a>(
         &self,
         history: &'a History,
     ) -> impl Iterator<Item = (&'a Transaction, Visibility)> {
@@ -108,7 +108,7 @@ impl Visibility {
     /// Whether `transaction` was committed. Uses the outcome that its producer received, if any. Otherwise, it counts
     /// as committed if any of its records is visible to consumers. Returns `None` if that is also unknown, because its
     /// partitions were not read completely.
-    pub fn is_committed(self, transaction: &Transaction) -> Option<bool> {
+    pub(crate) fn is_committed(self, transaction: &Transaction) -> Option<bool> {
         match (&transaction.outcome, self) {
             (TransactionOutcome::Committed, _) => Some(true),
             (TransactionOutcome::Aborted, _) | (_, Self::None) => Some(false),
@@ -132,10 +132,11 @@ fn indexes(facts: &HistoryIndex<'_>, transaction: &Transaction) -> impl Iterator
 }
 
 /// Returns, for each replica, the last `read_committed` read of its whole log that completed during the test run.
-pub fn final_stable_reads(history: &History) -> Vec<&StableRead> {
-    let reads = history.stable_reads.iter();
-    let reads = reads.filter(|read| read.goal.is_some() && read.unread.is_none());
-    let finals: BTreeMap<_, _> = reads
+pub(crate) fn final_stable_reads(history: &History) -> Vec<&StableRead> {
+    let finals: BTreeMap<_, _> = history
+        .stable_reads
+        .iter()
+        .filter(|read| read.goal.is_some() && read.unread.is_none())
         .map(|read| ((read.partition, read.node), read))
         .collect();
     finals.into_values().collect()
@@ -143,7 +144,8 @@ pub fn final_stable_reads(history: &History) -> Vec<&StableRead> {
 
 /// `values` has each value with the number of replicas that return it, and the number of replicas.
 fn visibility(values: impl Iterator<Item = (ValueId, u16, u16)>) -> Visibility {
-    let (mut shown, mut hidden) = (None, None);
+    let mut shown = None;
+    let mut hidden = None;
     for (value, copies, replicas) in values {
         if replicas == 0 {
             return Visibility::Unread;

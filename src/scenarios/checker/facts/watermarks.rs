@@ -5,7 +5,7 @@ use chronik_model::NodeId;
 use crate::history::{History, Micros, NodeChange, ReadAnswer, TopicPartition};
 
 #[derive(Debug, Clone, Copy)]
-pub struct Watermarks {
+pub(crate) struct Watermarks {
     pub node: NodeId,
     pub partition: TopicPartition,
     pub sent: Micros,
@@ -20,20 +20,20 @@ pub struct Watermarks {
 
 impl Watermarks {
     /// The last stable offset; `None` if it was not recorded.
-    pub fn last_stable(&self) -> Option<i64> {
+    pub(crate) fn last_stable(&self) -> Option<i64> {
         Some(self.high_watermark - self.last_stable_lag?)
     }
 
     /// Returns the replica that reported these watermarks. The result also identifies the node's process, so that
     /// reports from before and after a restart can be told apart.
-    pub fn replica(&self, history: &History) -> ReplicaProcess {
+    pub(crate) fn replica(&self, history: &History) -> ReplicaProcess {
         ReplicaProcess::at(history, self.node, self.partition, self.sent)
     }
 }
 
 /// A replica in one process of its node. A new process may know less than the one before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ReplicaProcess {
+pub(crate) struct ReplicaProcess {
     node: NodeId,
     partition: TopicPartition,
     /// The number of earlier exits of the node.
@@ -43,7 +43,12 @@ pub struct ReplicaProcess {
 impl ReplicaProcess {
     /// Identifies the process of `node` that hosted the replica of `partition` at time `at`. Each restart of the node
     /// gives a different result.
-    pub fn at(history: &History, node: NodeId, partition: TopicPartition, at: Micros) -> Self {
+    pub(crate) fn at(
+        history: &History,
+        node: NodeId,
+        partition: TopicPartition,
+        at: Micros,
+    ) -> Self {
         let exits = history.nodes.iter().filter(|event| {
             event.node == node
                 && event.at <= at
@@ -58,7 +63,7 @@ impl ReplicaProcess {
 }
 
 /// Collects the high watermarks and last stable offsets that brokers returned to clients in `history`.
-pub fn collect(history: &History) -> Vec<Watermarks> {
+pub(super) fn collect(history: &History) -> Vec<Watermarks> {
     let reads = history.reads.iter().filter_map(|read| match &read.answer {
         ReadAnswer::Records {
             high_watermark,
@@ -89,16 +94,19 @@ pub fn collect(history: &History) -> Vec<Watermarks> {
             is_read_committed: true,
         })
     });
-    let ends = history.log_ends.iter().chain(&history.listed_ends);
-    let ends = ends.map(|end| Watermarks {
-        node: end.node,
-        partition: end.partition,
-        sent: end.sent,
-        answered: end.at,
-        high_watermark: end.end,
-        last_stable_lag: end.last_stable_lag,
-        records_end: None,
-        is_read_committed: false,
-    });
+    let ends = history
+        .log_ends
+        .iter()
+        .chain(&history.listed_ends)
+        .map(|end| Watermarks {
+            node: end.node,
+            partition: end.partition,
+            sent: end.sent,
+            answered: end.at,
+            high_watermark: end.end,
+            last_stable_lag: end.last_stable_lag,
+            records_end: None,
+            is_read_committed: false,
+        });
     reads.chain(stable).chain(ends).collect()
 }

@@ -25,7 +25,7 @@ struct GroupView<'a> {
 
 /// Checks the committed offsets of consumer groups. Reports a violation if an offset decreased or is beyond the
 /// processed records. Also reports an offset that no member committed, or whose commit was rejected.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for ((group, partition), view) in &views(facts) {
         let name = format!("group {group} on {}", facts.history.name_of(*partition));
         let place = ViolationLocation::partition(*partition);
@@ -72,17 +72,24 @@ fn regressions(
     name: &str,
     findings: &mut ViolationLog<'_>,
 ) {
-    let accepted = view.commits.iter().enumerate();
-    let accepted = accepted.filter(|(_, commit)| commit.outcome == CommitOutcome::Ok);
-    let known = accepted.clone();
-    let known = known.map(|(place, commit)| KnownSince::new(commit.answered, commit.offset, place));
+    let accepted = view
+        .commits
+        .iter()
+        .enumerate()
+        .filter(|(_, commit)| commit.outcome == CommitOutcome::Ok);
+    let known = accepted
+        .clone()
+        .map(|(place, commit)| KnownSince::new(commit.answered, commit.offset, place));
     let returned = view.committed.iter().filter_map(|committed| {
         let offset = committed.offset?;
         Some(KnownSince::new(committed.answered, offset, 0))
     });
     let known: Vec<KnownSince> = known.chain(returned).collect();
-    let starts = view.committed.iter().enumerate();
-    let starts = starts.map(|(place, committed)| (committed.sent, place));
+    let starts = view
+        .committed
+        .iter()
+        .enumerate()
+        .map(|(place, committed)| (committed.sent, place));
     largest_before((starts.collect(), known.clone()), |at, before| {
         let committed = view.committed[at];
         if committed.offset.is_none_or(|offset| offset < before.offset) {
@@ -127,8 +134,11 @@ fn unprocessed(
     name: &str,
     findings: &mut ViolationLog<'_>,
 ) {
-    let starts = view.commits.iter().enumerate();
-    let starts = starts.map(|(place, commit)| (Micros(commit.sent.0.saturating_add(1)), place));
+    let starts = view
+        .commits
+        .iter()
+        .enumerate()
+        .map(|(place, commit)| (Micros(commit.sent.0.saturating_add(1)), place));
     let mut processed = vec![None; view.commits.len()];
     largest_before((starts.collect(), view.processed.clone()), |at, known| {
         processed[at] = Some(known.offset);
@@ -171,9 +181,10 @@ fn invented(
             continue;
         };
         findings.report_unless_truncated(place.at(committed.answered), |_| {
-            let mut commits = view.commits.iter();
-            let was_sent =
-                commits.any(|one| one.offset == offset && one.sent <= committed.answered);
+            let was_sent = view
+                .commits
+                .iter()
+                .any(|one| one.offset == offset && one.sent <= committed.answered);
             let but = if was_sent {
                 "that commit was rejected"
             } else {

@@ -7,7 +7,7 @@ use crate::history::{Expectation, ExpectationResult, History, NodeChange, NodeEv
 
 /// Adds a violation to `findings` for each failed assertion of the scenario. An assertion that was not evaluated, or
 /// that timed out on a slow machine, counts as unknown.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     for expectation in by_importance(history) {
         findings.examined += 1;
@@ -22,10 +22,8 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             }
         }
     }
-    let (recorded, needed) = (
-        history.expectations.len(),
-        history.header.minimum.expectations,
-    );
+    let recorded = history.expectations.len();
+    let needed = history.header.minimum.expectations;
     if recorded < needed as usize {
         findings.record_missing_evidence(|| {
             format!("{recorded} of {needed} expectations were checked")
@@ -42,7 +40,7 @@ fn by_importance(history: &History) -> Vec<&Expectation> {
 }
 
 /// Reports each unexpected exit of a node process.
-pub fn check_exits(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check_exits(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let events = &facts.history.nodes;
     for (place, NodeEvent { at, node, change }) in events.iter().enumerate() {
         findings.examined += 1;
@@ -52,12 +50,15 @@ pub fn check_exits(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         } = change
         {
             findings.record_violation(ViolationLocation::default(), |_| {
-                let own = events[..place].iter().filter(|event| event.node == *node);
-                let process = own.rev().find_map(|event| match event.change {
-                    NodeChange::Spawned { pid } => Some(format!(" (process {pid})")),
-                    _ => None,
-                });
-                let process = process.unwrap_or_default();
+                let process = events[..place]
+                    .iter()
+                    .filter(|event| event.node == *node)
+                    .rev()
+                    .find_map(|event| match event.change {
+                        NodeChange::Spawned { pid } => Some(format!(" (process {pid})")),
+                        _ => None,
+                    })
+                    .unwrap_or_default();
                 format!("{node}{process} exited unexpectedly at {at}: {status}")
             });
         }
@@ -106,7 +107,8 @@ mod tests {
     #[test]
     fn a_missed_deadline_is_unknown_if_the_test_machine_stalled_for_most_of_the_wait() {
         let with_delay = |length| {
-            let (at, of) = (Micros(12_000_000), DelaySource::Timer);
+            let at = Micros(12_000_000);
+            let of = DelaySource::Timer;
             let missed = Expectation {
                 began: Some(Micros(2_000_000)),
                 ..Expectation::broken(at, "records are acked within 10 s", String::new())

@@ -13,7 +13,7 @@ use crate::history::{Micros, TransactionOutcome};
 
 /// Adds a violation to `findings` for each wrong last stable offset that a broker returned (KIP-98). The correct value
 /// is the first offset of the oldest open transaction, or the high watermark if none is open.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let transactions = transactions(facts);
     // Apache Kafka reads the offsets of a response one after the other, and they may go back.
     let is_exact = (facts
@@ -61,8 +61,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 }
 
 fn report(response: &Watermarks, but: &str, findings: &mut ViolationLog<'_>) {
-    let (node, at, offset) = (response.node, response.answered, response.last_stable());
-    let offset = offset.unwrap_or_default();
+    let node = response.node;
+    let at = response.answered;
+    let offset = response.last_stable().unwrap_or_default();
     findings.record_violation(
         ViolationLocation::offset(response.partition, offset),
         |name| format!("{node} returned last stable offset {offset} of {name} at {at}, but {but}"),
@@ -218,7 +219,8 @@ mod tests {
     fn the_check_fails_if_the_last_stable_offset_decreases() {
         let mut history = history(&[(120, 3), (130, 1)]);
         assert_eq!(result(&history), Failed);
-        let (invariant, why) = (Invariant::HighWatermark, String::new());
+        let invariant = Invariant::HighWatermark;
+        let why = String::new();
         history.header.engine = Some(EnginePromises {
             excepted: vec![InapplicableInvariant { invariant, why }],
             allowed_loss: None,

@@ -27,7 +27,11 @@ use crate::history::{Micros, Records};
 
 /// Checks the recorded history of a run against one invariant. Adds each violation to `findings`, and also notes there
 /// if the history has too little data to decide.
-pub fn check(invariant: Invariant, facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(
+    invariant: Invariant,
+    facts: &HistoryIndex<'_>,
+    findings: &mut ViolationLog<'_>,
+) {
     let check = match invariant {
         Invariant::AckedIsDurable => acked_is_durable::check,
         Invariant::OneOffsetOneValue => one_offset_one_value::check,
@@ -125,8 +129,11 @@ fn decreases(
 
 /// The ranges of consecutive offsets that were read, in the order of the response.
 fn ranges(records: &Records) -> Vec<Range<i64>> {
-    let others = records.unexpected.iter();
-    let mut others = others.map(|other| other.offset).peekable();
+    let mut others = records
+        .unexpected
+        .iter()
+        .map(|other| other.offset)
+        .peekable();
     let mut ranges = Vec::new();
     for run in &records.values {
         while let Some(offset) = others.next_if(|offset| *offset < run.0) {

@@ -22,7 +22,7 @@ const FENCED: i16 = 47;
 /// attempt.
 ///
 /// Also reports batches that a broker rejected although their sequence number was correct.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     wrong_rejections(facts, findings);
     let found = facts.sent.iter().filter(|sent| sent.found.is_some());
     findings.examined = found.count() as u64;
@@ -47,7 +47,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
             findings.record_violation(place, both);
         } else {
             findings.report_unless_truncated(place, |name| {
-                let (both, copies, attempts) = (both(name), sent.copies, sent.may_be_stored);
+                let both = both(name);
+                let copies = sent.copies;
+                let attempts = sent.may_be_stored;
                 format!("{both}: {copies} copies, but its attempts explain only {attempts}")
             });
         }
@@ -74,9 +76,12 @@ struct ProducerBatches<'a> {
 /// Reports each batch that was rejected with a sequence error although all earlier batches had been
 /// acked when it was sent.
 fn wrong_rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let transactions = facts.history.transactions.iter();
-    let transactional: BTreeSet<ClientId> =
-        transactions.map(|transaction| transaction.client).collect();
+    let transactional: BTreeSet<ClientId> = facts
+        .history
+        .transactions
+        .iter()
+        .map(|transaction| transaction.client)
+        .collect();
     let is_fenced = |attempt: &ProduceAttempt| {
         attempt.code() == Some(FENCED) && transactional.contains(&attempt.client)
     };
@@ -90,7 +95,8 @@ fn wrong_rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         else {
             continue;
         };
-        let (key, sequence) = ((attempt.partition, producer, epoch), i64::from(sequence));
+        let key = (attempt.partition, producer, epoch);
+        let sequence = i64::from(sequence);
         let stream = streams.entry(key).or_default();
         if attempt.is_acked() {
             let batch = (attempt.values.1, attempt.answered);
@@ -159,7 +165,8 @@ impl ProducerBatches<'_> {
     /// time at which all records before it were acked. If a batch starts with this sequence number
     /// and is sent after that time, the broker must not reject it with a sequence error.
     fn complete(&self) -> BTreeMap<i64, Micros> {
-        let (mut next, mut since) = (0, Micros(0));
+        let mut next = 0;
+        let mut since = Micros(0);
         let mut complete = BTreeMap::from([(next, since)]);
         while let Some((records, acked)) = self.acked.get(&next) {
             next += i64::from(*records);

@@ -12,7 +12,7 @@ use crate::history::{Micros, ReadAnswer, Records, TopicPartition};
 
 /// Reports phantom records. A record is a phantom if it was read from a partition, but no recorded Produce request
 /// could have written it there.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut reported = HashSet::new();
     for read in &facts.history.reads {
         if let ReadAnswer::Records { records, .. } = &read.answer {

@@ -39,7 +39,7 @@ impl LeaderEvidence {
 
 /// Reports epochs with two leaders, logs whose epochs decrease, and records whose epoch differs
 /// between two reads.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let logs: BTreeMap<TopicPartition, &ReplicaRead> = facts
         .finals
         .values()
@@ -100,7 +100,8 @@ fn add_leader(
         LeaderEvidence::NamedBy(_) => ViolationLocation::partition(partition),
     };
     findings.record_violation(place, |name| {
-        let (one, other) = (first_how.show(first), how.show(leader));
+        let one = first_how.show(first);
+        let other = how.show(leader);
         format!("{one} and {other} of {name} in the same epoch {epoch}")
     });
 }
@@ -113,8 +114,10 @@ fn compare_epochs(
     expired: &mut ExpiredEpochs,
     findings: &mut ViolationLog<'_>,
 ) {
-    let offsets = read.values.iter().flat_map(|run| run.0..run.end());
-    let differs = offsets
+    let differs = read
+        .values
+        .iter()
+        .flat_map(|run| run.0..run.end())
         .filter(|offset| *offset < log.end)
         .find_map(|offset| {
             let returned = read.epoch_at(offset)?;
@@ -154,17 +157,18 @@ fn is_replaced(attempt: &ProduceAttempt, base: i64, log: &ReplicaRead) -> bool {
 
 /// Whether the broker's last Metadata before its ack named it as the leader of an epoch below `epoch`.
 fn led_earlier_epoch(facts: &HistoryIndex<'_>, attempt: &ProduceAttempt, epoch: i32) -> bool {
-    let own = facts
+    facts
         .history
         .metadata_of(attempt.partition)
-        .filter(|(response, _)| response.node == attempt.broker && response.at <= attempt.answered);
-    own.last()
+        .filter(|(response, _)| response.node == attempt.broker && response.at <= attempt.answered)
+        .last()
         .is_some_and(|(_, seen)| seen.leader == Some(attempt.broker) && seen.epoch < epoch)
 }
 
 fn backwards(copy: &ReplicaRead, findings: &mut ViolationLog<'_>) {
     for pair in copy.records.epochs.windows(2) {
-        let (before, after) = (pair[0], pair[1]);
+        let before = pair[0];
+        let after = pair[1];
         if after.1 < before.1 {
             findings.record_violation(ViolationLocation::offset(copy.partition, after.0), |name| {
                 format!(

@@ -6,7 +6,7 @@ use crate::checker::facts::{ContentKind, ContentsByOffset, HistoryIndex};
 use crate::checker::findings::{ViolationLocation, ViolationLog};
 
 /// Reports a violation for each partition offset at which two different record values were observed.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let present = facts.offsets.iter().map(ContentsByOffset::offsets);
     findings.examined = present.map(|offsets| offsets.len() as u64).sum();
     for conflict in &facts.conflicts {

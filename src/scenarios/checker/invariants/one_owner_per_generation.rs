@@ -23,7 +23,7 @@ struct Ownership<'a> {
 }
 
 /// Reports partitions that two members of a consumer group owned in the same generation.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut owners = BTreeMap::new();
     let mut reported = BTreeSet::new();
     for next in ownerships(facts.history) {
@@ -37,8 +37,9 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let commits = facts.history.commits.iter();
     for commit in commits.filter(|commit| commit.outcome == CommitOutcome::Ok) {
         let key = |generation| (&*commit.group, commit.partition, generation);
-        let later = owners.range(key(commit.generation)..=key(i32::MAX));
-        let mut later = later.map(|(_, owner)| owner);
+        let mut later = owners
+            .range(key(commit.generation)..=key(i32::MAX))
+            .map(|(_, owner)| owner);
         if let Some(owner) =
             later.find(|one| one.generation > commit.generation && one.sent < commit.sent)
         {
@@ -52,13 +53,12 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// A member owns a partition from its first read in an epoch to its last accepted commit in that epoch: a release
 /// would have changed its epoch, and after a removal the commit would have failed. Heartbeats prove less, because
 /// a coordinator that was replaced may still accept them.
-pub fn check_releases(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let accepted = facts
+pub(super) fn check_releases(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+    let last_commits: BTreeMap<_, _> = facts
         .history
         .commits
         .iter()
-        .filter(|commit| commit.outcome == CommitOutcome::Ok);
-    let last_commits: BTreeMap<_, _> = accepted
+        .filter(|commit| commit.outcome == CommitOutcome::Ok)
         .map(|commit| {
             (
                 (commit.client, commit.partition, commit.generation),

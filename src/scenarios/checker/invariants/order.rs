@@ -21,7 +21,7 @@ use crate::history::{
 };
 
 /// Reports records whose offsets contradict the order of sends and acks, and readers that go back or skip records.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     producers(facts, findings);
     readers(facts, findings);
     committed_readers(facts, findings);
@@ -51,9 +51,13 @@ struct Acked {
 
 /// Reports each acked batch whose offset is not above the offsets of earlier batches.
 fn producers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let attempts = facts.history.attempts.iter().enumerate();
-    let acked = attempts.filter_map(|(place, attempt)| acked(facts, place, attempt));
-    let mut acked: Vec<Acked> = acked.collect();
+    let mut acked: Vec<Acked> = facts
+        .history
+        .attempts
+        .iter()
+        .enumerate()
+        .filter_map(|(place, attempt)| acked(facts, place, attempt))
+        .collect();
     acked.sort_unstable();
     let mut highest: Option<Acked> = None;
     for next in acked {
@@ -66,7 +70,8 @@ fn producers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         let base = facts.base_offset_of(attempt).unwrap_or_default();
         if before.position < next.position && base <= before.last {
             let earlier = facts.history.attempts[before.place].values.0;
-            let (client, value) = (attempt.client, attempt.values.0);
+            let client = attempt.client;
+            let value = attempt.values.0;
             let place = ViolationLocation::offset(attempt.partition, base).with_value(value);
             findings.record_violation(place, |name| {
                 format!(
@@ -124,8 +129,8 @@ fn readers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// Reports each running reader with `read_committed` that goes back, or skips a record which such
 /// readers get at the end.
 fn committed_readers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let finals = final_stable_reads(facts.history).into_iter();
-    let logs: HashMap<_, _> = finals
+    let logs: HashMap<_, _> = final_stable_reads(facts.history)
+        .into_iter()
         .map(|read| (read.partition, offsets(&read.records)))
         .collect();
     let mut reads: Vec<&StableRead> = facts.history.stable_reads.iter().collect();
@@ -147,13 +152,15 @@ fn committed_readers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
 
 /// Reports each final read that goes back. Other invariants report the records that it lacks.
 fn final_readers(history: &History, findings: &mut ViolationLog<'_>) {
-    let replicas = history.replicas.iter();
-    let replicas = replicas.map(|read| (read.node, read.partition, &read.records));
+    let replicas = history
+        .replicas
+        .iter()
+        .map(|read| (read.node, read.partition, &read.records));
     let stable = history
         .stable_reads
         .iter()
-        .filter(|read| read.goal.is_some());
-    let stable = stable.map(|read| (read.node, read.partition, &read.records));
+        .filter(|read| read.goal.is_some())
+        .map(|read| (read.node, read.partition, &read.records));
     for (node, partition, records) in replicas.chain(stable) {
         let mut reader = Reader {
             name: format!("the final reader of {node}"),
@@ -207,7 +214,8 @@ impl Reader<'_> {
     }
 
     fn continue_at(&self, first: i64, findings: &mut ViolationLog<'_>) {
-        let (client, next) = (&self.name, self.next);
+        let client = &self.name;
+        let next = self.next;
         let due = self
             .log
             .get(self.log.partition_point(|offset| *offset < next));

@@ -21,7 +21,7 @@ use crate::metrics::{
 
 /// Adds a violation to `findings` if a client made no progress for longer than the history's [`GapLimits`] allow. Also
 /// reports consumers and consumer groups that missed an acked record.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let history = facts.history;
     // Exceptions and delays are recorded when they end, so a run that was cut short may lack some.
     if history
@@ -74,8 +74,9 @@ fn needed_clients(history: &History, findings: &mut ViolationLog<'_>) {
 /// The first time at which a partition had load, but lacked a kind of client. Each replica needs its
 /// own consumer with `read_committed`. The span of a producer does not include its last retries.
 fn first_without(history: &History, kind: ClientKind, partition: TopicPartition) -> Option<Micros> {
-    let spans = history.spans.iter();
-    let spans: Vec<_> = spans
+    let spans: Vec<_> = history
+        .spans
+        .iter()
         .filter(|span| (span.client.kind(), span.partition) == (kind, partition))
         .collect();
     let has_client = |at: Micros| {
@@ -90,11 +91,10 @@ fn first_without(history: &History, kind: ClientKind, partition: TopicPartition)
             _ => running.count() > 0,
         }
     };
-    let attempts = history
+    history
         .attempts
         .iter()
-        .filter(|attempt| attempt.partition == partition);
-    attempts
+        .filter(|attempt| attempt.partition == partition)
         .map(|attempt| attempt.sent)
         .find(|at| !has_client(*at))
 }
@@ -141,8 +141,9 @@ fn unseen(history: &History, span: &ClientSpan, findings: &mut ViolationLog<'_>)
         .flat_map(|(_, records)| ranges(records))
         .flatten()
         .collect();
-    let attempts = history.attempts.iter();
-    let acked = attempts
+    let acked = history
+        .attempts
+        .iter()
         .filter(|attempt| attempt.partition == span.partition)
         .filter_map(|ack| Some(ack.acked_offset()?..=ack.last_offset()?));
     let is_skipped = |offset: &i64| Some(offset) < seen.last() && !seen.contains(offset);
@@ -157,23 +158,23 @@ fn unseen(history: &History, span: &ClientSpan, findings: &mut ViolationLog<'_>)
 }
 
 fn has_requests(history: &History, span: &ClientSpan) -> bool {
-    let (mut reads, partition) = (history.reads.iter(), span.partition);
+    let mut reads = history.reads.iter();
+    let partition = span.partition;
     match span.client {
-        LoadClient::Producer { id, .. } => {
-            let mut attempts = history.attempts.iter();
-            attempts.any(|attempt| attempt.client == id && attempt.partition == partition)
-        }
+        LoadClient::Producer { id, .. } => history
+            .attempts
+            .iter()
+            .any(|attempt| attempt.client == id && attempt.partition == partition),
         LoadClient::Consumer(id) => {
             reads.any(|read| read.client == id && read.partition == partition)
         }
         LoadClient::GroupReads | LoadClient::GroupCommits => {
             reads.any(|read| read.is_by_group() && read.partition == partition)
         }
-        LoadClient::ReadCommitted(node) => {
-            let mut reads = history.stable_reads.iter();
-            reads
-                .any(|read| read.goal.is_none() && (read.node, read.partition) == (node, partition))
-        }
+        LoadClient::ReadCommitted(node) => history
+            .stable_reads
+            .iter()
+            .any(|read| read.goal.is_none() && (read.node, read.partition) == (node, partition)),
     }
 }
 
@@ -201,8 +202,9 @@ fn wait_for_lost_member(history: &History, span: &ClientSpan, gap: &Range<Micros
             && lost.at < gap.end
             && (is_first_rebalance || gap.start.since(lost.at) <= lost.session_timeout.duration())
     });
-    let timeouts = lost.map(|lost| lost.session_timeout.duration());
-    timeouts.max().unwrap_or_default()
+    lost.map(|lost| lost.session_timeout.duration())
+        .max()
+        .unwrap_or_default()
 }
 
 /// Whether a consumer has advanced in its span, up to `until`.
@@ -248,8 +250,8 @@ fn longest_of_each_kind(history: &History, clients: &[ClientProgress<'_>]) -> Ve
         let gaps = kinds.entry(client.span.client.kind()).or_default();
         gaps.extend(client.longest_wait(history));
     }
-    let longest = kinds
+    kinds
         .into_values()
-        .map(|gaps| gaps.into_iter().max_by_key(Interval::length));
-    longest.flatten().collect()
+        .filter_map(|gaps| gaps.into_iter().max_by_key(Interval::length))
+        .collect()
 }

@@ -8,7 +8,7 @@ use crate::history::ReplicaRead;
 
 /// Checks that all replicas of each partition have the same log at the end of the run. Reports replicas that differ or
 /// could not be read to their end.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     if facts.history.healed.is_none() {
         // Replicas may differ until all faults are healed, and this history ends before that.
         return findings
@@ -113,10 +113,14 @@ fn difference(facts: &HistoryIndex<'_>, first: &ReplicaRead, other: &ReplicaRead
             });
         held
     };
-    let (first, other) = (held(first), held(other));
-    let offsets = first.keys().chain(other.keys());
-    let differing = offsets.filter(|offset| first.get(offset) != other.get(offset));
-    differing.min().copied()
+    let first = held(first);
+    let other = held(other);
+    first
+        .keys()
+        .chain(other.keys())
+        .filter(|offset| first.get(offset) != other.get(offset))
+        .min()
+        .copied()
 }
 
 #[cfg(test)]
@@ -244,7 +248,8 @@ mod tests {
             let mut history = HistoryBuilder::new().copy(1, &[1, 2]);
             for (node, hash) in reads {
                 let mut later = copy(node, &[1, 2]);
-                (later.log_start, later.hash) = (1, hash);
+                later.log_start = 1;
+                later.hash = hash;
                 later.records.values.clear();
                 later.records.push(1, crate::history::ValueId(2));
                 history = history.event(Event::Replica(later));

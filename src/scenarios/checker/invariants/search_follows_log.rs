@@ -12,10 +12,14 @@ use crate::history::{History, SearchRead, TopicPartition, ValueId};
 
 /// Checks search results against the partition logs. Reports duplicate hits, hits that are not in the log, and records
 /// that a node's search misses at the end of the run.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for partition in &facts.partitions {
-        let all = facts.history.searches.iter();
-        let reads: Vec<&SearchRead> = all.filter(|read| read.partition == *partition).collect();
+        let reads: Vec<&SearchRead> = facts
+            .history
+            .searches
+            .iter()
+            .filter(|read| read.partition == *partition)
+            .collect();
         if reads.is_empty() {
             continue;
         }
@@ -43,15 +47,25 @@ pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 type Log = BTreeMap<i64, ValueId>;
 
 fn log(facts: &HistoryIndex<'_>, partition: TopicPartition) -> Option<Log> {
-    let runs = facts.final_log(partition)?.records.values.iter();
-    Some(runs.flat_map(|run| run.pairs()).collect())
+    Some(
+        facts
+            .final_log(partition)?
+            .records
+            .values
+            .iter()
+            .flat_map(|run| run.pairs())
+            .collect(),
+    )
 }
 
 /// Notes missing evidence for each node that was not asked for all records of the first topic.
 fn final_searches(history: &History, findings: &mut ViolationLog<'_>) {
-    let finals = history.searches.iter();
-    let finals = finals.filter(|read| read.goal.is_some() && history.is_after_healing(read.sent));
-    let finals: HashSet<_> = finals.map(|read| (read.partition, read.node)).collect();
+    let finals: HashSet<_> = history
+        .searches
+        .iter()
+        .filter(|read| read.goal.is_some() && history.is_after_healing(read.sent))
+        .map(|read| (read.partition, read.node))
+        .collect();
     for partition in history.partitions().filter(|partition| partition.0 == 0) {
         let nodes = history.header.nodes.iter();
         for node in nodes.filter(|node| !finals.contains(&(partition, **node))) {
@@ -83,7 +97,8 @@ fn committed_only(
         let place = ViolationLocation::offset(read.partition, offset).with_value(value);
         findings.record_violation(place, |name| {
             let holds = there.map_or(String::from("nothing"), |there| there.to_string());
-            let (node, at) = (read.node, read.answered);
+            let node = read.node;
+            let at = read.answered;
             format!(
                 "{node}'s search finds {value} at offset {offset} of {name} at {at}, where the log \
                  has {holds}"
@@ -92,7 +107,8 @@ fn committed_only(
     }
     for unexpected in &read.hits.unexpected {
         findings.record_violation(ViolationLocation::offset(read.partition, unexpected.offset), |name| {
-            let (node, offset) = (read.node, unexpected.offset);
+            let node = read.node;
+            let offset = unexpected.offset;
             format!(
                 "{node}'s search finds a record at offset {offset} of {name} that is not from this \
                  run"
@@ -103,7 +119,8 @@ fn committed_only(
 
 /// Reports records that were found twice, and returns the offsets that were found.
 fn once(read: &SearchRead, findings: &mut ViolationLog<'_>) -> HashSet<i64> {
-    let (node, mut found) = (read.node, HashSet::new());
+    let node = read.node;
+    let mut found = HashSet::new();
     for (offset, value) in read.hits.values.iter().flat_map(|run| run.pairs()) {
         if !found.insert(offset) {
             let place = ViolationLocation::offset(read.partition, offset).with_value(value);
@@ -211,7 +228,8 @@ mod tests {
 
     #[test]
     fn the_search_check_tolerates_incomplete_results_before_the_final_search() {
-        let (some, all) = (search(None, &[(1, 2)]), search(Some(2), &[(0, 1), (1, 2)]));
+        let some = search(None, &[(1, 2)]);
+        let all = search(Some(2), &[(0, 1), (1, 2)]);
         assert_eq!(result(vec![some.clone(), all]), InvariantResult::Passed);
         assert_eq!(
             result(vec![some]),

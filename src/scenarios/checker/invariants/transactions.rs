@@ -18,7 +18,7 @@ use crate::history::{
 
 /// Reports `read_committed` fetches that returned records of an aborted or still open transaction. Reports at most one
 /// violation per transaction and node.
-pub fn check_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut reported = HashSet::new();
     for read in &facts.history.stable_reads {
         facts
@@ -60,7 +60,7 @@ fn hides(transaction: &Transaction, read: &StableRead) -> Option<&'static str> {
 
 /// Checks that transactions are atomic. Reports each transaction that is only partly visible, or that committed but has
 /// no visible records. Also reports replicas that do not return all committed records at the end of the run.
-pub fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check_atomicity(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for read in &facts.history.stable_reads {
         let Some(why) = &read.unread else { continue };
         if was_stopped(facts.history) {
@@ -140,7 +140,7 @@ fn final_reads(history: &History, findings: &mut ViolationLog<'_>) {
 }
 
 /// Reports each write and each transaction commit that succeeded although its producer was already fenced.
-pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let fenced = fenced(&facts.history.transactions);
     let is_late = |client, at| fenced.get(&client).is_some_and(|since| at > *since);
     for attempt in &facts.history.attempts {
@@ -159,7 +159,8 @@ pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
             ..ViolationLocation::partition(attempt.partition).with_value(value)
         };
         findings.record_violation(place, |name| {
-            let (client, sent) = (attempt.client, attempt.sent);
+            let client = attempt.client;
+            let sent = attempt.sent;
             format!("{client} was fenced, but wrote {value} to {name} at {sent}")
         });
     }
@@ -171,7 +172,8 @@ pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
         if visibility.is_committed(transaction) == Some(true) {
             let place = ViolationLocation::partition(transaction.input).at(transaction.sent);
             findings.record_violation(place, |_| {
-                let (client, sent) = (transaction.client, transaction.sent);
+                let client = transaction.client;
+                let sent = transaction.sent;
                 format!("{client} was fenced, but committed a transaction at {sent}")
             });
         }
@@ -180,23 +182,28 @@ pub fn check_fencing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
 
 /// When each client was fenced by a successor.
 fn fenced(transactions: &[Transaction]) -> BTreeMap<ClientId, Micros> {
-    let sessions = transactions.iter();
-    let sessions = sessions.map(|transaction| {
-        (
-            &transaction.transactional_id,
-            transaction.session,
-            transaction.client,
-        )
-    });
-    let sessions = sessions.collect::<BTreeSet<_>>();
-    let sessions: Vec<_> = sessions.into_iter().collect();
-    let successors = sessions.windows(2).filter(|pair| pair[0].0 == pair[1].0);
-    successors.map(|pair| (pair[0].2, pair[1].1)).collect()
+    let sessions: Vec<_> = transactions
+        .iter()
+        .map(|transaction| {
+            (
+                &transaction.transactional_id,
+                transaction.session,
+                transaction.client,
+            )
+        })
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
+    sessions
+        .windows(2)
+        .filter(|pair| pair[0].0 == pair[1].0)
+        .map(|pair| (pair[0].2, pair[1].1))
+        .collect()
 }
 
 /// Checks exactly-once processing: reports each input record that was processed by several committed transactions, or
 /// by none.
-pub fn check_processing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check_processing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut inputs: BTreeMap<TopicPartition, Vec<&Transaction>> = BTreeMap::new();
     for (transaction, visibility) in facts.transactions.all(facts.history) {
         findings.examined += 1;
@@ -227,7 +234,8 @@ pub fn check_processing(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_
 
 /// Reports a transaction that does not begin at `next`, where the one before it ended.
 fn misplaced(transaction: &Transaction, next: i64, findings: &mut ViolationLog<'_>) {
-    let (client, from) = (transaction.client, transaction.from);
+    let client = transaction.client;
+    let from = transaction.from;
     let place = ViolationLocation::partition(transaction.input).at(transaction.sent);
     findings.record_violation(place, |name| {
         if from < next {
@@ -441,8 +449,11 @@ mod tests {
         let history = read(first(TransactionOutcome::Aborted), 200, &[0, 1]).finish();
         let report = check_history(&history);
         let violation = &report.invariant(Invariant::ReadCommitted).anomalies[0];
-        let evidence = violation.evidence.iter().map(|event| event.what.as_str());
-        let evidence: Vec<&str> = evidence.collect();
+        let evidence: Vec<&str> = violation
+            .evidence
+            .iter()
+            .map(|event| event.what.as_str())
+            .collect();
         let says = |words: &str| evidence.iter().any(|line| line.contains(words));
         assert!(
             says("client-1 ends its transaction for offsets 0..2 of t-0: aborted"),

@@ -27,7 +27,7 @@ const FETCH: usize = 50;
 
 /// The size of a generated history.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub(super) struct Shape {
     pub partitions: u32,
     /// Batches sent, without retries.
     pub batches: u32,
@@ -39,7 +39,7 @@ pub struct Shape {
 
 impl Shape {
     /// Small enough to read, and large enough for the minimum evidence.
-    pub const SMALL: Self = Self {
+    pub(super) const SMALL: Self = Self {
         partitions: 2,
         batches: 300,
         batch: 4,
@@ -48,7 +48,7 @@ impl Shape {
 }
 
 /// Generates a history without violations.
-pub fn clean(seed: u64, shape: Shape) -> History {
+pub(super) fn clean(seed: u64, shape: Shape) -> History {
     let mut world = World::new(seed, shape);
     skip(&mut world.history.header, &transactions::INVARIANTS);
     skip(&mut world.history.header, &[Invariant::Progress]);
@@ -183,7 +183,9 @@ impl World {
     }
 
     fn kill(&mut self) {
-        let (at, node, fault) = (self.at(), NodeId(1), FaultNumber(1));
+        let at = self.at();
+        let node = NodeId(1);
+        let fault = FaultNumber(1);
         self.phase(Phase::During);
         self.push(Event::FaultBegan(FaultBegan {
             at,
@@ -201,7 +203,8 @@ impl World {
         };
         self.push(Event::Node(NodeEvent { at, node, change }));
         for log in self.logs.iter_mut().filter(|log| log.leader == node) {
-            (log.leader, log.epoch) = (NodeId(2), log.epoch + 1);
+            log.leader = NodeId(2);
+            log.epoch += 1;
         }
         self.now += 1000;
         self.metadata();
@@ -216,15 +219,18 @@ impl World {
 
     fn metadata(&mut self) {
         let at = self.at();
-        let partitions = self.logs.iter().enumerate();
-        let partitions = partitions.map(|(partition, log)| PartitionSeen {
-            partition: partition as u32,
-            leader: Some(log.leader),
-            epoch: log.epoch,
-            replicas: NODES.into(),
-            isr: NODES.into(),
-            error: 0,
-        });
+        let partitions = self
+            .logs
+            .iter()
+            .enumerate()
+            .map(|(partition, log)| PartitionSeen {
+                partition: partition as u32,
+                leader: Some(log.leader),
+                epoch: log.epoch,
+                replicas: NODES.into(),
+                isr: NODES.into(),
+                error: 0,
+            });
         let topics = vec![TopicSeen {
             name: String::from("t"),
             error: 0,
@@ -321,7 +327,9 @@ impl World {
         let records = log.from(offset as usize, FETCH);
         reader.position += records.count() as i64;
         reader.free = answered.0;
-        let (client, group, position) = (reader.client, reader.group.clone(), reader.position);
+        let client = reader.client;
+        let group = reader.group.clone();
+        let position = reader.position;
         let assignment = match &group {
             Some(group) => AssignmentId::Group {
                 group: group.clone(),
@@ -393,7 +401,8 @@ impl World {
 
     fn finish(mut self) -> History {
         self.read(0);
-        let (group, position) = (Arc::from("g"), self.readers[0].position);
+        let group = Arc::from("g");
+        let position = self.readers[0].position;
         self.commit(0, &group, position);
         self.now += 10_000;
         let at = self.at();
@@ -434,7 +443,6 @@ impl World {
     }
 }
 
-/// A search that finds every record of a replica.
 impl Log {
     fn append(&mut self, values: ValueRange) -> i64 {
         let base = self.values.len() as i64;

@@ -16,12 +16,12 @@ use crate::history::{
 };
 
 /// The partition that most tests use.
-pub const HERE: TopicPartition = TopicPartition(0, 0);
+pub(crate) const HERE: TopicPartition = TopicPartition(0, 0);
 /// Another partition.
-pub const THERE: TopicPartition = TopicPartition(0, 1);
-pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+pub(crate) const THERE: TopicPartition = TopicPartition(0, 1);
+pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-pub fn header(minimum: MinimumEvidence) -> Header {
+pub(crate) fn header(minimum: MinimumEvidence) -> Header {
     Header {
         engine: None,
         untested: Vec::new(),
@@ -40,7 +40,7 @@ pub fn header(minimum: MinimumEvidence) -> Header {
 }
 
 /// Says in the header that these invariants do not apply.
-pub fn skip(header: &mut Header, invariants: &[Invariant]) {
+pub(crate) fn skip(header: &mut Header, invariants: &[Invariant]) {
     let skipped = invariants.iter().map(|invariant| InapplicableInvariant {
         invariant: *invariant,
         why: String::from("this history has no such clients"),
@@ -49,25 +49,25 @@ pub fn skip(header: &mut Header, invariants: &[Invariant]) {
 }
 
 /// A history under construction.
-pub struct HistoryBuilder(History);
+pub(crate) struct HistoryBuilder(History);
 
 impl HistoryBuilder {
     /// Starts with topic `t`, which has two partitions on three nodes. The history needs no minimum
     /// evidence and has no faults.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::unhealed().event(Event::Healed(Healed { at: Micros(0) }))
     }
 
     /// Like [`Self::new`], but each replica must keep this number of records and older ones may
     /// expire.
-    pub fn keeping(keeps: Option<u64>) -> Self {
+    pub(crate) fn keeping(keeps: Option<u64>) -> Self {
         let mut history = Self::new();
         history.0.header.minimum.keeps = keeps;
         history
     }
 
     /// Like [`Self::new`], but without the event that all faults are healed.
-    pub fn unhealed() -> Self {
+    pub(crate) fn unhealed() -> Self {
         let history = Self(History::new(header(MinimumEvidence {
             acks: 0,
             ..MinimumEvidence::acks_only()
@@ -80,41 +80,41 @@ impl HistoryBuilder {
         }))
     }
 
-    pub fn event(mut self, event: Event) -> Self {
+    pub(crate) fn event(mut self, event: Event) -> Self {
         self.0.push(event).expect("the event is valid");
         self
     }
 
     /// Adds an attempt of [`plain`] or [`idempotent`].
-    pub fn send(self, attempt: ProduceAttempt) -> Self {
+    pub(crate) fn send(self, attempt: ProduceAttempt) -> Self {
         self.event(Event::Produce(attempt))
     }
 
     /// Adds a record of a producer without idempotence, acked by node-1.
-    pub fn acked(self, value: u64, offset: i64) -> Self {
+    pub(crate) fn acked(self, value: u64, offset: i64) -> Self {
         let at = 10 * value;
         self.send(plain(value, at, ProduceOutcome::Ok { base: offset }))
     }
 
     /// Adds a read of client 9.
-    pub fn read(self, offset: i64, at: u64, records: &[(i64, u64)]) -> Self {
+    pub(crate) fn read(self, offset: i64, at: u64, records: &[(i64, u64)]) -> Self {
         let end = records.last().map_or(offset, |record| record.0 + 1);
         self.event(Event::Read(read(offset, at, end, records)))
     }
 
     /// Adds three equal replicas with these values from offset 0 on.
-    pub fn copies(self, values: &[u64]) -> Self {
+    pub(crate) fn copies(self, values: &[u64]) -> Self {
         let history = self.copy(1, values).copy(2, values);
         history.copy(3, values)
     }
 
     /// Adds the replica of one node.
-    pub fn copy(self, node: u64, values: &[u64]) -> Self {
+    pub(crate) fn copy(self, node: u64, values: &[u64]) -> Self {
         self.event(Event::Replica(copy(node, values)))
     }
 
     /// Ends the history and returns the result of one invariant.
-    pub fn result(self, invariant: Invariant) -> InvariantResult {
+    pub(crate) fn result(self, invariant: Invariant) -> InvariantResult {
         let reported = self.finish();
         let report = check_history(&reported);
         let verdict = report.invariant(invariant);
@@ -127,30 +127,30 @@ impl HistoryBuilder {
     }
 
     /// Ends the history and returns the first violation of one invariant.
-    pub fn violation(self, invariant: Invariant) -> Violation {
+    pub(crate) fn violation(self, invariant: Invariant) -> Violation {
         check_history(&self.finish()).invariant(invariant).anomalies[0].clone()
     }
 
     /// Ends the history normally.
-    pub fn finish(self) -> History {
+    pub(crate) fn finish(self) -> History {
         self.ended(EndReason::Complete)
     }
 
     /// Ends the history in this way.
-    pub fn ended(self, how: EndReason) -> History {
+    pub(crate) fn ended(self, how: EndReason) -> History {
         let at = Micros(1_000_000);
         self.event(Event::End(ScenarioEnd { at, how })).0
     }
 
     /// Returns the history without an end, as if its file was truncated.
-    pub fn cut(self) -> History {
+    pub(crate) fn cut(self) -> History {
         self.0
     }
 }
 
 /// A record of client 1, which is not idempotent. It is sent at `at` to node-1, which answers 5 µs
 /// later.
-pub fn plain(value: u64, at: u64, outcome: ProduceOutcome) -> ProduceAttempt {
+pub(crate) fn plain(value: u64, at: u64, outcome: ProduceOutcome) -> ProduceAttempt {
     ProduceAttempt {
         client: ClientId(1),
         number: at,
@@ -167,7 +167,7 @@ pub fn plain(value: u64, at: u64, outcome: ProduceOutcome) -> ProduceAttempt {
 }
 
 /// Like [`plain`], but from an idempotent producer. The sequence number is the value's number.
-pub fn idempotent(value: u64, at: u64, outcome: ProduceOutcome) -> ProduceAttempt {
+pub(crate) fn idempotent(value: u64, at: u64, outcome: ProduceOutcome) -> ProduceAttempt {
     ProduceAttempt {
         identity: Some(BatchIdentity {
             producer: 7,
@@ -179,7 +179,7 @@ pub fn idempotent(value: u64, at: u64, outcome: ProduceOutcome) -> ProduceAttemp
 }
 
 /// The outcome without a response.
-pub fn lost() -> ProduceOutcome {
+pub(crate) fn lost() -> ProduceOutcome {
     ProduceOutcome::Unknown {
         code: None,
         why: String::from("time-out"),
@@ -187,7 +187,7 @@ pub fn lost() -> ProduceOutcome {
 }
 
 /// A read of client 9 from node-1, answered 5 µs later.
-pub fn read(offset: i64, at: u64, high_watermark: i64, records: &[(i64, u64)]) -> Read {
+pub(crate) fn read(offset: i64, at: u64, high_watermark: i64, records: &[(i64, u64)]) -> Read {
     let mut fetched = Records::default();
     for (offset, value) in records {
         fetched.push(*offset, ValueId(*value));
@@ -210,7 +210,7 @@ pub fn read(offset: i64, at: u64, high_watermark: i64, records: &[(i64, u64)]) -
 }
 
 /// Like [`read`], but with a single, unexpected record.
-pub fn unexpected(offset: i64, at: u64, kind: UnexpectedKind) -> Read {
+pub(crate) fn unexpected(offset: i64, at: u64, kind: UnexpectedKind) -> Read {
     let mut read = read(offset, at, offset + 1, &[]);
     if let ReadAnswer::Records { records, .. } = &mut read.answer {
         records.unexpected.push(UnexpectedRecord {
@@ -223,7 +223,7 @@ pub fn unexpected(offset: i64, at: u64, kind: UnexpectedKind) -> Read {
 }
 
 /// A replica with these values from offset 0 on, all in epoch 1.
-pub fn copy(node: u64, values: &[u64]) -> ReplicaRead {
+pub(crate) fn copy(node: u64, values: &[u64]) -> ReplicaRead {
     let mut records = Records::default();
     records.push_epoch(0, 1);
     for (offset, value) in values.iter().enumerate() {
@@ -244,7 +244,7 @@ pub fn copy(node: u64, values: &[u64]) -> ReplicaRead {
 }
 
 /// A commit of group `g` by client 9.
-pub fn commit(offset: i64, at: u64, outcome: CommitOutcome) -> Event {
+pub(crate) fn commit(offset: i64, at: u64, outcome: CommitOutcome) -> Event {
     Event::Commit(Commit {
         client: ClientId(9),
         group: Arc::from("g"),
@@ -259,7 +259,7 @@ pub fn commit(offset: i64, at: u64, outcome: CommitOutcome) -> Event {
 }
 
 /// The committed offset that a coordinator returns to group `g`.
-pub fn committed(offset: Option<i64>, at: u64) -> Event {
+pub(crate) fn committed(offset: Option<i64>, at: u64) -> Event {
     Event::Committed(CommittedOffset {
         client: ClientId(9),
         group: Arc::from("g"),
@@ -272,7 +272,7 @@ pub fn committed(offset: Option<i64>, at: u64) -> Event {
 }
 
 /// A read by a member of group `g`.
-pub fn group_read(offset: i64, at: u64, records: &[(i64, u64)]) -> Event {
+pub(crate) fn group_read(offset: i64, at: u64, records: &[(i64, u64)]) -> Event {
     let end = records.last().map_or(offset, |record| record.0 + 1);
     Event::Read(Read {
         assignment: AssignmentId::Group {
@@ -284,7 +284,7 @@ pub fn group_read(offset: i64, at: u64, records: &[(i64, u64)]) -> Event {
 }
 
 /// A Metadata response for topic `t`, with one leader for both partitions.
-pub fn metadata(node: u64, leader: u64, epoch: i32) -> MetadataSeen {
+pub(crate) fn metadata(node: u64, leader: u64, epoch: i32) -> MetadataSeen {
     let partition = |partition| PartitionSeen {
         partition,
         leader: Some(NodeId(leader)),
@@ -305,7 +305,7 @@ pub fn metadata(node: u64, leader: u64, epoch: i32) -> MetadataSeen {
     }
 }
 
-pub fn exit(node: u64, expected: bool) -> Event {
+pub(crate) fn exit(node: u64, expected: bool) -> Event {
     let status = String::from("killed by signal 9");
     Event::Node(NodeEvent {
         at: Micros(100),
@@ -314,7 +314,7 @@ pub fn exit(node: u64, expected: bool) -> Event {
     })
 }
 
-pub fn promise(found: ExpectationResult) -> Event {
+pub(crate) fn promise(found: ExpectationResult) -> Event {
     Event::Expectation(Expectation {
         began: None,
         at: Micros(100),
@@ -324,7 +324,7 @@ pub fn promise(found: ExpectationResult) -> Event {
 }
 
 /// A final search that finds all records of a replica.
-pub fn searched(copy: &ReplicaRead) -> SearchRead {
+pub(crate) fn searched(copy: &ReplicaRead) -> SearchRead {
     SearchRead {
         node: copy.node,
         partition: copy.partition,

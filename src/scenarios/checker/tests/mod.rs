@@ -2,7 +2,7 @@
 //! agrees with a naive checker on random histories.
 
 mod generator;
-pub mod history_builder;
+pub(crate) mod history_builder;
 mod mutation;
 mod naive;
 mod naive_transactions;

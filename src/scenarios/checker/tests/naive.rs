@@ -52,7 +52,8 @@ impl<'a> Naive<'a> {
                 continue;
             };
             for (offset, value) in (base..).zip(attempt.values.ids()) {
-                let (partition, at) = (attempt.partition, attempt.answered);
+                let partition = attempt.partition;
+                let at = attempt.answered;
                 seen.push(Sighting {
                     partition,
                     offset,
@@ -64,7 +65,8 @@ impl<'a> Naive<'a> {
         }
         for read in &history.reads {
             for (offset, value) in records(read) {
-                let (partition, at) = (read.partition, read.answered);
+                let partition = read.partition;
+                let at = read.answered;
                 seen.push(Sighting {
                     partition,
                     offset,
@@ -76,7 +78,8 @@ impl<'a> Naive<'a> {
         }
         for copy in &history.replicas {
             for (offset, value) in copy.records.values.iter().flat_map(|run| run.pairs()) {
-                let (partition, at) = (copy.partition, copy.ended);
+                let partition = copy.partition;
+                let at = copy.ended;
                 seen.push(Sighting {
                     partition,
                     offset,
@@ -104,8 +107,10 @@ impl<'a> Naive<'a> {
     }
 
     fn attempts_of(&self, value: ValueId) -> Vec<&'a ProduceAttempt> {
-        let attempts = self.history.attempts.iter();
-        let mut of: Vec<_> = attempts
+        let mut of: Vec<_> = self
+            .history
+            .attempts
+            .iter()
             .filter(|a| a.values.ids().any(|id| id == value))
             .collect();
         of.sort_by_key(|attempt| attempt.number);
@@ -121,22 +126,25 @@ impl<'a> Naive<'a> {
 
     fn lost(&self) -> bool {
         let read = self.history.reads.iter().flat_map(|read| {
-            let offsets = records(read).into_iter().map(|(offset, _)| offset);
-            offsets.map(|offset| (read.partition, offset))
+            records(read)
+                .into_iter()
+                .map(|(offset, _)| offset)
+                .map(|offset| (read.partition, offset))
         });
         let mut copies = self.history.replicas.iter();
         let read: Vec<_> = read.collect();
         let cut = copies.any(|copy| {
-            let mut read = read.iter();
-            read.any(|(partition, offset)| *partition == copy.partition && *offset >= copy.end)
+            read.iter()
+                .any(|(partition, offset)| *partition == copy.partition && *offset >= copy.end)
         });
         cut || self.acked_and_lost()
     }
 
     fn acked_and_lost(&self) -> bool {
         self.seen.iter().filter(|seen| seen.acked).any(|acked| {
-            let copies = self.history.replicas.iter();
-            copies
+            self.history
+                .replicas
+                .iter()
                 .filter(|copy| copy.partition == acked.partition)
                 .any(|copy| {
                     let mut held = copy.records.values.iter().flat_map(|run| run.range().ids());
@@ -164,11 +172,12 @@ impl<'a> Naive<'a> {
             let same = |other: &&ProduceAttempt| {
                 other.identity.is_some() && other.identity == first.identity
             };
-            let copies = self
+            let copies: BTreeSet<i64> = self
                 .seen
                 .iter()
-                .filter(|c| (c.value, c.partition) == (a.value, a.partition));
-            let copies: BTreeSet<i64> = copies.map(|copy| copy.offset).collect();
+                .filter(|c| (c.value, c.partition) == (a.value, a.partition))
+                .map(|copy| copy.offset)
+                .collect();
             attempts.iter().all(same) || copies.len() > self.storing(a.value).len()
         })
     }
@@ -176,8 +185,9 @@ impl<'a> Naive<'a> {
     /// Whether a sequence number was rejected although all before it were acked.
     fn unfit(&self) -> bool {
         let attempts = &self.history.attempts;
-        let refused = attempts.iter().filter(|a| a.code() == Some(45));
-        refused
+        attempts
+            .iter()
+            .filter(|a| a.code() == Some(45))
             .filter_map(|a| Some((a, a.identity?)))
             .any(|(a, own)| {
                 let follows = |b: &ProduceAttempt| {
@@ -209,8 +219,8 @@ impl<'a> Naive<'a> {
     /// Whether `blame` holds for two sightings in the same partition.
     fn pairs(&self, blame: impl Fn(&Sighting, &Sighting) -> bool) -> bool {
         self.seen.iter().enumerate().any(|(place, a)| {
-            let others = self.seen[place + 1..].iter();
-            others
+            self.seen[place + 1..]
+                .iter()
                 .filter(|b| a.partition == b.partition)
                 .any(|b| blame(a, b))
         })
@@ -275,8 +285,10 @@ impl<'a> Naive<'a> {
                 == (read.client, read.partition, &read.assignment)
         };
         let mine: Vec<&Read> = self.history.reads.iter().filter(own).collect();
-        let before = mine.iter().filter(|other| other.sent < read.sent);
-        let ends = before.flat_map(|other| records(other).into_iter().map(|(at, _)| at + 1));
+        let ends = mine
+            .iter()
+            .filter(|other| other.sent < read.sent)
+            .flat_map(|other| records(other).into_iter().map(|(at, _)| at + 1));
         let started = mine
             .iter()
             .min_by_key(|other| other.sent)
@@ -284,11 +296,10 @@ impl<'a> Naive<'a> {
         let mut next = ends.max().unwrap_or(0).max(started);
         for (offset, _) in records(read) {
             let exists = |at: i64| {
-                let mut here = self
-                    .seen
+                self.seen
                     .iter()
-                    .filter(|seen| seen.partition == read.partition);
-                here.any(|seen| seen.offset == at)
+                    .filter(|seen| seen.partition == read.partition)
+                    .any(|seen| seen.offset == at)
             };
             if offset < next || (next..offset).any(exists) {
                 return true;
@@ -328,12 +339,11 @@ impl<'a> Naive<'a> {
     }
 
     fn exits(&self, node: NodeId, until: Micros) -> usize {
-        let own = self
-            .history
+        self.history
             .nodes
             .iter()
-            .filter(|event| event.node == node && event.at <= until);
-        own.filter(|event| matches!(event.change, NodeChange::Exited { .. }))
+            .filter(|event| event.node == node && event.at <= until)
+            .filter(|event| matches!(event.change, NodeChange::Exited { .. }))
             .count()
     }
 
@@ -345,16 +355,21 @@ impl<'a> Naive<'a> {
             .filter(|seen| seen.partition == read.partition && seen.offset < high_watermark);
         // The first value that was seen at an offset counts.
         let values: BTreeMap<_, _> = below.rev().map(|seen| (seen.offset, seen.value)).collect();
-        let mut firsts = values
+        values
             .into_values()
-            .filter_map(|value| self.attempts_of(value).first().copied());
-        firsts.any(|first| first.sent > read.answered)
+            .filter_map(|value| self.attempts_of(value).first().copied())
+            .any(|first| first.sent > read.answered)
     }
 
     fn two_leaders(&self) -> bool {
         let acked = |a: &ProduceAttempt| {
-            let copies = self.history.replicas.iter().rev();
-            let copy = copies.clone().find(|copy| copy.partition == a.partition)?;
+            let copy = self
+                .history
+                .replicas
+                .iter()
+                .rev()
+                .clone()
+                .find(|copy| copy.partition == a.partition)?;
             let base = a.acked_offset().filter(|base| *base < copy.end)?;
             let first = a.identity.is_none() || self.attempts_of(a.values.0)[0] == a;
             copy.records.epoch_at(base).filter(|_| first)
@@ -368,8 +383,10 @@ impl<'a> Naive<'a> {
 
     fn two_epochs(&self) -> bool {
         self.history.reads.iter().any(|read| {
-            let mut copies = self.history.replicas.iter();
-            let log = copies
+            let log = self
+                .history
+                .replicas
+                .iter()
                 .rfind(|copy| copy.partition == read.partition)
                 .unwrap();
             records(read).into_iter().any(|(offset, _)| {
@@ -387,10 +404,14 @@ impl<'a> Naive<'a> {
             .iter()
             .filter(|commit| commit.outcome == CommitOutcome::Ok);
         let known = |at: Micros, partition: TopicPartition| {
-            let by_commit = done.clone().filter(move |c| c.partition == partition);
-            let by_commit = by_commit.filter(move |c| c.answered < at).map(|c| c.offset);
-            let seen = committed.iter().filter(move |c| c.partition == partition);
-            let seen = seen
+            let by_commit = done
+                .clone()
+                .filter(move |c| c.partition == partition)
+                .filter(move |c| c.answered < at)
+                .map(|c| c.offset);
+            let seen = committed
+                .iter()
+                .filter(move |c| c.partition == partition)
                 .filter(move |c| c.answered < at)
                 .filter_map(|c| c.offset);
             by_commit.chain(seen).max()
@@ -418,8 +439,10 @@ impl<'a> Naive<'a> {
             });
             let ends =
                 given.map(|read| records(read).last().map_or(read.offset, |last| last.0 + 1));
-            let seen = committed.iter().filter(|c| c.partition == commit.partition);
-            let seen = seen.filter(|c| c.answered <= commit.sent);
+            let seen = committed
+                .iter()
+                .filter(|c| c.partition == commit.partition)
+                .filter(|c| c.answered <= commit.sent);
             let processed = ends.chain(seen.filter_map(|c| c.offset)).max();
             processed.is_none_or(|processed| commit.offset > processed)
         });

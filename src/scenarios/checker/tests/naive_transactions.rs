@@ -40,8 +40,11 @@ fn shown_too_much(history: &History) -> bool {
                 || read.answered < transaction.sent
                 || shown(history, transaction).is_some_and(|shown| !shown.contains(&true))
         };
-        let mut reads = history.stable_reads.iter().filter(hides);
-        reads.any(|read| values(transaction).any(|value| has(read, value)))
+        history
+            .stable_reads
+            .iter()
+            .filter(hides)
+            .any(|read| values(transaction).any(|value| has(read, value)))
     })
 }
 
@@ -50,8 +53,10 @@ fn shown_too_much(history: &History) -> bool {
 fn shown(history: &History, transaction: &Transaction) -> Option<Vec<bool>> {
     let mut shown = Vec::new();
     for value in values(transaction) {
-        let mut attempts = history.attempts.iter();
-        let attempt = attempts.find(|attempt| attempt.values.position(value).is_some())?;
+        let attempt = history
+            .attempts
+            .iter()
+            .find(|attempt| attempt.values.position(value).is_some())?;
         let reads = history.stable_reads.iter().filter(|read| {
             read.partition == attempt.partition && read.goal.is_some() && read.unread.is_none()
         });
@@ -122,15 +127,14 @@ fn not_once(history: &History) -> bool {
     else {
         return false;
     };
-    let committed = committed
+    let committed: Vec<_> = committed
         .into_iter()
-        .filter_map(|(transaction, is_committed)| is_committed.then_some(transaction));
-    let committed: Vec<_> = committed.collect();
-    let input = history
+        .filter_map(|(transaction, is_committed)| is_committed.then_some(transaction))
+        .collect();
+    let acked = history
         .attempts
         .iter()
-        .filter(|attempt| attempt.partition == INPUT);
-    let acked = input
+        .filter(|attempt| attempt.partition == INPUT)
         .filter_map(ProduceAttempt::last_offset)
         .max()
         .unwrap_or(-1)
@@ -142,10 +146,11 @@ fn not_once(history: &History) -> bool {
         .unwrap_or(0)
         .max(acked);
     (0..end).any(|offset| {
-        let processed = committed
+        committed
             .iter()
-            .filter(|transaction| (transaction.from..transaction.end).contains(&offset));
-        processed.count() != 1
+            .filter(|transaction| (transaction.from..transaction.end).contains(&offset))
+            .count()
+            != 1
     })
 }
 

@@ -162,7 +162,8 @@ fn the_progress_check_accepts_an_unacked_last_offset_commit_if_the_broker_stored
 fn the_checker_allows_a_longer_stall_after_a_consumer_group_loses_a_member() {
     let late = |at| group([(200, CommitOutcome::Ok), (at, CommitOutcome::Ok)]);
     let member = |topic| {
-        let (at, session_timeout) = (ms(250), ms(6_000));
+        let at = ms(250);
+        let session_timeout = ms(6_000);
         Event::MemberLost(MemberLost {
             at,
             topic,
@@ -212,7 +213,9 @@ fn the_progress_check_tolerates_missing_acks_while_a_majority_is_down() {
 #[test]
 fn a_scenario_can_exempt_selected_clients_from_the_progress_check() {
     let excepted = |only| {
-        let (began, ended, why) = (ms(200), ms(3_000), String::from("a reason"));
+        let began = ms(200);
+        let ended = ms(3_000);
+        let why = String::from("a reason");
         report(outage().event(Event::GapException(GapException {
             began,
             ended,
@@ -253,7 +256,8 @@ fn nodes_that_use_all_cores_do_not_excuse_their_own_outage() {
 #[test]
 fn an_outage_that_the_machine_explains_is_unknown() {
     let delayed = |of, at, length| {
-        let (at, length) = (ms(at), ms(length));
+        let at = ms(at);
+        let length = ms(length);
         result(outage().event(Event::MachineDelay(MachineDelay { at, of, length })))
     };
     assert_eq!(delayed(DelaySource::Timer, 2_000, 300), Failed);
@@ -344,7 +348,8 @@ fn the_progress_check_is_unknown_for_an_interrupted_run() {
 #[test]
 fn the_progress_check_accepts_a_consumer_stall_while_the_broker_is_down() {
     let starving_with_a_kill_of = |killed: NodeId, (ready, read_at): (u64, u64)| {
-        let (node, fault) = (NODES[0], FaultNumber(0));
+        let node = NODES[0];
+        let fault = FaultNumber(0);
         let stable = |at, records: &[(i64, u64)]| {
             let answered = ms(at);
             let records = read(0, answered.0, 1, records).records().unwrap().clone();

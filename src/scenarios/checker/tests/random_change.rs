@@ -5,7 +5,7 @@ use crate::history::{History, ProduceOutcome, Read, ReadAnswer};
 /// A random change: its kind, position and amount.
 type Change = (u8, usize, i64);
 
-pub fn change(history: &mut History, (what, place, by): Change) {
+pub(super) fn change(history: &mut History, (what, place, by): Change) {
     let of = |len: usize| place % len.max(1);
     let small = by.rem_euclid(4) + 1;
     match what % 10 {

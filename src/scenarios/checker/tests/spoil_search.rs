@@ -32,7 +32,7 @@ fn records(hits: &[(i64, ValueId)]) -> Records {
     records
 }
 
-pub fn lacks(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn lacks(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let acked: Vec<_> = history
         .attempts
         .iter()
@@ -49,14 +49,14 @@ pub fn lacks(history: &mut History, rng: &mut StdRng) -> Option<()> {
     Some(())
 }
 
-pub fn twice(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn twice(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let (search, mut hits, place) = some(history, rng)?;
     hits.insert(place, hits[place]);
     search.hits = records(&hits);
     Some(())
 }
 
-pub fn ahead(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn ahead(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let (search, mut hits, _) = some(history, rng)?;
     let (offset, value) = *hits.last()?;
     hits.push((offset + 1, ValueId(value.0 + 1)));

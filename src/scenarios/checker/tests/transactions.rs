@@ -18,18 +18,18 @@ use crate::history::{
     TransactionOutcome, ValueId, ValueRange,
 };
 
-pub const INVARIANTS: [Invariant; 4] = [
+pub(super) const INVARIANTS: [Invariant; 4] = [
     Invariant::ReadCommitted,
     Invariant::AtomicTransactions,
     Invariant::FencedProducers,
     Invariant::ExactlyOnce,
 ];
-pub const INPUT: TopicPartition = TopicPartition(0, 0);
+pub(super) const INPUT: TopicPartition = TopicPartition(0, 0);
 const OUTPUTS: [TopicPartition; 2] = [TopicPartition(1, 0), TopicPartition(1, 1)];
 const TRANSACTIONS: u32 = 40;
 
 /// Returns a history without violations: one processor, whose sessions replace each other.
-pub fn clean(seed: u64) -> History {
+pub(super) fn clean(seed: u64) -> History {
     let mut world = World::new(seed);
     for _ in 0..TRANSACTIONS {
         world.transact();
@@ -65,7 +65,8 @@ impl World {
             history: History::new(header(MinimumEvidence::default())),
         };
         for (name, partitions) in [("in", 1), ("out", 2)] {
-            let (at, name) = (Micros(0), String::from(name));
+            let at = Micros(0);
+            let name = String::from(name);
             let partitions = vec![NODES.into(); partitions];
             world.push(Event::Topic(Topic {
                 at,
@@ -104,14 +105,16 @@ impl World {
             outcome: TransactionOutcome::Aborted,
         };
         if luck == 0 {
-            (self.client.0, self.session) = (self.client.0 + 1, self.tick());
+            self.client.0 += 1;
+            self.session = self.tick();
         }
         // A session that was replaced is rejected.
         let second = (luck > 0).then_some(is_committed);
         let own = std::mem::replace(&mut self.client, transaction.client);
         transaction.values.push(self.write(OUTPUTS[1], second));
         self.client = own;
-        (transaction.sent, transaction.answered) = (self.tick(), Some(self.tick()));
+        transaction.sent = self.tick();
+        transaction.answered = Some(self.tick());
         let why = String::from("time-out");
         transaction.outcome = match luck {
             0 | 1 => TransactionOutcome::Aborted,
@@ -127,7 +130,8 @@ impl World {
 
     /// Writes up to three values. `committed` is `None` if the broker rejects them.
     fn write(&mut self, partition: TopicPartition, committed: Option<bool>) -> ValueRange {
-        let (sent, answered) = (self.tick(), self.tick());
+        let sent = self.tick();
+        let answered = self.tick();
         let values = ValueRange(ValueId(self.values), self.rng.random_range(1..4));
         self.values += u64::from(values.1);
         let log = &mut self.logs[partition.1 as usize];
@@ -178,7 +182,8 @@ impl World {
     fn read(&mut self, goal: Option<i64>) {
         for partition in OUTPUTS {
             for node in NODES {
-                let (sent, answered) = (self.tick(), self.tick());
+                let sent = self.tick();
+                let answered = self.tick();
                 let mut records = Records::default();
                 for (offset, value) in (0..).zip(&self.logs[partition.1 as usize]) {
                     if let Some(value) = value {
@@ -207,14 +212,15 @@ impl World {
         let values = ValueRange(ValueId::of(1, 0), records.max(1));
         let input = self.attempt(INPUT, values, ProduceOutcome::Ok { base: 0 });
         self.push(Event::Produce(input));
-        let (at, how) = (self.tick(), EndReason::Complete);
+        let at = self.tick();
+        let how = EndReason::Complete;
         self.push(Event::End(ScenarioEnd { at, how }));
         self.history
     }
 }
 
 /// The invariants that the checker reports as violated.
-pub fn failed(history: &History) -> BTreeSet<Invariant> {
+pub(super) fn failed(history: &History) -> BTreeSet<Invariant> {
     let report = check_history(history);
     let failed =
         |invariant: &Invariant| report.invariant(*invariant).result == InvariantResult::Failed;
@@ -276,9 +282,11 @@ const CHANGES: [(&str, Invariant, Spoil); 11] = [
         "hide a partition",
         Invariant::AtomicTransactions,
         |history| {
-            let reads = history.stable_reads.iter_mut();
-            let reads = reads.filter(|read| read.partition == OUTPUTS[0]);
-            reads.for_each(|read| read.records.values.clear());
+            history
+                .stable_reads
+                .iter_mut()
+                .filter(|read| read.partition == OUTPUTS[0])
+                .for_each(|read| read.records.values.clear());
             Some(())
         },
     ),
@@ -286,8 +294,10 @@ const CHANGES: [(&str, Invariant, Spoil); 11] = [
         "hide every record",
         Invariant::AtomicTransactions,
         |history| {
-            let reads = history.stable_reads.iter_mut();
-            reads.for_each(|read| read.records.values.clear());
+            history
+                .stable_reads
+                .iter_mut()
+                .for_each(|read| read.records.values.clear());
             Some(())
         },
     ),
@@ -304,8 +314,10 @@ const CHANGES: [(&str, Invariant, Spoil); 11] = [
         "accept a fenced producer",
         Invariant::FencedProducers,
         |history| {
-            let mut attempts = history.attempts.iter_mut();
-            let fenced = attempts.find(|attempt| attempt.code() == Some(47))?;
+            let fenced = history
+                .attempts
+                .iter_mut()
+                .find(|attempt| attempt.code() == Some(47))?;
             fenced.outcome = ProduceOutcome::Ok { base: 9_000 };
             Some(())
         },
@@ -314,8 +326,10 @@ const CHANGES: [(&str, Invariant, Spoil); 11] = [
         "accept a fenced producer without an offset",
         Invariant::FencedProducers,
         |history| {
-            let mut attempts = history.attempts.iter_mut();
-            let fenced = attempts.find(|attempt| attempt.code() == Some(47))?;
+            let fenced = history
+                .attempts
+                .iter_mut()
+                .find(|attempt| attempt.code() == Some(47))?;
             fenced.outcome = ProduceOutcome::OkWithoutOffset { code: 46 };
             Some(())
         },
@@ -324,10 +338,15 @@ const CHANGES: [(&str, Invariant, Spoil); 11] = [
         "commit for a fenced producer",
         Invariant::FencedProducers,
         |history| {
-            let mut attempts = history.attempts.iter();
-            let fenced = attempts.find(|attempt| attempt.code() == Some(47))?.client;
-            let mut transactions = history.transactions.iter_mut().rev();
-            transactions
+            let fenced = history
+                .attempts
+                .iter()
+                .find(|attempt| attempt.code() == Some(47))?
+                .client;
+            history
+                .transactions
+                .iter_mut()
+                .rev()
                 .find(|transaction| transaction.client == fenced)?
                 .outcome = TransactionOutcome::Committed;
             Some(())
@@ -355,8 +374,10 @@ fn transaction<'a>(
     history: &'a mut History,
     outcome: &TransactionOutcome,
 ) -> Option<&'a mut Transaction> {
-    let mut transactions = history.transactions.iter_mut();
-    transactions.find(|transaction| transaction.outcome == *outcome)
+    history
+        .transactions
+        .iter_mut()
+        .find(|transaction| transaction.outcome == *outcome)
 }
 
 #[test]

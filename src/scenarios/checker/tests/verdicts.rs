@@ -81,7 +81,8 @@ fn the_verdict_is_unknown_if_a_run_wrote_too_few_records_to_roll_segments() {
 #[test]
 fn the_checker_does_not_require_acks_during_quorum_loss() {
     let mut history = clean(1, Shape::SMALL);
-    let (from, to) = (history.phases[1].at, history.phases[2].at);
+    let from = history.phases[1].at;
+    let to = history.phases[2].at;
     for attempt in &mut history.attempts {
         if (from..to).contains(&attempt.answered) {
             attempt.outcome = lost();

@@ -119,8 +119,10 @@ impl TestHistory {
 
     fn fault(self, at: u64, kind: FaultKind, nodes: &[u64], edges: &[(u64, u64)]) -> Self {
         let fault = FaultNumber(self.0.faults.len() as u32);
-        let edges = edges.iter().map(|(a, b)| (NodeId(*a), NodeId(*b)));
-        let edges = edges.collect();
+        let edges = edges
+            .iter()
+            .map(|(a, b)| (NodeId(*a), NodeId(*b)))
+            .collect();
         self.with(Event::FaultBegan(FaultBegan {
             at: ms(at),
             fault,
@@ -197,7 +199,9 @@ impl TestHistory {
     }
 
     fn producing(self, from: u64, to: u64) -> Self {
-        let (id, idempotent, every) = (ClientId(1), false, ms(1));
+        let id = ClientId(1);
+        let idempotent = false;
+        let every = ms(1);
         self.ran(
             LoadClient::Producer {
                 id,

@@ -21,13 +21,13 @@ fn bins(data: &TimelineData, shown: Axis) -> Range<usize> {
 
 /// Returns the number of acked records in each 10 ms of `time_range`, as a comma-separated list in which zeros are left
 /// blank. The HTML report displays these numbers at the mouse pointer.
-pub fn ack_counts(data: &TimelineData, time_range: Axis) -> String {
+pub(super) fn ack_counts(data: &TimelineData, time_range: Axis) -> String {
     joined(bins(data, time_range).map(|bin| data.load.total(bin)))
 }
 
 /// Formats the counts of unacked records along `time_axis`, for the tooltip of a chart in the HTML report. The result
 /// is a comma-separated list with one count per 10 ms, in which zeros are left empty.
-pub fn unacked_counts_csv(data: &TimelineData, time_axis: Axis) -> String {
+pub(super) fn unacked_counts_csv(data: &TimelineData, time_axis: Axis) -> String {
     joined(bins(data, time_axis).map(|bin| data.load.missed[bin]))
 }
 
@@ -55,7 +55,7 @@ fn limit(data: &TimelineData, bins: Range<usize>) -> f64 {
 }
 
 /// The SVG chart of acked records over time.
-pub fn ack_chart(data: &TimelineData, layout: &Layout) -> Markup {
+pub(super) fn ack_chart(data: &TimelineData, layout: &Layout) -> Markup {
     let bins = bins(data, layout.axis);
     let limit = limit(data, bins.clone());
     let base = layout.acks + ACKS;
@@ -99,8 +99,7 @@ fn area<X: Fn(usize) -> f64, Y: Fn(f64) -> f64>(
     let mut path = format!("M{} {}", svg_number(x(bins.start)), svg_number(y(0.0)));
     let mut level = 0;
     for bin in bins.clone() {
-        let rows = data.load.acked[..=place].iter();
-        let count: u32 = rows.map(|row| row[bin]).sum();
+        let count: u32 = data.load.acked[..=place].iter().map(|row| row[bin]).sum();
         if count != level {
             let _infallible = write!(
                 path,
@@ -122,11 +121,12 @@ fn over<X: Fn(usize) -> f64>(
     limit: f64,
     (x, top): (&X, f64),
 ) -> String {
-    let taller = bins.filter(|bin| f64::from(data.load.total(*bin)) > limit);
-    let arrows = taller.map(|bin| {
-        let middle = f64::midpoint(x(bin), x(bin + 1));
-        format!("M{} {}l3 5h-6Z", svg_number(middle), svg_number(top - 6.0))
-    });
+    let arrows = bins
+        .filter(|bin| f64::from(data.load.total(*bin)) > limit)
+        .map(|bin| {
+            let middle = f64::midpoint(x(bin), x(bin + 1));
+            format!("M{} {}l3 5h-6Z", svg_number(middle), svg_number(top - 6.0))
+        });
     arrows.collect()
 }
 
@@ -137,12 +137,13 @@ fn missed<X: Fn(usize) -> f64>(
     limit: f64,
     (x, base): (&X, f64),
 ) -> String {
-    let some = bins.filter(|bin| data.load.missed[*bin] > 0);
-    let bars = some.map(|bin| {
+    let bars = bins.filter(|bin| data.load.missed[*bin] > 0).map(|bin| {
         let share = (f64::from(data.load.missed[bin]) / limit).min(1.0);
-        let (left, width) = (x(bin), (x(bin + 1) - x(bin)).max(1.5));
+        let left = x(bin);
+        let width = (x(bin + 1) - x(bin)).max(1.5);
         let height = (share * MISSED).max(4.0);
-        let (width, height) = (svg_number(width), svg_number(height));
+        let width = svg_number(width);
+        let height = svg_number(height);
         format!(
             "M{} {}h{width}v{height}h-{width}Z",
             svg_number(left),
@@ -186,23 +187,27 @@ impl Scale {
 }
 
 fn shown_of(data: &TimelineData, shown: Axis) -> Vec<LatencyWindow> {
-    let all = data.load.latencies.iter().copied();
-    all.filter(|one| one.at >= shown.from && one.at <= shown.to)
+    data.load
+        .latencies
+        .iter()
+        .copied()
+        .filter(|one| one.at >= shown.from && one.at <= shown.to)
         .collect()
 }
 
 /// Encodes the latencies in `time_range` for `page.js`, which displays them at the mouse pointer. Each
 /// [`LatencyWindow`] becomes `time,median,p99,maximum` in µs, and `;` separates the windows.
-pub fn encode_latencies(data: &TimelineData, time_range: Axis) -> String {
+pub(super) fn encode_latencies(data: &TimelineData, time_range: Axis) -> String {
     let windows = shown_of(data, time_range).into_iter().map(|one| {
-        let (p50, p99) = (one.p50.as_micros(), one.p99.as_micros());
+        let p50 = one.p50.as_micros();
+        let p99 = one.p99.as_micros();
         format!("{},{p50},{p99},{}", one.at.0, one.max.as_micros())
     });
     windows.collect::<Vec<_>>().join(";")
 }
 
 /// The SVG chart of latencies over time.
-pub fn latencies(data: &TimelineData, layout: &Layout) -> Markup {
+pub(super) fn latencies(data: &TimelineData, layout: &Layout) -> Markup {
     let latencies = shown_of(data, layout.axis);
     let scale = Scale::of(&latencies, layout.latency);
     let line =
@@ -249,14 +254,18 @@ fn names(latencies: &[LatencyWindow], layout: &Layout, scale: &Scale) -> Markup 
 
 /// A line through the latencies, interrupted where no record was due.
 fn line(latencies: &[LatencyWindow], layout: &Layout, y: impl Fn(&LatencyWindow) -> f64) -> String {
-    let steps = latencies.windows(2).map(|pair| pair[1].at.0 - pair[0].at.0);
-    let usual = steps.min().unwrap_or(0);
+    let usual = latencies
+        .windows(2)
+        .map(|pair| pair[1].at.0 - pair[0].at.0)
+        .min()
+        .unwrap_or(0);
     let mut path = String::new();
     let mut previous = None::<u64>;
     for one in latencies {
         let follows = previous.is_some_and(|last| one.at.0 - last <= usual * 3);
         let command = if follows { 'L' } else { 'M' };
-        let (x, y) = (svg_number(layout.axis.x(one.at)), svg_number(y(one)));
+        let x = svg_number(layout.axis.x(one.at));
+        let y = svg_number(y(one));
         let _infallible = write!(path, "{command}{x} {y}");
         previous = Some(one.at.0);
     }

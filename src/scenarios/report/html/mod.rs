@@ -36,18 +36,19 @@ pub fn html(report: &Report) -> String {
 }
 
 fn head(report: &Report) -> Markup {
-    let (all, passed) = (report.scenarios.len(), report.number_of(Conclusion::Pass));
+    let all = report.scenarios.len();
+    let passed = report.number_of(Conclusion::Pass);
     let took = report
         .scenarios
         .iter()
         .map(ScenarioReport::total_duration)
         .sum();
     let total = |of: fn(&Counts) -> Option<u64>| {
-        let counts = report
+        report
             .scenarios
             .iter()
-            .filter_map(|one| one.sum_counter(of));
-        counts.reduce(|sum, one| sum + one)
+            .filter_map(|one| one.sum_counter(of))
+            .reduce(|sum, one| sum + one)
     };
     html! {
         h1 { (passed) " of " (all) " passed " (badge(report.conclusion())) }
@@ -281,8 +282,10 @@ fn precise(metric: Metric, figure: f64) -> String {
 /// One dot for each run, on a scale from the smallest to the largest value.
 fn dots(scenario: &ScenarioReport, metric: Metric, distribution: &Distribution) -> Markup {
     let width = (distribution.max - distribution.min).max(f64::MIN_POSITIVE);
-    let values = scenario.runs.iter();
-    let values = values.filter_map(|run| run.metrics.value(metric));
+    let values = scenario
+        .runs
+        .iter()
+        .filter_map(|run| run.metrics.value(metric));
     html! {
         svg.dots viewBox="0 0 200 14" aria-hidden="true" {
             line x1="4" x2="196" y1="7" y2="7" {}
@@ -339,9 +342,13 @@ fn sign(result: InvariantResult) -> (&'static str, &'static str) {
 /// A number with its digits in groups of three, separated by thin spaces.
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
-    let groups = digits.as_bytes().rchunks(3).rev();
-    let groups = groups.map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join("\u{202f}")
+    digits
+        .as_bytes()
+        .rchunks(3)
+        .rev()
+        .map(String::from_utf8_lossy)
+        .collect::<Vec<_>>()
+        .join("\u{202f}")
 }
 
 fn violation_section(violation: &Violation, open: bool) -> Markup {

@@ -8,7 +8,7 @@ use crate::report::model::{Report, RunReport};
 use crate::report::text::title;
 
 /// The main reason of each scenario that did not pass, with a link to its section.
-pub fn first_reasons(report: &Report) -> Markup {
+pub(super) fn first_reasons(report: &Report) -> Markup {
     html! {
         @for scenario in &report.scenarios {
             @if let Some(first) = texts(scenario.reported_run()).first() {
@@ -21,7 +21,7 @@ pub fn first_reasons(report: &Report) -> Markup {
 }
 
 /// All reasons of a run, and the command that repeats it.
-pub fn reasons(run: &RunReport) -> Markup {
+pub(super) fn reasons(run: &RunReport) -> Markup {
     let texts = texts(run);
     html! {
         @if let Some((first, others)) = texts.split_first() {

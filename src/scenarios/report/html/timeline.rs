@@ -11,19 +11,19 @@ use crate::report::timeline_data::{BIN, TimelineData, TimelineRow, TimelineState
 
 /// Height of the area at the top for the labels of faults and the marks of leader changes.
 const FLAGS: f64 = 40.0;
-pub const ACKS: f64 = 170.0;
+pub(super) const ACKS: f64 = 170.0;
 /// Height of the area for records that were not acked, below the acks.
-pub const MISSED: f64 = 20.0;
+pub(super) const MISSED: f64 = 20.0;
 /// Height of the row of a node or partition, with the space below it.
 const ROW: f64 = 21.0;
-pub const LATENCY: f64 = 120.0;
+pub(super) const LATENCY: f64 = 120.0;
 const GAP: f64 = 16.0;
 /// Space for the time labels at the bottom.
 const TIMES: f64 = 22.0;
 
 /// The y position of the top of each part of the timeline.
 #[derive(Debug, Clone, Copy)]
-pub struct Layout {
+pub(super) struct Layout {
     pub axis: Axis,
     pub acks: f64,
     nodes: f64,
@@ -53,7 +53,7 @@ impl Layout {
 
 /// Renders a chart of the producers' acks over the whole scenario run. If `data.detail` is set, adds a second chart
 /// that zooms in on that time range.
-pub fn timelines(data: &TimelineData) -> Markup {
+pub(super) fn timelines(data: &TimelineData) -> Markup {
     html! {
         figure {
             figcaption { "Acks per 10 ms, by broker" }
@@ -196,11 +196,14 @@ fn class(data: &TimelineData, state: TimelineState) -> String {
 fn bands(data: &TimelineData, layout: &Layout) -> Markup {
     let axis = layout.axis;
     let faults = data.faults.iter().map(|fault| ("band fault", fault));
-    let elections = data.elections.iter();
-    let elections = elections.map(|election| ("band election", election));
+    let elections = data
+        .elections
+        .iter()
+        .map(|election| ("band election", election));
     html! {
         @for (class, span) in faults.chain(elections).filter(|(_, span)| is_on(axis, span)) {
-            @let (left, right) = (axis.x(span.from), axis.x(span.to));
+            @let left = axis.x(span.from);
+            @let right = axis.x(span.to);
             rect class=(class) x=(svg_number(left)) y=(svg_number(FLAGS)) width=(svg_number((right - left).max(1.5)))
                 height=(svg_number(layout.bottom - FLAGS))
             {
@@ -213,14 +216,17 @@ fn bands(data: &TimelineData, layout: &Layout) -> Markup {
 /// A label for each fault and a diamond for each leader change, above the chart.
 fn flags(data: &TimelineData, layout: &Layout) -> Markup {
     let mut free = LEFT;
-    let faults = data.faults.iter().filter(|fault| is_on(layout.axis, fault));
-    let faults = faults.map(|fault| {
-        let x = layout.axis.x(fault.from);
-        let width = fault.what.chars().count() as f64 * LETTER + 20.0;
-        let fits = x >= free && x + width < 1000.0;
-        free = if fits { x + width } else { free };
-        (x, fits.then_some(&fault.what))
-    });
+    let faults = data
+        .faults
+        .iter()
+        .filter(|fault| is_on(layout.axis, fault))
+        .map(|fault| {
+            let x = layout.axis.x(fault.from);
+            let width = fault.what.chars().count() as f64 * LETTER + 20.0;
+            let fits = x >= free && x + width < 1000.0;
+            free = if fits { x + width } else { free };
+            (x, fits.then_some(&fault.what))
+        });
     html! {
         @for (x, label) in faults {
             line.fault x1=(svg_number(x)) x2=(svg_number(x)) y1="4" y2=(svg_number(layout.bottom)) {}

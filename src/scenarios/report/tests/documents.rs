@@ -28,9 +28,11 @@ fn json_data_matches_its_snapshot() {
 fn the_summary_lists_a_skipped_scenario_with_the_reason_for_skipping_it() {
     let mut report = samples::report(vec![samples::scenario(&[SampleRun::good()])]);
     let text = |report: &Report| {
-        let lines = summary(report).into_iter();
-        let spans = lines.flat_map(|line| line.0).map(|span| span.text);
-        spans.collect::<String>()
+        summary(report)
+            .into_iter()
+            .flat_map(|line| line.0)
+            .map(|span| span.text)
+            .collect::<String>()
     };
     assert!(text(&report).contains("ALL TESTS PASSED!"));
     report.skipped.push(SkippedScenario {

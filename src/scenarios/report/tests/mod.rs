@@ -3,7 +3,7 @@
 
 mod documents;
 mod files;
-pub mod samples;
+pub(super) mod samples;
 mod summary;
 mod wellformed;
 

@@ -33,10 +33,11 @@ const ORIGINAL: [&str; 6] = [
 #[test]
 fn the_scenario_summary_prints_its_metrics_in_a_fixed_order() {
     let lines = lines(&ORIGINAL);
-    let metrics = lines
+    let labels: Vec<&str> = lines
         .iter()
-        .filter_map(|line| line.strip_prefix("[METRIC] ")?.split_once(':'));
-    let labels: Vec<&str> = metrics.map(|(label, _)| label).collect();
+        .filter_map(|line| line.strip_prefix("[METRIC] ")?.split_once(':'))
+        .map(|(label, _)| label)
+        .collect();
     let expected = [
         "Cluster Formation Time",
         "Leader Election Time",
@@ -183,8 +184,11 @@ fn a_failed_run_begins_with_its_loss_and_names_the_ending_that_the_machine_expla
         Duration::ZERO,
     );
     let report = samples::report(vec![ScenarioReport::new("sample", vec![run])]);
-    let spans = summary(&report).into_iter().flat_map(|line| line.0);
-    let text: String = spans.map(|span| span.text).collect();
+    let text: String = summary(&report)
+        .into_iter()
+        .flat_map(|line| line.0)
+        .map(|span| span.text)
+        .collect();
     assert!(text.contains("Sample (acked is durable: "), "{text}");
     assert!(
         text.contains("may explain: expected that a leader is elected"),

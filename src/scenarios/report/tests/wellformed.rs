@@ -5,7 +5,7 @@ const VOID: [&str; 4] = ["meta", "br", "img", "link"];
 
 /// The content of each tag. Skips declarations (`<!...>`, `<?...>`) and the content of scripts and
 /// styles.
-pub fn tags(markup: &str) -> Vec<&str> {
+pub(super) fn tags(markup: &str) -> Vec<&str> {
     let mut tags = Vec::new();
     let mut rest = markup;
     while let Some(start) = rest.find('<') {
@@ -27,7 +27,7 @@ pub fn tags(markup: &str) -> Vec<&str> {
 }
 
 /// Panics unless every element is closed in the right order.
-pub fn assert_balanced(markup: &str) {
+pub(super) fn assert_balanced(markup: &str) {
     let mut open = Vec::new();
     for tag in tags(markup) {
         if let Some(name) = tag.strip_prefix('/') {
@@ -35,8 +35,11 @@ pub fn assert_balanced(markup: &str) {
             continue;
         }
         let closed = tag.ends_with('/');
-        let name = tag.trim_end_matches('/').split_whitespace().next();
-        let name = name.expect("a name");
+        let name = tag
+            .trim_end_matches('/')
+            .split_whitespace()
+            .next()
+            .expect("a name");
         assert!(
             name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'),
             "{name}"

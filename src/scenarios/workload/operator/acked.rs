@@ -10,7 +10,7 @@ use super::{RETENTION_MS, Removal};
 
 /// What a replica has returned.
 #[derive(Debug, Default)]
-pub struct ReplicaLog {
+pub(super) struct ReplicaLog {
     /// The first offset that was read: the log start of the leader.
     pub start: i64,
     /// The log start of the replica itself.
@@ -21,7 +21,7 @@ pub struct ReplicaLog {
 }
 
 #[derive(Debug, Default)]
-pub struct AckedRecords {
+pub(super) struct AckedRecords {
     pub records: BTreeMap<i64, Record>,
     /// The keys of tombstones without an ack. They may have removed any record of their key.
     pub unacked_tombstone_keys: BTreeSet<Option<Bytes>>,
@@ -33,7 +33,7 @@ pub struct AckedRecords {
 
 impl AckedRecords {
     /// The offset after the last acked record; 0 if no record was acked.
-    pub fn end(&self) -> i64 {
+    pub(super) fn end(&self) -> i64 {
         self.records
             .last_key_value()
             .map_or(0, |(offset, _)| offset + 1)
@@ -42,7 +42,7 @@ impl AckedRecords {
     /// Checks that a replica's log holds the acked records. `allowed_removal` says which records may be missing, for
     /// example because of retention or compaction. Returns how many were removed that way. Fails if any other record is
     /// missing, or if a record is duplicated or changed.
-    pub fn check(&self, log: &ReplicaLog, allowed_removal: Removal) -> Result<usize, Unmet> {
+    pub(super) fn check(&self, log: &ReplicaLog, allowed_removal: Removal) -> Result<usize, Unmet> {
         let mut values = BTreeSet::new();
         if let Some(copy) = log
             .records
@@ -106,7 +106,8 @@ mod tests {
             ("b", Some("3")),
         ]);
         let record = |(offset, (key, value)): (i64, (&'static str, Option<&'static str>))| {
-            let (key, value) = (Some(key.into()), value.map(Bytes::from));
+            let key = Some(key.into());
+            let value = value.map(Bytes::from);
             (
                 offset,
                 Record {

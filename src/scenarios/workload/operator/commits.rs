@@ -13,12 +13,12 @@ use super::{Operator, RequestResult, check};
 use crate::error::ScenarioError;
 
 /// Groups with consecutive names are in different partitions of `__consumer_offsets`, which has three by default.
-pub const GROUPS: usize = 3;
+pub(super) const GROUPS: usize = 3;
 const OFFSET_KEPT: &str = "a group has its last commit, and none for a deleted topic";
 
 /// The commits of one group. Each has a new offset.
 #[derive(Debug, Default)]
-pub struct GroupCommits {
+pub(super) struct GroupCommits {
     sent: i64,
     /// The last acked commit since the topic was created.
     pub acked: Option<i64>,
@@ -40,7 +40,7 @@ impl Operator {
     /// Deletes and recreates this test client's topic through the broker `node`. Then waits until each of the client's
     /// consumer groups can fetch its committed offset and commit a new one. Fails if the recreation or a wait takes
     /// longer than `timeout`.
-    pub async fn recreate_topic_via(
+    pub(crate) async fn recreate_topic_via(
         &mut self,
         node: NodeId,
         timeout: Duration,
@@ -49,8 +49,9 @@ impl Operator {
             &format!("{} is created again", self.topic),
             timeout,
             async || {
-                let broker = Admin::connect(&self.context.brokers[&node], self.timeout()).await;
-                let broker = broker.map_err(Unmet::observed)?;
+                let broker = Admin::connect(&self.context.brokers[&node], self.timeout())
+                    .await
+                    .map_err(Unmet::observed)?;
                 self.replace_topic(&broker).await.map_err(Unmet::observed)
             },
         )
@@ -90,7 +91,8 @@ impl Operator {
     /// Fetches a group's committed offset, records a failed expectation if it is wrong, and commits the next
     /// one. Fails if the coordinator cannot be reached, or returns an error.
     pub(super) async fn check_and_commit(&mut self, group: usize) -> RequestResult {
-        let (id, timeout) = (self.group_id(group), self.timeout());
+        let id = self.group_id(group);
+        let timeout = self.timeout();
         let found = self
             .any_broker()
             .await?
@@ -116,7 +118,8 @@ impl Operator {
     }
 
     async fn commit_offset(&mut self, coordinator: &Connection, group: usize) -> RequestResult {
-        let (id, timeout) = (self.group_id(group), self.timeout());
+        let id = self.group_id(group);
+        let timeout = self.timeout();
         let commits = &mut self.commits[group];
         commits.sent += 1;
         commits.unacked.insert(commits.sent);

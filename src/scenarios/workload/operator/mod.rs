@@ -139,7 +139,8 @@ impl Operator {
     }
 
     async fn operate(&mut self) -> RequestResult {
-        let (began, count) = (self.context.recorder.now(), self.partitions.len() as u32);
+        let began = self.context.recorder.now();
+        let count = self.partitions.len() as u32;
         let is_write = self.rng.random_bool(WRITES);
         match self.removal {
             _ if self.id.is_none() => self.create_again().await?,
@@ -164,7 +165,8 @@ impl Operator {
     async fn write(&mut self, partition: u32) -> RequestResult {
         let leader =
             Connection::open(self.leader(partition).await?.broker(), self.timeout()).await?;
-        let (mut record, mut batch) = (self.next_record(), BatchBuilder::new());
+        let mut record = self.next_record();
+        let mut batch = BatchBuilder::new();
         batch.push(
             record.timestamp,
             record.key.as_deref(),
@@ -199,11 +201,10 @@ impl Operator {
                 .record_failed_check("acked offsets increase", why);
         }
         // A broker with LogAppendTime has replaced the timestamp (KIP-32).
-        let results = answer
+        let appended = answer
             .responses
             .iter()
-            .flat_map(|topic| &topic.partition_responses);
-        let appended = results
+            .flat_map(|topic| &topic.partition_responses)
             .map(|result| result.log_append_time_ms)
             .find(|time| *time >= 0);
         record.timestamp = appended.unwrap_or(record.timestamp);
@@ -238,7 +239,8 @@ impl Operator {
     }
 
     async fn add_partition(&mut self) -> RequestResult {
-        let (broker, count) = (self.any_broker().await?, self.partitions.len() as u32 + 1);
+        let broker = self.any_broker().await?;
+        let count = self.partitions.len() as u32 + 1;
         match broker.create_partitions(&self.topic, count).await {
             // An earlier request without a result has added it.
             Err(error) if error.code() == Some(ErrorCode::INVALID_PARTITIONS) => {
@@ -297,7 +299,8 @@ impl Operator {
 
     /// Aborts the last transaction, and begins one on all partitions. Also returns its coordinator.
     async fn begin_transaction(&mut self) -> RequestResult<(TransactionalProducer, Connection)> {
-        let (broker, timeout) = (self.any_broker().await?, self.timeout());
+        let broker = self.any_broker().await?;
+        let timeout = self.timeout();
         let found = broker
             .find_coordinator(CoordinatorOf::TransactionalId, &self.topic)
             .await?;
@@ -326,8 +329,10 @@ impl Operator {
             .call(request, timeout)
             .await?
             .results_by_topic_v3_and_below;
-        let mut partitions = topics.iter().flat_map(|topic| &topic.results_by_partition);
-        partitions.try_for_each(|partition| check(partition.partition_error_code))?;
+        topics
+            .iter()
+            .flat_map(|topic| &topic.results_by_partition)
+            .try_for_each(|partition| check(partition.partition_error_code))?;
         Ok((producer, coordinator))
     }
 
@@ -352,8 +357,8 @@ impl Operator {
             .topic(&self.topic)
             .is_some_and(|topic| topic.id == self.id);
         let leader = view.leader(&self.topic, partition).filter(|_| is_current);
-        let addr = leader.and_then(|leader| self.context.brokers.get(&leader).cloned());
-        Ok(addr
+        Ok(leader
+            .and_then(|leader| self.context.brokers.get(&leader).cloned())
             .ok_or_else(|| format!("{} lists no leader of partition {partition}", broker.addr()))?)
     }
 

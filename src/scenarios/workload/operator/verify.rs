@@ -45,7 +45,7 @@ impl Operator {
     /// tests topic deletion, it deletes and recreates the topic, then checks the new topic's contents.
     ///
     /// Fails if a step does not succeed within `timeout`.
-    pub async fn verify_removal(&mut self, timeout: Duration) -> Result<(), ScenarioError> {
+    pub(crate) async fn verify_removal(&mut self, timeout: Duration) -> Result<(), ScenarioError> {
         if self.removal == Removal::DeleteTopic {
             let what = format!("{} is created again during a transaction", self.topic);
             poll_until(&what, timeout, async || {
@@ -115,14 +115,15 @@ impl Operator {
                 .parse()
                 .is_ok_and(|number: u64| number <= self.writes)
         };
-        let mut records = log.records.values();
-        let invented = records.find(|record| !record.value.as_ref().is_none_or(was_sent));
-        invented.map_or(Ok(()), |record| {
-            Err(unmet!(
-                "offset {} has a record that was never sent",
-                record.offset
-            ))
-        })
+        log.records
+            .values()
+            .find(|record| !record.value.as_ref().is_none_or(was_sent))
+            .map_or(Ok(()), |record| {
+                Err(unmet!(
+                    "offset {} has a record that was never sent",
+                    record.offset
+                ))
+            })
     }
 
     /// Reads a replica from the leader's log start up to the last ack. Fails if it has not
@@ -139,17 +140,14 @@ impl Operator {
             .list_offset(&self.topic, partition, OffsetSpec::Earliest)
             .await?;
         let connection = Connection::open(&addr, timeout).await?;
-        let (mut log, mut offset) = (
-            ReplicaLog {
-                start,
-                ..ReplicaLog::default()
-            },
+        let mut log = ReplicaLog {
             start,
-        );
+            ..ReplicaLog::default()
+        };
+        let mut offset = start;
         loop {
-            let fetched =
-                fetch(&connection, &self.topic, &[Position { partition, offset }]).await?;
-            let fetched = fetched
+            let fetched = fetch(&connection, &self.topic, &[Position { partition, offset }])
+                .await?
                 .into_iter()
                 .next()
                 .ok_or("the response lacks the partition")?;

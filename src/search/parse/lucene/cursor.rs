@@ -17,43 +17,43 @@ const WORD_ENDS: &str = "()[]{}\"^";
 
 /// The operator between two clauses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Conjunction {
+pub(super) enum Conjunction {
     And,
     Or,
 }
 
 /// A word as written, with its backslash escapes.
 #[derive(Debug)]
-pub struct Word<'t>(pub &'t str);
+pub(super) struct Word<'t>(pub &'t str);
 
 #[derive(Debug)]
-pub struct Cursor<'t> {
+pub(super) struct Cursor<'t> {
     /// The text that has not been read yet.
     rest: &'t str,
 }
 
 impl<'t> Cursor<'t> {
-    pub fn new(text: &'t str) -> Self {
+    pub(super) fn new(text: &'t str) -> Self {
         Self { rest: text }
     }
 
-    pub fn unread_bytes(&self) -> usize {
+    pub(super) fn unread_bytes(&self) -> usize {
         self.rest.len()
     }
 
     /// Skips whitespace and returns the next character, which stays in the text. `None` at the end.
-    pub fn peek(&mut self) -> Option<char> {
+    pub(super) fn peek(&mut self) -> Option<char> {
         self.rest = self.rest.trim_start();
         self.rest.chars().next()
     }
 
     /// Skips whitespace, and returns whether the whole query text has been read.
-    pub fn is_at_end(&mut self) -> bool {
+    pub(super) fn is_at_end(&mut self) -> bool {
         self.peek().is_none()
     }
 
     /// Skips whitespace, then `token` if it comes next. Returns whether `token` was there.
-    pub fn take(&mut self, token: &str) -> bool {
+    pub(super) fn take(&mut self, token: &str) -> bool {
         self.rest = self.rest.trim_start();
         let after = self.rest.strip_prefix(token);
         self.rest = after.unwrap_or(self.rest);
@@ -64,8 +64,10 @@ impl<'t> Cursor<'t> {
     fn take_keyword(&mut self, keyword: &str) -> bool {
         self.rest = self.rest.trim_start();
         let ends = |c: char| c.is_whitespace() || matches!(c, '(' | '"' | ')');
-        let after = self.rest.strip_prefix(keyword);
-        let after = after.filter(|rest| rest.is_empty() || rest.starts_with(ends));
+        let after = self
+            .rest
+            .strip_prefix(keyword)
+            .filter(|rest| rest.is_empty() || rest.starts_with(ends));
         self.rest = after.unwrap_or(self.rest);
         after.is_some()
     }
@@ -77,7 +79,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Reads `AND`, `&&`, `OR` or `||`. `None` if something else comes next.
-    pub fn conjunction(&mut self) -> Option<Conjunction> {
+    pub(super) fn conjunction(&mut self) -> Option<Conjunction> {
         if self.take_keyword("AND") || self.take("&&") {
             Some(Conjunction::And)
         } else if self.take_keyword("OR") || self.take("||") {
@@ -89,7 +91,7 @@ impl<'t> Cursor<'t> {
 
     /// Reads the operator that makes the next clause required (`+`) or excluded (`-`, `!` or `NOT`). Returns `None` if
     /// something else comes next.
-    pub fn occur(&mut self) -> Option<Occur> {
+    pub(super) fn occur(&mut self) -> Option<Occur> {
         if self.take("+") {
             Some(Occur::Must)
         } else if self.take("-") || self.take("!") || self.take_keyword("NOT") {
@@ -100,7 +102,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Reads `name:` and returns the unescaped field name. `None` if something else comes next.
-    pub fn field(&mut self) -> Option<String> {
+    pub(super) fn field(&mut self) -> Option<String> {
         self.rest = self.rest.trim_start();
         let length = word_length(self.rest, NAME_ENDS);
         let is_name = length > 0 && !self.rest.starts_with(['/', '<', '>']);
@@ -114,7 +116,7 @@ impl<'t> Cursor<'t> {
 
     /// Reads the next word of the query. Fails with a syntax error if no word comes next. `expected` describes the
     /// missing word for the error message.
-    pub fn word(&mut self, expected: &str) -> Parsed<Word<'t>> {
+    pub(super) fn word(&mut self, expected: &str) -> Parsed<Word<'t>> {
         self.rest = self.rest.trim_start();
         match word_length(self.rest, WORD_ENDS) {
             0 => Err(self.syntax_error(expected)),
@@ -124,7 +126,7 @@ impl<'t> Cursor<'t> {
 
     /// Reads a phrase such as `"out of memory"~2` and returns its text and its slop (0 without `~`). Fails without a
     /// closing quote, or on an invalid slop.
-    pub fn phrase(&mut self) -> Parsed<(String, usize)> {
+    pub(super) fn phrase(&mut self) -> Parsed<(String, usize)> {
         let text = unescaped(self.delimited('"')?);
         let Some(rest) = self.rest.strip_prefix('~') else {
             return Ok((text, 0));
@@ -138,7 +140,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Reads `/.../` and returns the pattern between the slashes, with `\/` unescaped. Fails without a closing slash.
-    pub fn regex(&mut self) -> Parsed<String> {
+    pub(super) fn regex(&mut self) -> Parsed<String> {
         Ok(self.delimited('/')?.replace("\\/", "/"))
     }
 
@@ -153,7 +155,7 @@ impl<'t> Cursor<'t> {
 
     /// Reads `[1 TO 5]`, `{1 TO 5}` or a mix of both. `*` means no limit. Fails if a bracket, a bound or `TO`
     /// is missing.
-    pub fn range(&mut self) -> Parsed<Ends> {
+    pub(super) fn range(&mut self) -> Parsed<Ends> {
         let lower = self.bracket("[", "{")?;
         let from = self.end()?;
         if !self.take_keyword("TO") {
@@ -187,7 +189,7 @@ impl<'t> Cursor<'t> {
 
     /// Reads a comparison such as `>5` or `<=5`, and returns it as the `[lower, upper]` bounds of a range. Fails if no
     /// value follows the operator.
-    pub fn comparison(&mut self) -> Parsed<Ends> {
+    pub(super) fn comparison(&mut self) -> Parsed<Ends> {
         let is_lower = self.take(">");
         if !is_lower {
             self.take("<");
@@ -210,7 +212,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// Builds a syntax error that says that `expected_text` should come next.
-    pub fn syntax_error(&self, expected_text: &str) -> ErrorResponse {
+    pub(super) fn syntax_error(&self, expected_text: &str) -> ErrorResponse {
         let place = match shorten_and_escape(self.rest) {
             rest if rest.is_empty() => "the end".to_owned(),
             rest => format!("[{rest}]"),
@@ -221,7 +223,7 @@ impl<'t> Cursor<'t> {
     }
 
     /// A syntax error that quotes the unparsed text.
-    pub fn unexpected_input(&self) -> ErrorResponse {
+    pub(super) fn unexpected_input(&self) -> ErrorResponse {
         let rest = shorten_and_escape(self.rest);
         ErrorResponse::parsing(format!(
             "failed to parse the query string: unexpected [{rest}] (escape reserved \
@@ -241,8 +243,9 @@ fn end(text: String, kind: fn(Value) -> Bound<Value>) -> Bound<Value> {
 
 fn word_length(text: &str, ends: &str) -> usize {
     let mut chars = unescaped_chars(text);
-    let end = chars.find(|(_, c)| c.is_whitespace() || ends.contains(*c));
-    end.map_or(text.len(), |(at, _)| at)
+    chars
+        .find(|(_, c)| c.is_whitespace() || ends.contains(*c))
+        .map_or(text.len(), |(at, _)| at)
 }
 
 /// The characters without a backslash before them, with their positions.
@@ -271,7 +274,7 @@ fn unescaped(raw: &str) -> String {
 
 impl Word<'_> {
     /// The word without its escapes; an error if the word is an operator such as `AND`.
-    pub fn literal_text(&self) -> Parsed<String> {
+    pub(super) fn literal_text(&self) -> Parsed<String> {
         match self.0 {
             "AND" | "OR" | "NOT" | "&&" | "||" => invalid(format!(
                 "failed to parse the query string: [{}] is an operator, a word is expected",
@@ -282,7 +285,7 @@ impl Word<'_> {
     }
 
     /// Whether the word ends in Lucene's fuzzy operator, as in `word~` or `word~2`.
-    pub fn is_fuzzy(&self) -> bool {
+    pub(super) fn is_fuzzy(&self) -> bool {
         let parts = self.0.rsplit_once('~');
         parts.is_some_and(|(word, distance)| {
             let number = |byte: u8| byte.is_ascii_digit() || byte == b'.';
@@ -291,7 +294,7 @@ impl Word<'_> {
     }
 
     /// Whether the word has a `*` or a `?` that is not escaped.
-    pub fn has_wildcard(&self) -> bool {
+    pub(super) fn has_wildcard(&self) -> bool {
         unescaped_chars(self.0).any(|(_, letter)| matches!(letter, '*' | '?'))
     }
 }

@@ -1,7 +1,7 @@
 //! Parses Lucene's query syntax for `query_string` and `?q=`, for example:
 //! `error AND host:web-* -status:[200 TO 299] "out of memory"~2 msg:(a b) _exists_:user /ab+c/`
 //!
-//! docs/design/search.md says why this is no crate's parser.
+//! docs/design/search.md says why we use no crate for this.
 
 mod cursor;
 
@@ -23,7 +23,11 @@ const MAX_BYTES: usize = 16 << 10;
 
 /// Parses a `query_string` query that is nested `depth` deep in other queries. Fails on a syntax error or an invalid
 /// field or option, or if the query is too long, is nested too deeply or has too many clauses.
-pub fn query_string(body: &Value, context: &mut ParseContext, depth: usize) -> Parsed<Query> {
+pub(super) fn query_string(
+    body: &Value,
+    context: &mut ParseContext,
+    depth: usize,
+) -> Parsed<Query> {
     const KNOWN: &str =
         "query, default_field, fields, default_operator, minimum_should_match, lenient";
     let object = RequestObject::new("query_string", body, KNOWN)?;
@@ -44,7 +48,7 @@ pub fn query_string(body: &Value, context: &mut ParseContext, depth: usize) -> P
 }
 
 /// Parses the URL parameter `q`, with the parameters `df` and `default_operator`. Fails like [`query_string`].
-pub fn parse_url_query(
+pub(super) fn parse_url_query(
     text: &str,
     default_field: Option<&str>,
     operator: Option<&str>,
@@ -64,7 +68,7 @@ struct QueryStringParser<'a> {
     cursor: Cursor<'a>,
     /// Combines clauses that have no operator between them.
     operator: WordRule,
-    /// Applies to the outermost group, which takes it.
+    /// Applies only to the outermost group of clauses.
     minimum_should_match: Option<&'a Value>,
     context: &'a mut ParseContext,
 }
@@ -109,7 +113,7 @@ impl QueryStringParser<'_> {
             match (conjunction, clauses.last_mut()) {
                 (Some(Conjunction::And), Some((last @ Occur::Should, _))) => *last = Occur::Must,
                 (Some(Conjunction::Or), Some((last @ Occur::Must, _))) if is_and_default => {
-                    *last = Occur::Should
+                    *last = Occur::Should;
                 }
                 _ => {}
             }

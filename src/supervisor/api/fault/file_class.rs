@@ -30,7 +30,7 @@ impl FileClass {
     ];
 
     /// Whether `path` is this kind of storage file, such as a segment or a checkpoint. Only the file name is examined.
-    pub fn matches_path(self, path: &Path) -> bool {
+    pub(crate) fn matches_path(self, path: &Path) -> bool {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let in_wal = name.starts_with("wal-");
         match self {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::FaultError;
 
 /// The longest delay of a slow link. For anything longer, use a cut.
-pub const MAX_DELAY: Duration = Duration::from_mins(10);
+pub(super) const MAX_DELAY: Duration = Duration::from_mins(10);
 
 /// A network fault, as requested by a user or a scenario.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub enum LinkFault {
 /// What happens to the bytes in one direction. The variants are ordered by strength: if several
 /// faults apply, the strongest one wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LinkEffect {
+pub(crate) enum LinkEffect {
     Pass,
     /// Bytes arrive this much later.
     Delay(Duration),
@@ -61,7 +61,7 @@ pub enum LinkEffect {
 impl LinkEffect {
     /// Combines two network faults that affect the same traffic: returns the more disruptive one. Of two delays, the
     /// longer one applies.
-    pub fn combine(self, other: Self) -> Self {
+    pub(crate) fn combine(self, other: Self) -> Self {
         match (self, other) {
             (Self::Delay(one), Self::Delay(two)) => Self::Delay(one.max(two)),
 
@@ -82,7 +82,7 @@ impl LinkEffect {
 
 impl LinkFault {
     /// What this fault does to bytes that `from` sends to `to`.
-    pub fn effect_on(&self, from: NodeId, to: NodeId) -> LinkEffect {
+    pub(crate) fn effect_on(&self, from: NodeId, to: NodeId) -> LinkEffect {
         let between = |a: &NodeId, b: &NodeId| (from, to) == (*a, *b) || (from, to) == (*b, *a);
         match self {
             Self::Partition(groups) => {
@@ -104,10 +104,9 @@ impl LinkFault {
 
     /// Returns the (sender, receiver) pairs among `nodes` whose traffic this fault affects.
     pub fn edges(&self, nodes: &[NodeId]) -> Vec<(NodeId, NodeId)> {
-        let pairs = nodes
+        nodes
             .iter()
-            .flat_map(|from| nodes.iter().map(|to| (*from, *to)));
-        pairs
+            .flat_map(|from| nodes.iter().map(|to| (*from, *to)))
             .filter(|(from, to)| from != to && self.effect_on(*from, *to) != LinkEffect::Pass)
             .collect()
     }
@@ -127,7 +126,7 @@ impl LinkFault {
 }
 
 /// Validates the delay to inject on a network link. Fails if it is zero or above [`MAX_DELAY`].
-pub fn check_delay(delay: Duration) -> Result<(), FaultError> {
+pub(super) fn check_delay(delay: Duration) -> Result<(), FaultError> {
     if delay.is_zero() || delay > MAX_DELAY {
         return Err(FaultError::Delay(delay));
     }

@@ -12,7 +12,8 @@ use std::time::Duration;
 use chronik_model::{NodeId, show_duration};
 pub use client::{ClientEffect, ClientFault, FaultApi, RequestFilter};
 pub use file_class::FileClass;
-pub use link::{LinkEffect, LinkFault};
+pub(crate) use link::LinkEffect;
+pub use link::LinkFault;
 use serde::{Deserialize, Serialize};
 pub use service::{DependencyFault, ServiceFault};
 

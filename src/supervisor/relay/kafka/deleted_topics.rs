@@ -31,7 +31,7 @@ const FETCH: FetchOptions = FetchOptions {
 
 /// The logs of a topic whose deletion was requested.
 #[derive(Debug, Default)]
-pub struct TopicCopy {
+pub(super) struct TopicCopy {
     /// The logs need not have the batches that ended later.
     began: Duration,
     /// By partition. One that could not be read is absent.
@@ -40,7 +40,7 @@ pub struct TopicCopy {
 
 impl TopicCopy {
     /// Gives the deleted topic a name of its own in all events, and adds its logs under that name.
-    pub fn add_to(mut self, traffic: &mut Traffic, topic: &str) {
+    pub(super) fn add_to(mut self, traffic: &mut Traffic, topic: &str) {
         // No real topic has a space in its name.
         let name: Arc<str> =
             format!("{topic} (deleted at {:.3} s)", traffic.now.as_secs_f64()).into();
@@ -90,7 +90,7 @@ impl TopicCopy {
 
 /// Gives the recorder a copy of each topic of `request`, as far as it can be read in time. `brokers` are the nodes' own
 /// addresses, node 1 first.
-pub async fn copy(
+pub(super) async fn copy(
     request: &DeleteTopicsRequest,
     brokers: &[BrokerAddress],
     recorder: &SharedRecorder,

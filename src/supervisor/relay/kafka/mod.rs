@@ -12,7 +12,7 @@
 mod connection;
 mod deleted_topics;
 mod observer;
-pub mod recorder;
+pub(crate) mod recorder;
 mod rewrite;
 
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
 const PROBE_TIMEOUTS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 
 #[derive(Debug)]
-pub struct ClientRelays {
+pub(crate) struct ClientRelays {
     listeners: Vec<ClientListener>,
     brokers: Vec<BrokerAddress>,
     transport: Transport,
@@ -56,7 +56,7 @@ pub struct ClientRelays {
 }
 
 /// Builds the error for a request that needs relays between clients and nodes when the cluster has none.
-pub fn no_client_links(cluster: &str) -> ControlError {
+pub(crate) fn no_client_links(cluster: &str) -> ControlError {
     let message = format!("cluster {cluster} has no relays between clients and nodes");
     ControlError::new(ControlErrorCode::Precondition, message)
         .with_problem(cluster, Problem::NoClientLinks)
@@ -65,7 +65,7 @@ pub fn no_client_links(cluster: &str) -> ControlError {
 impl ClientRelays {
     /// Starts the thread for the relays between clients and nodes; [`Self::listen`] opens their ports. `None`
     /// if the cluster has no such relays. Fails if the thread cannot start, or a bootstrap port cannot be bound.
-    pub fn start(spec: &ClusterSpec) -> io::Result<Option<Self>> {
+    pub(crate) fn start(spec: &ClusterSpec) -> io::Result<Option<Self>> {
         let listeners: Vec<_> = spec
             .client_links
             .iter()
@@ -138,7 +138,7 @@ impl ClientRelays {
 
     /// Starts to accept Kafka clients for `node` on each configured listener address, and forwards their connections to
     /// `kafka_port`. Fails if a port cannot be bound.
-    pub fn listen(&mut self, node: NodeId, kafka_port: u16) -> Result<(), BindError> {
+    pub(crate) fn listen(&mut self, node: NodeId, kafka_port: u16) -> Result<(), BindError> {
         let _entered = self.runtime.handle().enter();
         let mut tasks = JoinSet::new();
         for listener in &self.listeners {
@@ -153,37 +153,37 @@ impl ClientRelays {
     }
 
     /// Closes the connections to a node. New ones are refused, as they are by a dead broker.
-    pub fn close(&mut self, node: NodeId) {
+    pub(crate) fn close(&mut self, node: NodeId) {
         self.open.remove(&node);
     }
 
     /// Starts applying `fault` to the traffic between clients and brokers. Pass `id` to [`Self::remove_fault`] to end
     /// it.
-    pub fn add_fault(&self, id: FaultId, fault: ClientFault) {
+    pub(crate) fn add_fault(&self, id: FaultId, fault: ClientFault) {
         self.faults
             .send_modify(|faults| faults.push(ActiveClientFault { id, fault, used: 0 }));
     }
 
     /// Stops applying the fault `id` to the traffic between clients and brokers. Does nothing if it is not active.
-    pub fn remove_fault(&self, id: FaultId) {
+    pub(crate) fn remove_fault(&self, id: FaultId) {
         self.faults
             .send_if_modified(|faults| faults.extract_if(.., |fault| fault.id == id).count() > 0);
     }
 
     /// Whether the injected fault `id` is still active. A fault ends when it is removed or has affected its configured
     /// number of requests.
-    pub fn has_fault(&self, id: FaultId) -> bool {
+    pub(crate) fn has_fault(&self, id: FaultId) -> bool {
         self.faults.borrow().iter().any(|fault| fault.id == id)
     }
 
     /// Subscribes to changes of the active client faults.
-    pub fn watch(&self) -> watch::Receiver<Vec<ActiveClientFault>> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Vec<ActiveClientFault>> {
         self.faults.subscribe()
     }
 
     /// Returns a handle to the recorder of Kafka client traffic. It only records if the cluster was started with
     /// `--client-links`.
-    pub fn recorder(&self) -> SharedRecorder {
+    pub(crate) fn recorder(&self) -> SharedRecorder {
         self.recorder.clone()
     }
 }

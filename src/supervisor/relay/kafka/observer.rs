@@ -27,9 +27,9 @@ const ROUTINE: [ResponseError; 2] = [
 
 /// The offset at which a connection fetches each partition. In a fetch session, a request names only
 /// the offsets that have changed.
-pub type FetchPositions = HashMap<Partition, i64>;
+pub(super) type FetchPositions = HashMap<Partition, i64>;
 
-pub struct ConnectionObserver {
+pub(super) struct ConnectionObserver {
     recorder: SharedRecorder,
     client_id: String,
     client: usize,
@@ -39,7 +39,7 @@ pub struct ConnectionObserver {
 }
 
 /// A request without a response yet. If it is dropped, its batches are recorded as not acked.
-pub struct ObservedRequest<'a> {
+pub(super) struct ObservedRequest<'a> {
     observer: &'a ConnectionObserver,
     /// `None` once it is recorded.
     body: Option<RequestKind>,
@@ -48,7 +48,7 @@ pub struct ObservedRequest<'a> {
 }
 
 /// The result for one partition of a response, or for the whole response.
-pub struct ResultCode<'a> {
+pub(super) struct ResultCode<'a> {
     pub topic: &'a str,
     index: i32,
     pub code: i16,
@@ -58,7 +58,7 @@ pub struct ResultCode<'a> {
 
 /// Extracts the error codes from a Kafka response, one per partition if the API reports them that way. The result is
 /// empty for APIs that the relay does not record.
-pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
+pub(super) fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
     let of = |topic, index, code| ResultCode {
         topic,
         index,
@@ -69,8 +69,7 @@ pub fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
     macro_rules! partitions {
         ($topics:expr, $name:ident) => {
             $topics.iter().flat_map(|topic| {
-                let all = topic.partitions.iter();
-                all.map(|partition| {
+                topic.partitions.iter().map(|partition| {
                     of(
                         topic.$name.as_str(),
                         partition.partition_index,
@@ -126,8 +125,9 @@ fn partition(topic: &TopicName, index: i32) -> Partition {
 }
 
 fn batches(records: Option<&Bytes>) -> impl Iterator<Item = (BatchHeader, Bytes)> {
-    let batches = Batches::new(records.cloned().unwrap_or_default()).flatten();
-    batches.filter_map(|batch| Some((BatchHeader::parse(&batch).ok()?, batch)))
+    Batches::new(records.cloned().unwrap_or_default())
+        .flatten()
+        .filter_map(|batch| Some((BatchHeader::parse(&batch).ok()?, batch)))
 }
 
 fn result_of<'a>(results: &'a [ResultCode<'a>], of: &Partition) -> Option<&'a ResultCode<'a>> {
@@ -139,7 +139,7 @@ fn result_of<'a>(results: &'a [ResultCode<'a>], of: &Partition) -> Option<&'a Re
 impl ConnectionObserver {
     /// Creates the observer of a new connection from the Kafka client `client_id`, and registers the connection with
     /// `recorder`.
-    pub fn new(recorder: SharedRecorder, client_id: String) -> Self {
+    pub(super) fn new(recorder: SharedRecorder, client_id: String) -> Self {
         let (client, connection) = recorder.lock().record_connection(&client_id);
         Self {
             recorder,
@@ -150,16 +150,16 @@ impl ConnectionObserver {
         }
     }
 
-    pub fn connection(&self) -> u64 {
+    pub(super) fn connection(&self) -> u64 {
         self.connection
     }
 
-    pub fn client_id(&self) -> &str {
+    pub(super) fn client_id(&self) -> &str {
         &self.client_id
     }
 
     /// Returns whether `name` is the client id of this connection, or a consumer group that the client belongs to.
-    pub fn matches_name(&self, name: &str) -> bool {
+    pub(super) fn matches_name(&self, name: &str) -> bool {
         self.client_id == name
             || self.with_client(|client| client.groups.contains(name)) == Some(true)
     }
@@ -170,7 +170,7 @@ impl ConnectionObserver {
 
     /// Records a client request that passes through the relay. When the response arrives, call
     /// [`ObservedRequest::record_response`] on the returned value.
-    pub fn record_request(&self, body: RequestKind) -> ObservedRequest<'_> {
+    pub(super) fn record_request(&self, body: RequestKind) -> ObservedRequest<'_> {
         let sent = self.recorder.lock().now();
         let fencing_id = match &body {
             RequestKind::JoinGroup(join) => join.group_instance_id.as_ref(),
@@ -216,14 +216,14 @@ impl ConnectionObserver {
     }
 
     /// Notes that a request has arrived, whether it was decoded or not.
-    pub fn note_frame(&self) {
+    pub(super) fn note_frame(&self) {
         let now = self.recorder.lock().now();
         self.last_frame_us
             .store(now.as_micros() as u64, Ordering::Relaxed);
     }
 
     /// Adds to the traffic recording that the client has just closed this connection.
-    pub fn record_client_close(&self) {
+    pub(super) fn record_client_close(&self) {
         let mut recorder = self.recorder.lock();
         let now = recorder.now();
         recorder.record(0, |traffic| {
@@ -243,7 +243,8 @@ impl ConnectionObserver {
     ) {
         for topic in &request.topics {
             for it in &topic.partitions {
-                let (partition, offset) = (partition(&topic.topic, it.partition), it.fetch_offset);
+                let partition = partition(&topic.topic, it.partition);
+                let offset = it.fetch_offset;
                 if positions.insert(partition.clone(), offset).is_none() {
                     self.note_fetch(partition, offset..offset, 0);
                 }
@@ -252,7 +253,9 @@ impl ConnectionObserver {
         for topic in &response.responses {
             for it in &topic.partitions {
                 let partition = partition(&topic.topic, it.partition_index);
-                let (mut from, mut to, mut records) = (positions.get(&partition).copied(), 0, 0);
+                let mut from = positions.get(&partition).copied();
+                let mut to = 0;
+                let mut records = 0;
                 for (header, _) in batches(it.records.as_ref()) {
                     to = header.last_offset().saturating_add(1);
                     let wanted = to.saturating_sub(*from.get_or_insert(header.base_offset));
@@ -293,7 +296,11 @@ impl ObservedRequest<'_> {
     ///
     /// `positions` remembers the connection's fetch offsets, because requests in a fetch session (KIP-227) omit
     /// unchanged ones.
-    pub fn record_response(mut self, response: &ResponseKind, positions: &mut FetchPositions) {
+    pub(super) fn record_response(
+        mut self,
+        response: &ResponseKind,
+        positions: &mut FetchPositions,
+    ) {
         let results = result_codes(response);
         let error = results
             .iter()
@@ -428,8 +435,7 @@ impl ObservedRequest<'_> {
         macro_rules! offsets {
             ($request:expr) => {
                 Vec::from_iter($request.topics.iter().flat_map(|topic| {
-                    let all = topic.partitions.iter();
-                    all.map(|commit| {
+                    topic.partitions.iter().map(|commit| {
                         (
                             partition(&topic.name, commit.partition_index),
                             commit.committed_offset,

@@ -21,10 +21,10 @@ const MAX_BYTES: usize = 192 << 20;
 const EVENT_BYTES: usize = 192;
 
 #[derive(Debug, Clone)]
-pub struct SharedRecorder(Arc<Mutex<TrafficRecorder>>);
+pub(crate) struct SharedRecorder(Arc<Mutex<TrafficRecorder>>);
 
 #[derive(Debug)]
-pub struct TrafficRecorder {
+pub(crate) struct TrafficRecorder {
     started: Instant,
     traffic: Traffic,
     pub activity: Activity,
@@ -43,7 +43,7 @@ pub struct TrafficRecorder {
 
 impl SharedRecorder {
     /// Starts an empty recording of Kafka client traffic, which the relays share. Its timestamps count from this call.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(Mutex::new(TrafficRecorder {
             started: Instant::now(),
             traffic: Traffic {
@@ -62,21 +62,21 @@ impl SharedRecorder {
     }
 
     /// Creates a disabled recorder, which stores no client traffic.
-    pub fn disabled() -> Self {
+    pub(crate) fn disabled() -> Self {
         let recorder = Self::new();
         recorder.lock().bytes = MAX_BYTES;
         recorder
     }
 
     /// Locks the recorder of Kafka client traffic, so that the caller can read the recording or add to it.
-    pub fn lock(&self) -> MutexGuard<'_, TrafficRecorder> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, TrafficRecorder> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl TrafficRecorder {
     /// The time since the recording started.
-    pub fn now(&self) -> Duration {
+    pub(crate) fn now(&self) -> Duration {
         self.started.elapsed()
     }
 
@@ -84,7 +84,7 @@ impl TrafficRecorder {
     ///
     /// Does not restart a recording that has stopped at its size limit, because clients that connected since then may
     /// be missing from the list.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         let mut old = std::mem::take(&mut self.traffic);
         for client in &mut old.clients {
             client.groups.clear();
@@ -108,7 +108,7 @@ impl TrafficRecorder {
     }
 
     /// Returns a copy of the client traffic recorded so far, stamped with the current time.
-    pub fn snapshot(&self) -> Traffic {
+    pub(crate) fn snapshot(&self) -> Traffic {
         Traffic {
             now: self.now(),
             ..self.traffic.clone()
@@ -116,7 +116,7 @@ impl TrafficRecorder {
     }
 
     /// Returns a summary of the Kafka client traffic so far, such as the numbers of records, commits and connections.
-    pub fn activity(&self) -> Activity {
+    pub(crate) fn activity(&self) -> Activity {
         Activity {
             open_connections: self.traffic.open_connections,
             late_deliveries: self.traffic.late_deliveries,
@@ -126,7 +126,7 @@ impl TrafficRecorder {
 
     /// Calls `add_event` to store one event in the traffic recording. If the event would exceed the recording's size
     /// limit, marks the recording as full instead. The event's size is estimated as `EVENT_BYTES + extra_bytes`.
-    pub fn record(&mut self, extra_bytes: usize, add_event: impl FnOnce(&mut Traffic)) {
+    pub(crate) fn record(&mut self, extra_bytes: usize, add_event: impl FnOnce(&mut Traffic)) {
         self.bytes = self.bytes.saturating_add(EVENT_BYTES + extra_bytes);
         if self.bytes <= MAX_BYTES {
             add_event(&mut self.traffic);
@@ -137,7 +137,7 @@ impl TrafficRecorder {
 
     /// Records a new connection from a Kafka client. Returns the client's index in the list of recorded clients, and
     /// the connection's number. Connections are numbered from 1, across all clients.
-    pub fn record_connection(&mut self, client_id: &str) -> (usize, u64) {
+    pub(crate) fn record_connection(&mut self, client_id: &str) -> (usize, u64) {
         self.activity.connections += 1;
         self.traffic.open_connections += 1;
         let known = self.client_numbers.get(client_id).copied();
@@ -156,26 +156,26 @@ impl TrafficRecorder {
     }
 
     /// Decrements the count of open connections.
-    pub fn disconnect(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.traffic.open_connections -= 1;
     }
 
     /// Returns the recorded data of a Kafka client. `number` is the client's index, as returned by [`Self::record_connection`].
     /// Returns `None` if the client was not recorded because the recording was already full.
-    pub fn client(&mut self, number: usize) -> Option<&mut Client> {
+    pub(crate) fn client(&mut self, number: usize) -> Option<&mut Client> {
         self.traffic.clients.get_mut(number)
     }
 
     /// Counts records that a client produced to or fetched from `partition`, for [`Self::activity`]. Also notes that
     /// partition as the most recently used one.
-    pub fn count_records(&mut self, partition: &Partition, record_count: u64) {
+    pub(crate) fn count_records(&mut self, partition: &Partition, record_count: u64) {
         self.activity.records += record_count;
         self.activity.partition = Some(partition.clone());
     }
 
     /// Adds a client's fetch to the traffic recording. If the fetch has records that are new to the client, also counts
     /// them as progress of the application.
-    pub fn record_fetch(&mut self, fetch: FetchedRange) {
+    pub(crate) fn record_fetch(&mut self, fetch: FetchedRange) {
         let key = (fetch.client, fetch.partition.clone());
         if fetch.records > 0 && self.fetched.get(&key) < Some(&fetch.offsets.end) {
             self.count_records(&fetch.partition, fetch.records);
@@ -197,7 +197,7 @@ impl TrafficRecorder {
 
     /// Records a consumer group's offset commit. Skips it if the offset equals the group's previous one for that
     /// partition, because auto commit repeats the offsets of idle partitions.
-    pub fn record_commit(&mut self, commit: CommittedOffset) {
+    pub(crate) fn record_commit(&mut self, commit: CommittedOffset) {
         let key = (commit.group.clone(), commit.partition.clone());
         if self.bytes >= MAX_BYTES
             || self.committed.insert(key, commit.offset) != Some(commit.offset)
@@ -208,7 +208,7 @@ impl TrafficRecorder {
     }
 
     /// Records that the last EndTxn request of a connection has now been delivered, and has succeeded.
-    pub fn record_late_end(&mut self, connection: u64) {
+    pub(crate) fn record_late_end(&mut self, connection: u64) {
         let sent = self.now();
         self.record(0, |traffic| {
             let kept = traffic
@@ -225,12 +225,12 @@ impl TrafficRecorder {
         });
     }
 
-    pub fn traffic(&self) -> &Traffic {
+    pub(crate) fn traffic(&self) -> &Traffic {
         &self.traffic
     }
 
     /// Records that a client has deleted a topic.
-    pub fn record_deletion(&mut self, topic: &str) {
+    pub(crate) fn record_deletion(&mut self, topic: &str) {
         let copy = self.topic_copies.remove(topic).unwrap_or_default();
         self.record(4 * topic.len(), |_| {});
         if self.traffic.full_at.is_none() {
@@ -250,7 +250,7 @@ impl TrafficRecorder {
     }
 
     /// Whether a batch that was sent at this time may have gone to a topic that is now deleted.
-    pub fn was_deleted_since(&self, topic: &str, sent: Duration) -> bool {
+    pub(crate) fn was_deleted_since(&self, topic: &str, sent: Duration) -> bool {
         self.deleted_at
             .get(topic)
             .is_some_and(|deleted| *deleted >= sent)
@@ -259,7 +259,7 @@ impl TrafficRecorder {
     /// Counts one use of `id`, a client's transactional id or group instance id. The counts show the crash test whether
     /// an application always uses the same id, in which case two of its instances would fence each other. Does nothing
     /// once the recording is full.
-    pub fn note_fencing_id(&mut self, step: FaultApi, id: &str) {
+    pub(crate) fn note_fencing_id(&mut self, step: FaultApi, id: &str) {
         self.record(id.len(), |_| {});
         if self.traffic.full_at.is_none() {
             *self
@@ -274,7 +274,7 @@ impl TrafficRecorder {
 
     /// Records that a client has just received an error code, missed a produce response, or joined a new generation of
     /// its consumer group. `kind` says which. `client` is the client's index in the recorded traffic.
-    pub fn note_incident(&mut self, client: usize, kind: IncidentKind) {
+    pub(crate) fn note_incident(&mut self, client: usize, kind: IncidentKind) {
         let at = self.now();
         self.record(0, |traffic| {
             traffic.incidents.push(Incident { client, at, kind });
@@ -282,7 +282,7 @@ impl TrafficRecorder {
     }
 
     /// Records the current time as the start of an injected fault. Does nothing if the fault `id` is already recorded.
-    pub fn begin_fault(&mut self, id: FaultId, fault: Fault) {
+    pub(crate) fn begin_fault(&mut self, id: FaultId, fault: Fault) {
         if self.period(id).is_none() {
             let period = FaultPeriod {
                 id,
@@ -296,7 +296,7 @@ impl TrafficRecorder {
     }
 
     /// Records the current time as the end of the injected fault `id`. Does nothing if its start was not recorded.
-    pub fn end_fault(&mut self, id: FaultId) {
+    pub(crate) fn end_fault(&mut self, id: FaultId) {
         let now = self.now();
         if let Some(period) = self.period(id) {
             period.ended = Some(now);
@@ -304,18 +304,18 @@ impl TrafficRecorder {
     }
 
     /// Records that the injected fault `id` has ended because it has affected its configured number of client requests.
-    pub fn record_exhausted_fault(&mut self, id: FaultId) {
+    pub(crate) fn record_exhausted_fault(&mut self, id: FaultId) {
         self.activity.used_faults.push(id);
     }
 
     /// Removes the fault `id` from the recording. Use it for an injected fault that had no effect.
-    pub fn forget_fault(&mut self, id: FaultId) {
+    pub(crate) fn forget_fault(&mut self, id: FaultId) {
         self.traffic.faults.retain(|period| period.id != id);
     }
 
     /// Records how long it took to elect a successor to `old_leader`. The duration is attached to the latest fault,
     /// such as a kill, that was injected into that node's process.
-    pub fn note_election(&mut self, old_leader: NodeId, duration: Duration) {
+    pub(crate) fn note_election(&mut self, old_leader: NodeId, duration: Duration) {
         let hit_leader = |period: &&mut FaultPeriod| matches!(period.fault, Fault::Process(node, _) if node == old_leader);
         if let Some(period) = self.traffic.faults.iter_mut().rfind(hit_leader) {
             period.election = Some(duration);

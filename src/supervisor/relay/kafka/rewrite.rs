@@ -47,7 +47,7 @@ const FETCH_BYTES: i32 = 1 << 20;
 
 /// Caps the response size that a Fetch request asks for at [`FETCH_BYTES`], because the relay holds each response in
 /// memory. Returns whether it changed `request`.
-pub fn limit_fetch(request: &mut RequestKind) -> bool {
+pub(super) fn limit_fetch(request: &mut RequestKind) -> bool {
     match request {
         RequestKind::Fetch(fetch) if fetch.max_bytes > FETCH_BYTES => {
             fetch.max_bytes = FETCH_BYTES;
@@ -59,12 +59,12 @@ pub fn limit_fetch(request: &mut RequestKind) -> bool {
 
 /// Returns the Kafka API with the number `key`, if the relay between clients and brokers decodes its messages. Returns
 /// `None` for all other APIs.
-pub fn decoded_api(key: i16) -> Option<ApiKey> {
+pub(super) fn decoded_api(key: i16) -> Option<ApiKey> {
     DECODED.into_iter().find(|api| *api as i16 == key)
 }
 
 /// The error response for a request that would change the cluster.
-pub enum Rejection {
+pub(super) enum Rejection {
     Whole(ResponseKind),
     /// The errors for one topic, and the request for the other topics, which the node executes.
     Part(ResponseKind, Box<RequestKind>),
@@ -73,17 +73,20 @@ pub enum Rejection {
 /// Builds a response with the injected error `code` for the parts of `request` that match `filter`, such as some of its
 /// topics. Returns `None` if nothing matches. Also returns `None` for read-only requests, which [`fail_response`]
 /// handles.
-pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Option<Rejection> {
+pub(super) fn reject(
+    request: &RequestKind,
+    filter: &RequestFilter,
+    code: i16,
+) -> Option<Rejection> {
     let mut rest = request.clone();
     let (response, rejected, left) = match &mut rest {
         RequestKind::Produce(request) if request.acks != 0 => {
             let error = PartitionProduceResponse::default()
                 .with_error_code(code)
                 .with_base_offset(-1);
-            let topics = request
+            let topics: Vec<_> = request
                 .topic_data
-                .extract_if(.., |topic| filter.selects(&topic.name));
-            let topics: Vec<_> = topics
+                .extract_if(.., |topic| filter.selects(&topic.name))
                 .map(|topic| {
                     let errors = topic
                         .partition_data
@@ -94,18 +97,15 @@ pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Optio
                         .with_name(topic.name)
                 })
                 .collect();
-            let (rejected, response) = (
-                topics.len(),
-                ProduceResponse::default().with_responses(topics),
-            );
+            let rejected = topics.len();
+            let response = ProduceResponse::default().with_responses(topics);
             (response.into(), rejected, request.topic_data.len())
         }
         RequestKind::OffsetCommit(request) => {
             let error = OffsetCommitResponsePartition::default().with_error_code(code);
-            let topics = request
+            let topics: Vec<_> = request
                 .topics
-                .extract_if(.., |topic| filter.selects(&topic.name));
-            let topics: Vec<_> = topics
+                .extract_if(.., |topic| filter.selects(&topic.name))
                 .map(|topic| {
                     let errors = topic.partitions.iter().map(|partition| {
                         error
@@ -117,10 +117,8 @@ pub fn reject(request: &RequestKind, filter: &RequestFilter, code: i16) -> Optio
                         .with_name(topic.name)
                 })
                 .collect();
-            let (rejected, response) = (
-                topics.len(),
-                OffsetCommitResponse::default().with_topics(topics),
-            );
+            let rejected = topics.len();
+            let response = OffsetCommitResponse::default().with_topics(topics);
             (response.into(), rejected, request.topics.len())
         }
         other => return reject_whole(other, code).map(Rejection::Whole),
@@ -155,8 +153,11 @@ fn reject_whole(request: &RequestKind, code: i16) -> Option<ResponseKind> {
 fn reject_offsets(request: &TxnOffsetCommitRequest, code: i16) -> TxnOffsetCommitResponse {
     let error = TxnOffsetCommitResponsePartition::default().with_error_code(code);
     let topics = request.topics.iter().map(|topic| {
-        let indexes = topic.partitions.iter().map(|asked| asked.partition_index);
-        let errors = indexes.map(|index| error.clone().with_partition_index(index));
+        let errors = topic
+            .partitions
+            .iter()
+            .map(|asked| asked.partition_index)
+            .map(|index| error.clone().with_partition_index(index));
         TxnOffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
             .with_partitions(errors.collect())
@@ -166,7 +167,7 @@ fn reject_offsets(request: &TxnOffsetCommitRequest, code: i16) -> TxnOffsetCommi
 
 /// Adds injected `errors` to a node's Produce or OffsetCommit response. Used when the relay has rejected one topic of a
 /// request and forwarded the others ([`Rejection::Part`]).
-pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
+pub(super) fn merge(response: &mut ResponseKind, errors: ResponseKind) {
     match (response, errors) {
         (ResponseKind::Produce(all), ResponseKind::Produce(errors)) => {
             all.responses.extend(errors.responses);
@@ -183,7 +184,11 @@ pub fn merge(response: &mut ResponseKind, errors: ResponseKind) {
 ///
 /// The relay changes the response instead of blocking the request, because a blocked Fetch would invalidate the
 /// client's fetch session (KIP-227).
-pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: i16) -> bool {
+pub(super) fn fail_response(
+    response: &mut ResponseKind,
+    filter: &RequestFilter,
+    code: i16,
+) -> bool {
     let mut failed = false;
     match response {
         ResponseKind::Fetch(response) => {
@@ -191,19 +196,21 @@ pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: 
                 .responses
                 .iter_mut()
                 .filter(|topic| filter.selects(&topic.topic));
-            for it in topics.flat_map(|topic| &mut topic.partitions) {
-                (it.error_code, it.records, failed) = (code, Some(Bytes::new()), true);
-                (
-                    it.high_watermark,
-                    it.last_stable_offset,
-                    it.log_start_offset,
-                ) = (-1, -1, -1);
+            for partition in topics.flat_map(|topic| &mut topic.partitions) {
+                partition.error_code = code;
+                partition.records = Some(Bytes::new());
+                partition.high_watermark = -1;
+                partition.last_stable_offset = -1;
+                partition.log_start_offset = -1;
+                failed = true;
             }
         }
         ResponseKind::Metadata(response) => {
-            for it in &mut response.topics {
-                if it.name.as_ref().is_some_and(|name| filter.selects(name)) {
-                    (it.error_code, it.partitions, failed) = (code, Vec::new(), true);
+            for topic in &mut response.topics {
+                if topic.name.as_ref().is_some_and(|name| filter.selects(name)) {
+                    topic.error_code = code;
+                    topic.partitions = Vec::new();
+                    failed = true;
                 }
             }
         }
@@ -225,12 +232,14 @@ pub fn fail_response(response: &mut ResponseKind, filter: &RequestFilter, code: 
 /// Rewrites a Kafka response so that the client keeps connecting through the relays. Replaces broker addresses with the
 /// relay addresses in `listener`, and caps the advertised API versions at those that a relay can decode. Returns
 /// whether the response was rewritten.
-pub fn advertise_relays(response: &mut ResponseKind, listener: &ClientListener) -> bool {
+pub(super) fn advertise_relays(response: &mut ResponseKind, listener: &ClientListener) -> bool {
     let mut changed = false;
     let mut set = |id: BrokerId, host: &mut StrBytes, port: &mut i32| {
         let node = NodeId::from_broker_id(id.0);
         if let Some(relay) = node.and_then(|node| listener.ports.get(node.position())) {
-            (*host, *port, changed) = (listener.host.clone().into(), (*relay).into(), true);
+            *host = listener.host.clone().into();
+            *port = (*relay).into();
+            changed = true;
         }
     };
     match response {
@@ -268,7 +277,7 @@ pub fn advertise_relays(response: &mut ResponseKind, listener: &ClientListener) 
 
 /// Builds an ApiVersions response with `UNSUPPORTED_VERSION`. It makes the client retry with a version that the relay
 /// supports.
-pub fn unsupported_api_versions() -> ResponseKind {
+pub(super) fn unsupported_api_versions() -> ResponseKind {
     let key = ApiKey::ApiVersions as i16;
     let own = ApiVersion::default()
         .with_api_key(key)
@@ -281,7 +290,7 @@ pub fn unsupported_api_versions() -> ResponseKind {
 
 /// Returns the highest version of a Kafka API that clients may use through the relay. An API that the relay forwards
 /// without decoding has no limit, and gets `i16::MAX`.
-pub fn max_version(api_key: i16) -> i16 {
+pub(super) fn max_version(api_key: i16) -> i16 {
     match decoded_api(api_key).zip(supported_api(api_key)) {
         Some((ApiKey::Fetch, _)) => LAST_FETCH_WITH_NAMES,
         Some((_, supported)) => supported.max,

@@ -31,7 +31,7 @@ const DIAL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Where a connection goes, and the faults on the way.
 #[derive(Debug, Clone)]
-pub struct Route {
+pub(super) struct Route {
     pub upstream: SocketAddr,
     pub state: watch::Receiver<EdgeState>,
     /// The value of [`EdgeState::resets`] when the connection began.
@@ -43,14 +43,14 @@ pub struct Route {
 
 /// A new connection that a relay delays, blocks or resets.
 #[derive(Debug, Clone, Copy)]
-pub struct HeldConnection {
+pub(crate) struct HeldConnection {
     pub from: SocketAddr,
     pub effect: LinkEffect,
 }
 
 /// Forwards data between `client`, a connection from one node, and the target node of `route`. Network faults injected
 /// on that route apply to the data. Returns when the connection ends or a fault resets it.
-pub async fn relay_connection(client: TcpStream, mut route: Route) {
+pub(super) async fn relay_connection(client: TcpStream, mut route: Route) {
     let EdgeState {
         forward: effect,
         resets,
@@ -86,10 +86,12 @@ async fn live(client: TcpStream, mut route: Route) -> io::Result<()> {
         return Ok(());
     }
     // Register the sockets with the runtime that copies their bytes.
-    let (client, server) = (client.into_std()?, server.into_std()?);
+    let client = client.into_std()?;
+    let server = server.into_std()?;
     let data = route.data.clone();
     let copied = data.spawn(async move {
-        let (client, server) = (TcpStream::from_std(client)?, TcpStream::from_std(server)?);
+        let client = TcpStream::from_std(client)?;
+        let server = TcpStream::from_std(server)?;
         exchange(&client, &server, route).await;
         Ok(())
     });
@@ -99,7 +101,8 @@ async fn live(client: TcpStream, mut route: Route) -> io::Result<()> {
 /// Waits for the first byte of either side, and returns whether it begins a ping connection. These
 /// begin with a zero, HTTP/2 connections with a letter. The byte stays unread.
 async fn carries_pings(client: &TcpStream, server: &TcpStream) -> bool {
-    let (mut from_client, mut from_server) = ([u8::MAX], [0]);
+    let mut from_client = [u8::MAX];
+    let mut from_server = [0];
     tokio::select! {
         _ = client.peek(&mut from_client) => {}
         _ = server.peek(&mut from_server) => {}
@@ -109,7 +112,7 @@ async fn carries_pings(client: &TcpStream, server: &TcpStream) -> bool {
 
 /// Sets SO_LINGER to 0 on `client`, so that closing the socket sends a TCP reset. Also sets TCP_NODELAY. Fails if an
 /// option cannot be set.
-pub fn set_socket_options(client: &TcpStream) -> io::Result<()> {
+pub(super) fn set_socket_options(client: &TcpStream) -> io::Result<()> {
     client.set_zero_linger()?;
     client.set_nodelay(true)
 }
@@ -187,7 +190,8 @@ async fn exchange(client: &TcpStream, server: &TcpStream, mut route: Route) {
         source: server,
         sink: client,
     };
-    let (mut forward, mut backward) = (StreamCopier::default(), StreamCopier::default());
+    let mut forward = StreamCopier::default();
+    let mut backward = StreamCopier::default();
     loop {
         let now = *route.state.borrow_and_update();
         // A fault that dropped bytes may have ended since [`reset_is_due`] last checked. Check

@@ -20,7 +20,7 @@ const MAX_CONNECTIONS: usize = 128;
 
 /// The faults of a relay, in both directions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EdgeState {
+pub(super) struct EdgeState {
     pub forward: LinkEffect,
     pub backward: LinkEffect,
     /// How many times all connections were reset.
@@ -36,7 +36,7 @@ impl EdgeState {
 
     /// Returns what the active link faults do to bytes that travel in `direction`, such as delaying them or letting
     /// them pass.
-    pub fn effect(&self, direction: Direction) -> LinkEffect {
+    pub(super) fn effect(&self, direction: Direction) -> LinkEffect {
         match direction {
             Direction::Forward => self.forward,
             Direction::Backward => self.backward,
@@ -44,14 +44,14 @@ impl EdgeState {
     }
 
     /// Returns whether `fault` is active in either direction of this link between two nodes.
-    pub fn has(&self, fault: LinkEffect) -> bool {
+    pub(super) fn has(&self, fault: LinkEffect) -> bool {
         self.forward == fault || self.backward == fault
     }
 
     /// Whether the relay must close a connection between two nodes because of a connection reset fault. True if such a
     /// fault is active, or has occurred since the connection opened. `resets_at_start` is the value that `self.resets`
     /// had when the connection opened.
-    pub fn must_close_connection(&self, resets_at_start: u64) -> bool {
+    pub(super) fn must_close_connection(&self, resets_at_start: u64) -> bool {
         self.resets != resets_at_start || self.has(LinkEffect::Reset)
     }
 
@@ -74,7 +74,7 @@ impl EdgeState {
 
 /// Relays the connections that one node opens to another.
 #[derive(Debug)]
-pub struct Relay {
+pub(super) struct Relay {
     address: SocketAddr,
     pub held: broadcast::Sender<HeldConnection>,
     _tasks: JoinSet<()>,
@@ -82,7 +82,7 @@ pub struct Relay {
 
 /// Sets the faults of a relay.
 #[derive(Debug)]
-pub struct RelayControl(watch::Sender<EdgeState>);
+pub(super) struct RelayControl(watch::Sender<EdgeState>);
 
 impl Relay {
     /// Starts a TCP relay from `listen` to `upstream`. Returns the relay and a handle that injects faults into it.
@@ -90,7 +90,7 @@ impl Relay {
     ///
     /// Connections that carry the nodes' pings run on the current tokio runtime. All others run on the runtime
     /// `data_runtime`, so that they do not delay the pings.
-    pub fn start(
+    pub(super) fn start(
         listen: SocketAddr,
         upstream: SocketAddr,
         data_runtime: &Handle,
@@ -120,7 +120,7 @@ impl Relay {
     }
 
     /// The address on which this relay listens. A node connects to it to reach the peer behind the relay.
-    pub fn address(&self) -> SocketAddr {
+    pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
 }
@@ -128,7 +128,7 @@ impl Relay {
 impl RelayControl {
     /// Sets the relay's network faults for existing and new connections, in both directions at once. `forward` affects
     /// data from the node that opened the connection, and `backward` affects data to it.
-    pub fn set(&self, forward: LinkEffect, backward: LinkEffect) {
+    pub(super) fn set(&self, forward: LinkEffect, backward: LinkEffect) {
         self.0.send_if_modified(|state| {
             let next = state.with_faults(forward, backward);
             std::mem::replace(state, next) != next
@@ -137,7 +137,7 @@ impl RelayControl {
 
     /// Whether any connection through this relay is open.
     #[cfg(test)]
-    pub fn has_connections(&self) -> bool {
+    pub(super) fn has_connections(&self) -> bool {
         self.0.receiver_count() > 1
     }
 }
@@ -173,7 +173,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
 
 /// A direction through a relay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Direction {
+pub(super) enum Direction {
     /// From the node that dials to the node that is dialed.
     Forward,
     /// From the dialed node back to the node that dialed.

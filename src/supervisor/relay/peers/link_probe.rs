@@ -43,7 +43,7 @@ pub enum LinkProbeError {
 
 /// Proves the faults of one relay.
 #[derive(Debug, Clone)]
-pub struct RelayProbe {
+pub(crate) struct RelayProbe {
     /// The node that dials, and the node that is dialed.
     pub edge: (NodeId, NodeId),
     pub address: SocketAddr,
@@ -55,8 +55,9 @@ impl RelayProbe {
     /// Checks that an injected network fault is in effect, by opening a test connection through the relay. Fails if the
     /// relay does not confirm that it applies the `expected` effect to that connection. Also fails if a response
     /// arrives that should have been blocked or delayed.
-    pub async fn confirm(&self, expected: LinkEffect) -> Result<(), LinkProbeError> {
-        let (mut reports, began) = (self.held.subscribe(), Instant::now());
+    pub(crate) async fn confirm(&self, expected: LinkEffect) -> Result<(), LinkProbeError> {
+        let mut reports = self.held.subscribe();
+        let began = Instant::now();
         // The address is needed even if a reset makes `connect` fail.
         let socket = TcpSocket::new_v4()?;
         socket.bind(loopback(0))?;
@@ -83,7 +84,7 @@ impl RelayProbe {
 
 /// Returns the bytes that a connectivity probe sends to get a response from a node's peer port. They are an ApiVersions
 /// request if the nodes use the Kafka protocol between them, and the HTTP/2 preface otherwise.
-pub fn probe_bytes(engine: &Engine) -> &'static [u8] {
+pub(crate) fn probe_bytes(engine: &Engine) -> &'static [u8] {
     match engine.file().and_then(|file| file.links.as_ref()) {
         Some(links) if links.protocol == PeerProtocol::Kafka => API_VERSIONS,
         _ => PREFACE,
@@ -94,7 +95,7 @@ pub fn probe_bytes(engine: &Engine) -> &'static [u8] {
 /// trigger a response. The address is the one that `from` itself uses, normally that of a fault-injecting relay.
 ///
 /// Fails if the configuration of `from` cannot be read, or does not list `to` as a peer.
-pub async fn target(
+pub(crate) async fn target(
     dir: &ClusterDir,
     from: NodeId,
     to: NodeId,
@@ -111,18 +112,21 @@ pub async fn target(
         return Ok((address, probe_bytes(&cluster.engine)));
     }
     let path = dir.node_spec_path(from);
-    let text = tokio::fs::read_to_string(&path).await;
-    let text =
-        text.map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))?;
+    let text = tokio::fs::read_to_string(&path)
+        .await
+        .map_err(|error| io::Error::other(format!("cannot read {}: {error}", path.display())))?;
     let spec: NodeSpec = unseal(&text).map_err(io::Error::other)?;
-    let peer = spec.peers.iter().find(|peer| peer.id == to);
-    let peer = peer.ok_or_else(|| io::Error::other(format!("{to} is not a peer of {from}")))?;
+    let peer = spec
+        .peers
+        .iter()
+        .find(|peer| peer.id == to)
+        .ok_or_else(|| io::Error::other(format!("{to} is not a peer of {from}")))?;
     Ok((peer.dial, PREFACE))
 }
 
 /// Checks that the server at `address` responds to `request`. Fails on a connection error, or if no response arrives
 /// within `max_wait`.
-pub async fn check_responds(
+pub(crate) async fn check_responds(
     address: SocketAddr,
     request: &[u8],
     max_wait: Duration,

@@ -20,7 +20,7 @@
 
 mod connection;
 mod edge;
-pub mod link_probe;
+pub(crate) mod link_probe;
 mod stream_copier;
 #[cfg(test)]
 mod tests;
@@ -41,7 +41,7 @@ type Edge = (NodeId, NodeId);
 
 /// All relays of a cluster. Dropping this value closes the relays.
 #[derive(Debug)]
-pub struct Relays {
+pub(crate) struct Relays {
     edges: Vec<(Edge, Relay)>,
     controls: Vec<(Edge, RelayControl)>,
     /// The last field, because fields are dropped in order, and the tasks of the others run on these
@@ -60,7 +60,7 @@ struct RelayRuntimes {
 impl Relays {
     /// Starts the relays from each node to every other node. Fails if a thread
     /// cannot start, or a port cannot be bound.
-    pub fn start(plan: &PortPlan, engine: &Engine) -> io::Result<Self> {
+    pub(crate) fn start(plan: &PortPlan, engine: &Engine) -> io::Result<Self> {
         let runtimes = RelayRuntimes {
             pings: RelayRuntime::open("relay-pings")?,
             data: RelayRuntime::open("relays")?,
@@ -87,13 +87,15 @@ impl Relays {
     }
 
     /// The address at which `from` reaches `to`; `None` if there is no relay between them.
-    pub fn dial_address(&self, from: NodeId, to: NodeId) -> Option<SocketAddr> {
-        let found = self.edges.iter().find(|(edge, _)| *edge == (from, to));
-        found.map(|(_, relay)| relay.address())
+    pub(crate) fn dial_address(&self, from: NodeId, to: NodeId) -> Option<SocketAddr> {
+        self.edges
+            .iter()
+            .find(|(edge, _)| *edge == (from, to))
+            .map(|(_, relay)| relay.address())
     }
 
     /// Replaces the active network faults on all links between nodes. Returns once every relay applies the new faults.
-    pub fn set_faults(&self, faults: &[&LinkFault]) {
+    pub(crate) fn set_faults(&self, faults: &[&LinkFault]) {
         for ((from, to), control) in &self.controls {
             control.set(combined(faults, *from, *to), combined(faults, *to, *from));
         }
@@ -103,7 +105,7 @@ impl Relays {
 
     /// Returns one probe for each relay. The caller runs the probes to confirm that a
     /// network fault has taken effect. `engine` is the broker implementation, which determines what a probe sends.
-    pub fn probes(&self, engine: &Engine) -> Vec<RelayProbe> {
+    pub(crate) fn probes(&self, engine: &Engine) -> Vec<RelayProbe> {
         let probes = self.edges.iter().map(|(edge, relay)| RelayProbe {
             edge: *edge,
             address: relay.address(),
@@ -118,7 +120,7 @@ impl Relays {
 /// 2.
 ///
 /// External brokers such as Apache Kafka advertise the same port to all peers, so each link needs its own IP address.
-pub fn relay_ip(from: NodeId, to: NodeId) -> Ipv4Addr {
+pub(crate) fn relay_ip(from: NodeId, to: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, from.0 as u8, to.0 as u8)
 }
 
@@ -127,9 +129,10 @@ fn routes(plan: &PortPlan, engine: &Engine, (from, to): Edge) -> Vec<(SocketAddr
     let Some(file) = engine.file() else {
         return vec![((Ipv4Addr::LOCALHOST, 0).into(), plan.ports_of(to).raft)];
     };
-    let services = file.links.iter().flat_map(|links| &links.ports);
-    let ports = services.filter_map(|service| plan.ports_of(to).of(*service.get_ref()));
-    ports
+    file.links
+        .iter()
+        .flat_map(|links| &links.ports)
+        .filter_map(|service| plan.ports_of(to).of(*service.get_ref()))
         .map(|port| ((relay_ip(from, to), port).into(), port))
         .collect()
 }

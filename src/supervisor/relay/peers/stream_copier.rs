@@ -38,18 +38,18 @@ thread_local! {
 
 /// The source has ended, and all its bytes were forwarded.
 #[derive(Debug, PartialEq, Eq)]
-pub struct SourceEnded;
+pub(super) struct SourceEnded;
 
 /// The two sockets of a direction.
 #[derive(Debug, Clone, Copy)]
-pub struct CopyEndpoints<'a> {
+pub(super) struct CopyEndpoints<'a> {
     pub source: &'a TcpStream,
     pub sink: &'a TcpStream,
 }
 
 /// The state of one direction. It is kept when the fault changes.
 #[derive(Debug, Default)]
-pub struct StreamCopier {
+pub(super) struct StreamCopier {
     /// Opened for the first large transfer. Its bytes are older than those in `held`.
     pipe: Option<Pipe>,
     /// Whether the next bytes go through the pipe.
@@ -81,7 +81,11 @@ impl StreamCopier {
     ///
     /// After a failed write, this future stays pending, because it is up to the copier of the opposite direction to
     /// report that the destination has closed.
-    pub async fn run(&mut self, endpoints: CopyEndpoints<'_>, fault: LinkEffect) -> SourceEnded {
+    pub(super) async fn run(
+        &mut self,
+        endpoints: CopyEndpoints<'_>,
+        fault: LinkEffect,
+    ) -> SourceEnded {
         match fault {
             LinkEffect::Pass => self.pass(endpoints).await,
             LinkEffect::Delay(delay) => self.hold_back(endpoints, delay).await,

@@ -40,21 +40,21 @@ const ENDED: u32 = 300;
 const ENDED_IF_HEALTHY: u32 = 10;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Column {
+pub(crate) struct Column {
     pub acked: u64,
     pub stalled: usize,
 }
 
 impl Column {
     /// Whether the column shows an outage: no record was acked, and at least one partition was stalled.
-    pub fn is_outage(self) -> bool {
+    pub(crate) fn is_outage(self) -> bool {
         self.acked == 0 && self.stalled > 0
     }
 }
 
 /// The data of the chart. The newest column is the last one.
 #[derive(Debug, Default)]
-pub struct AckChart {
+pub(crate) struct AckChart {
     flows: HashMap<(TopicId, u32), PartitionRate>,
     columns: VecDeque<Column>,
     open: Column,
@@ -92,7 +92,7 @@ enum Health {
 
 /// The nodes' statuses at one moment.
 #[derive(Debug, Clone, Default)]
-pub struct StatusSample {
+pub(crate) struct StatusSample {
     /// Number of sampling intervals since the last sample: more than 1 if samples were skipped.
     pub spans: u32,
     pub seen: Vec<NodeStatus>,
@@ -102,7 +102,7 @@ pub struct StatusSample {
 
 impl AckChart {
     /// Adds the records acked since the previous sample to the chart. Returns whether the chart has changed.
-    pub fn add_sample(&mut self, sample: &StatusSample) -> bool {
+    pub(crate) fn add_sample(&mut self, sample: &StatusSample) -> bool {
         let (acked, stalled) = self.count(sample);
         let spans = u64::from(sample.spans);
         let mut changed = false;
@@ -128,8 +128,10 @@ impl AckChart {
             self.flows.entry(key).or_insert_with(new).rise(high);
         }
         let risen: i64 = self.flows.values().map(|flow| flow.risen).sum();
-        let (health, flows) = (sample.health(), self.flows.values_mut());
-        let results: Vec<SampleResult> = flows
+        let health = sample.health();
+        let results: Vec<SampleResult> = self
+            .flows
+            .values_mut()
             .map(|flow| flow.settle(sample.spans, health))
             .collect();
         let mut stalled = 0;
@@ -172,19 +174,22 @@ impl AckChart {
     }
 
     /// Returns up to `max_columns` of the chart's latest columns, oldest first.
-    pub fn latest_columns(&self, max_columns: usize) -> impl DoubleEndedIterator<Item = Column> {
+    pub(crate) fn latest_columns(
+        &self,
+        max_columns: usize,
+    ) -> impl DoubleEndedIterator<Item = Column> {
         let skipped = self.columns.len().saturating_sub(max_columns);
         self.columns.iter().skip(skipped).copied()
     }
 
     /// The number of records acked in the last second.
-    pub fn rate(&self) -> u64 {
+    pub(crate) fn rate(&self) -> u64 {
         self.latest_columns(10).map(|column| column.acked).sum()
     }
 
     /// Returns the length, in columns, of the longest outage within the chart's latest `max_columns`. A column shows an
     /// outage if no record was acked and at least one partition was stalled.
-    pub fn longest_outage(&self, max_columns: usize) -> usize {
+    pub(crate) fn longest_outage(&self, max_columns: usize) -> usize {
         let mut longest = 0;
         let mut run = 0;
         for column in self.latest_columns(max_columns) {
@@ -196,12 +201,12 @@ impl AckChart {
 
     /// Returns how many partitions were acking records steadily but have stopped, as of the chart's latest time
     /// interval.
-    pub fn stalled_partition_count(&self) -> usize {
+    pub(crate) fn stalled_partition_count(&self) -> usize {
         self.columns.back().map_or(0, |column| column.stalled)
     }
 
     /// Marks all partitions as idle, so that stopping the dashboard's test load is not shown as an outage.
-    pub fn mark_all_idle(&mut self) {
+    pub(crate) fn mark_all_idle(&mut self) {
         for flow in self.flows.values_mut() {
             flow.steady = 0;
         }

@@ -12,7 +12,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use super::{Effect, Model};
 
 /// A sample status from the leader of a partition with three in-sync replicas and the high watermark `high`.
-pub fn partition(topic: &str, index: u32, leader: u64, high: i64) -> PartitionStatus {
+pub(crate) fn partition(topic: &str, index: u32, leader: u64, high: i64) -> PartitionStatus {
     let topic_id = TopicId(uuid::Uuid::from_u64_pair(1, topic.len() as u64));
     PartitionStatus {
         topic: topic.to_owned(),
@@ -31,7 +31,7 @@ pub fn partition(topic: &str, index: u32, leader: u64, high: i64) -> PartitionSt
 }
 
 /// A sample status of a ready node that hosts `partitions` and has no links to peers.
-pub fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
+pub(crate) fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
     NodeStatus {
         node: NodeId(id),
         cluster_id: ClusterId(uuid::Uuid::nil()),
@@ -57,7 +57,7 @@ pub fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
 }
 
 /// Adds the links of a node in a cluster of three. Only those to the nodes in `with` are up.
-pub fn linked(mut node: NodeStatus, with: &[u64]) -> NodeStatus {
+pub(crate) fn linked(mut node: NodeStatus, with: &[u64]) -> NodeStatus {
     let peers = (1..=3).filter(|peer| *peer != node.node.0);
     node.links = peers
         .map(|peer| LinkStatus {
@@ -72,7 +72,7 @@ pub fn linked(mut node: NodeStatus, with: &[u64]) -> NodeStatus {
 }
 
 /// The supervisor's status of a ready cluster of three nodes.
-pub fn cluster() -> ClusterStatus {
+pub(crate) fn cluster() -> ClusterStatus {
     ClusterStatus {
         cluster: "dev".into(),
         state: ClusterState::Ready,
@@ -136,11 +136,11 @@ fn view(id: u64) -> NodeView {
 }
 
 /// Presses `key` without modifiers. Returns the action for the caller to perform; `None` if there is none.
-pub fn press(model: &mut Model, key: KeyCode) -> Option<Effect> {
+pub(crate) fn press(model: &mut Model, key: KeyCode) -> Option<Effect> {
     model.press(KeyEvent::new(key, KeyModifiers::NONE))
 }
 
 /// Types the character `key`. Returns the action for the caller to perform; `None` if there is none.
-pub fn press_char(model: &mut Model, key: char) -> Option<Effect> {
+pub(crate) fn press_char(model: &mut Model, key: char) -> Option<Effect> {
     press(model, KeyCode::Char(key))
 }

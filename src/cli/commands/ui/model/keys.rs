@@ -13,7 +13,7 @@ const PAGE: usize = 5;
 
 /// An action that the module `shell` must carry out after a key was pressed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     Run(DashboardCommand),
     StopScenario,
     StartLoad,
@@ -23,14 +23,14 @@ pub enum Effect {
 
 /// What happens to the cluster when the user quits a dashboard that started it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum QuitChoice {
+pub(crate) enum QuitChoice {
     Stop,
     Detach,
 }
 
 impl Model {
     /// Updates the model for a key press. Returns the action for the caller to perform; `None` if there is none.
-    pub fn press(&mut self, key: KeyEvent) -> Option<Effect> {
+    pub(crate) fn press(&mut self, key: KeyEvent) -> Option<Effect> {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         let is_interrupt = control && key.code == KeyCode::Char('c');
         let modified = control || key.modifiers.contains(KeyModifiers::ALT);
@@ -136,7 +136,7 @@ impl Model {
 
     /// The dashboard command that pressing `key` runs on the selected node. For example, `p` pauses a running node and
     /// resumes a paused one. `None` if no node is selected, or the key has no command for it.
-    pub fn node_command(&self, key: char) -> Option<DashboardCommand> {
+    pub(crate) fn node_command(&self, key: char) -> Option<DashboardCommand> {
         let node = self.selected_node()?;
         let action = match key {
             'k' => NodeAction::Kill,
@@ -146,7 +146,8 @@ impl Model {
             'r' if node.pid.is_none() => NodeAction::Start,
             'r' => NodeAction::Restart,
             'i' => {
-                let (node, mut others) = (node.id, self.nodes());
+                let node = node.id;
+                let mut others = self.nodes();
                 others.retain(|other| *other != node);
                 return (!others.is_empty()).then_some(DashboardCommand::Isolate { node, others });
             }

@@ -13,7 +13,7 @@ const KEPT: usize = 5_000;
 const LONGEST: usize = 200;
 
 #[derive(Debug, Default)]
-pub struct LogPane {
+pub(crate) struct LogPane {
     lines: VecDeque<Line>,
     /// The node whose lines are shown; `None` for all nodes.
     node: Option<NodeId>,
@@ -21,18 +21,18 @@ pub struct LogPane {
 }
 
 #[derive(Debug, Default)]
-pub struct Filter {
+pub(crate) struct Filter {
     text: String,
     regex: Option<Regex>,
 }
 
 impl Filter {
-    pub fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
     /// Whether the log filter's text is empty or a valid regular expression.
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.text.is_empty() || self.regex.is_some()
     }
 
@@ -44,7 +44,7 @@ impl Filter {
 
 impl LogPane {
     /// Appends log lines to the pane. Returns whether any of them passes the pane's filters.
-    pub fn add(&mut self, lines: Vec<Line>) -> bool {
+    pub(crate) fn add(&mut self, lines: Vec<Line>) -> bool {
         let shown = lines.iter().any(|line| self.wants(line));
         self.lines.extend(lines);
         let over = self.lines.len().saturating_sub(KEPT);
@@ -53,25 +53,30 @@ impl LogPane {
     }
 
     /// Returns up to `max_lines` of the newest log lines that pass the pane's filters, in chronological order.
-    pub fn newest_lines(&self, max_lines: usize) -> Vec<&Line> {
-        let shown = self.lines.iter().rev().filter(|line| self.wants(line));
-        let mut last: Vec<&Line> = shown.take(max_lines).collect();
+    pub(crate) fn newest_lines(&self, max_lines: usize) -> Vec<&Line> {
+        let mut last: Vec<&Line> = self
+            .lines
+            .iter()
+            .rev()
+            .filter(|line| self.wants(line))
+            .take(max_lines)
+            .collect();
         last.reverse();
         last
     }
 
     /// The node whose lines are shown; `None` for all nodes.
-    pub fn node(&self) -> Option<NodeId> {
+    pub(crate) fn node(&self) -> Option<NodeId> {
         self.node
     }
 
-    pub fn filter(&self) -> &Filter {
+    pub(crate) fn filter(&self) -> &Filter {
         &self.filter
     }
 
     /// Switches the pane to the log of the next node in `nodes`. After the last node, the pane shows the logs of all
     /// nodes together.
-    pub fn next_node(&mut self, nodes: &[NodeId]) {
+    pub(crate) fn next_node(&mut self, nodes: &[NodeId]) {
         self.node = match self.node {
             None => nodes.first().copied(),
             Some(node) => nodes.iter().copied().find(|next| *next > node),
@@ -80,7 +85,7 @@ impl LogPane {
 
     /// Shows only log lines that match the regular expression `text`. Case is ignored unless `text` has a capital
     /// letter. An empty or invalid expression turns filtering off.
-    pub fn set_filter(&mut self, text: &str) {
+    pub(crate) fn set_filter(&mut self, text: &str) {
         let text: String = text.chars().take(LONGEST).collect();
         let any_case = !text.chars().any(char::is_uppercase);
         let regex = RegexBuilder::new(&text).case_insensitive(any_case).build();
@@ -91,7 +96,7 @@ impl LogPane {
     }
 
     /// Returns the `chronik-dev` arguments that print the same log lines as this dashboard pane, such as `logs 2 -f`.
-    pub fn cli_arguments(&self) -> String {
+    pub(crate) fn cli_arguments(&self) -> String {
         let node = self.node.map(|node| format!(" {}", node.0));
         let words = format!("logs{} -f", node.unwrap_or_default());
         if self.filter.text.is_empty() {

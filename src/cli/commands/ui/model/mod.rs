@@ -6,7 +6,7 @@
 
 mod ack_chart;
 #[cfg(test)]
-pub mod fixture;
+pub(crate) mod fixture;
 mod keys;
 mod log;
 mod partition_table;
@@ -15,13 +15,13 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
-pub use ack_chart::{AckChart, Column, StatusSample};
+pub(crate) use ack_chart::{AckChart, Column, StatusSample};
 use chronik_client::admin::GroupDescription;
 use chronik_model::{NodeId, NodeStatus};
 use chronik_supervisor::{ClusterEvent, ClusterStatus, ControlError, NodeState, NodeView};
-pub use keys::{Effect, QuitChoice};
-pub use log::LogPane;
-pub use partition_table::{ReplicaCell, Row};
+pub(crate) use keys::{Effect, QuitChoice};
+pub(crate) use log::LogPane;
+pub(crate) use partition_table::{ReplicaCell, Row};
 
 use crate::cli::commands::logs::Line;
 use crate::cli::output::render::progress::describe;
@@ -33,7 +33,7 @@ const SILENT_AFTER: u32 = 10;
 
 /// Whether this dashboard started the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ownership {
+pub(crate) enum Ownership {
     /// The cluster was already running. It keeps running when the dashboard ends.
     Theirs,
     /// `up --ui` started the cluster and this dashboard.
@@ -42,7 +42,7 @@ pub enum Ownership {
 
 /// The mode determines what the keys do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Mode {
+pub(crate) enum Mode {
     Normal,
     /// The user edits the filter of the log.
     Filtering {
@@ -58,7 +58,7 @@ pub enum Mode {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum ClusterConnection {
+pub(crate) enum ClusterConnection {
     Connecting,
     /// Connected, with the last status from the supervisor.
     Connected(Box<ClusterStatus>),
@@ -67,7 +67,7 @@ pub enum ClusterConnection {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProcessUsage {
+pub(crate) struct ProcessUsage {
     /// Percent of one core since the last measurement; `None` at the first measurement.
     pub cpu: Option<u32>,
     /// Resident memory in megabytes.
@@ -75,7 +75,7 @@ pub struct ProcessUsage {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EventLine {
+pub(crate) struct EventLine {
     /// Time of day, such as `12:00:00`.
     pub at: String,
     pub tone: Tone,
@@ -83,14 +83,14 @@ pub struct EventLine {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LastCommand {
+pub(crate) struct LastCommand {
     /// The user's action as a `chronik-dev` command line, or `quit`.
     pub command: String,
     pub status: CommandStatus,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum CommandStatus {
+pub(crate) enum CommandStatus {
     Running,
     Done(String),
     Failed(String),
@@ -98,14 +98,14 @@ pub enum CommandStatus {
 
 /// Whether the dashboard itself produces records, 100 a second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TestLoad {
+pub(crate) enum TestLoad {
     Off,
     On,
 }
 
 /// A message from a background task to the model.
 #[derive(Debug)]
-pub enum Message {
+pub(crate) enum Message {
     Status(Box<ClusterStatus>),
     /// The cluster is not running, or does not answer.
     Lost(Box<ControlError>),
@@ -134,7 +134,7 @@ struct LastStatus {
 }
 
 #[derive(Debug)]
-pub struct Model {
+pub(crate) struct Model {
     pub cluster: String,
     pub ownership: Ownership,
     pub connection: ClusterConnection,
@@ -163,7 +163,7 @@ pub struct Model {
 impl Model {
     /// Creates the dashboard's initial state for the cluster named `cluster`. `ownership` says whether the cluster was
     /// started with this dashboard or was already running.
-    pub fn new(cluster: String, ownership: Ownership) -> Self {
+    pub(crate) fn new(cluster: String, ownership: Ownership) -> Self {
         Self {
             cluster,
             ownership,
@@ -187,7 +187,7 @@ impl Model {
     }
 
     /// The last status of the cluster; `None` if there is no connection to it.
-    pub fn status(&self) -> Option<&ClusterStatus> {
+    pub(crate) fn status(&self) -> Option<&ClusterStatus> {
         match &self.connection {
             ClusterConnection::Connected(status) => Some(status),
             ClusterConnection::Connecting | ClusterConnection::Lost(_) => None,
@@ -195,29 +195,32 @@ impl Model {
     }
 
     /// The ids of the cluster's nodes; empty without a connection to the cluster.
-    pub fn nodes(&self) -> Vec<NodeId> {
-        let nodes = self.status().map(|status| &status.nodes[..]);
-        let nodes = nodes.unwrap_or_default().iter();
-        nodes.map(|node| node.id).collect()
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+        self.status()
+            .map(|status| &status.nodes[..])
+            .unwrap_or_default()
+            .iter()
+            .map(|node| node.id)
+            .collect()
     }
 
     /// The selected node; `None` without a connection to the cluster.
-    pub fn selected_node(&self) -> Option<&NodeView> {
+    pub(crate) fn selected_node(&self) -> Option<&NodeView> {
         self.status()?.nodes.get(self.selected)
     }
 
     /// Whether something visible has changed since the last call.
-    pub fn take_changed(&mut self) -> bool {
+    pub(crate) fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
 
     /// Causes a redraw although the model has not changed, such as after the terminal was resized.
-    pub fn force_redraw(&mut self) {
+    pub(crate) fn force_redraw(&mut self) {
         self.changed = true;
     }
 
     /// Updates the dashboard's state from `message`, and requests a redraw if something visible has changed.
-    pub fn apply(&mut self, message: Message) {
+    pub(crate) fn apply(&mut self, message: Message) {
         let changed = match message {
             Message::Status(status) => self.on_status(*status),
             Message::Lost(error) => self.on_lost(error),
@@ -317,11 +320,12 @@ impl Model {
         let nodes = self.nodes();
         let statuses = || self.last_statuses.values().map(|last| &last.status);
         let rows = partition_table::rows(&nodes, statuses());
-        let links = statuses().map(|status| {
-            let linked = status.links.iter().filter(|link| link.linked && link.alive);
-            (status.node, (linked.count(), status.links.len()))
-        });
-        let links = links.collect();
+        let links = statuses()
+            .map(|status| {
+                let linked = status.links.iter().filter(|link| link.linked && link.alive);
+                (status.node, (linked.count(), status.links.len()))
+            })
+            .collect();
         let changed = put(&mut self.links, links);
         put(&mut self.rows, rows) || changed
     }
@@ -335,7 +339,7 @@ fn put<T: PartialEq>(place: &mut T, value: T) -> bool {
 }
 
 /// Whether a node can respond to requests: it has a process that is not paused.
-pub fn can_respond(node: &NodeView) -> bool {
+pub(crate) fn can_respond(node: &NodeView) -> bool {
     node.pid.is_some() && node.state != NodeState::Paused
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_model::{NodeId, NodeStatus, PartitionStatus, ReplicaRole};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Row {
+pub(crate) struct Row {
     /// Topic and partition, such as `orders/0`.
     pub name: String,
     pub leader: Option<NodeId>,
@@ -21,7 +21,7 @@ pub struct Row {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReplicaCell {
+pub(crate) enum ReplicaCell {
     Absent,
     Leader,
     InSync,
@@ -34,7 +34,10 @@ pub enum ReplicaCell {
 
 /// Computes the dashboard's partition table from the latest `statuses` of the nodes. Each partition gets a row, with
 /// one cell for each of `nodes`. Internal topics come last.
-pub fn rows<'a>(nodes: &[NodeId], statuses: impl Iterator<Item = &'a NodeStatus>) -> Vec<Row> {
+pub(super) fn rows<'a>(
+    nodes: &[NodeId],
+    statuses: impl Iterator<Item = &'a NodeStatus>,
+) -> Vec<Row> {
     let mut partitions: BTreeMap<Key<'_>, Vec<(NodeId, &PartitionStatus)>> = BTreeMap::new();
     for status in statuses {
         for partition in &status.partitions {
@@ -42,8 +45,8 @@ pub fn rows<'a>(nodes: &[NodeId], statuses: impl Iterator<Item = &'a NodeStatus>
             replicas.push((status.node, partition));
         }
     }
-    let partitions = partitions.values();
     partitions
+        .values()
         .filter_map(|replicas| row(nodes, replicas))
         .collect()
 }
@@ -76,8 +79,10 @@ fn row(nodes: &[NodeId], replicas: &[(NodeId, &PartitionStatus)]) -> Option<Row>
 
 /// The most recent status: the one with the highest term, preferably from the leader.
 fn newest<'a>(replicas: &[(NodeId, &'a PartitionStatus)]) -> Option<&'a PartitionStatus> {
-    let replicas = replicas.iter().map(|(_, replica)| *replica);
-    replicas.max_by_key(|replica| (replica.term, replica.role == ReplicaRole::Leader))
+    replicas
+        .iter()
+        .map(|(_, replica)| *replica)
+        .max_by_key(|replica| (replica.term, replica.role == ReplicaRole::Leader))
 }
 
 fn cell(node: NodeId, own: Option<&PartitionStatus>, newest: &PartitionStatus) -> ReplicaCell {

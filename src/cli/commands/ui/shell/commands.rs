@@ -30,7 +30,7 @@ use crate::cli::output::render::clock::time_of_day;
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs a dashboard command on the cluster `name`, and sends its result or error to `outbox`.
-pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Message>) {
+pub(super) async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Message>) {
     let status = match request(&name, &command).await {
         Ok(result) => CommandStatus::Done(result),
         Err(error) => {
@@ -45,8 +45,9 @@ pub async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Me
 
 /// Sends the result of a finished command to the dashboard for display. The result is dropped if the dashboard has
 /// closed.
-pub async fn report(command: String, status: CommandStatus, outbox: &Sender<Message>) {
-    let (at, command) = (time_of_day(), LastCommand { command, status });
+pub(super) async fn report(command: String, status: CommandStatus, outbox: &Sender<Message>) {
+    let at = time_of_day();
+    let command = LastCommand { command, status };
     drop(outbox.send(Message::CommandEnded { at, command }).await);
 }
 
@@ -80,7 +81,7 @@ fn isolation(node: NodeId, others: &[NodeId]) -> LinkFault {
 
 /// Runs `scenario` on the cluster `name`, and sends its progress and result to the dashboard through `outbox`. When
 /// `stop_signal` becomes true, the scenario cleans up and ends.
-pub async fn run_scenario(
+pub(super) async fn run_scenario(
     name: ClusterName,
     scenario: Scenario,
     stop_signal: watch::Receiver<bool>,

@@ -15,8 +15,9 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 /// Polls the cluster's consumer groups once a second, and sends them to the dashboard through `outbox` until that
 /// channel closes. If a poll fails, sends the previous groups with their lag
 /// marked as unknown.
-pub async fn run(cluster: ClusterName, outbox: mpsc::Sender<Message>) {
-    let (mut polls, mut groups) = (interval(POLL_EVERY), Vec::new());
+pub(super) async fn run(cluster: ClusterName, outbox: mpsc::Sender<Message>) {
+    let mut polls = interval(POLL_EVERY);
+    let mut groups = Vec::new();
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while outbox.send(Message::Groups(groups.clone())).await.is_ok() {
         polls.tick().await;

@@ -24,7 +24,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Produces the dashboard's test load until the future is dropped. If it cannot start, sends the error to
 /// `outbox` and returns.
-pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
+pub(super) async fn run(cluster: ClusterName, outbox: Sender<Message>) {
     let opened = open(&cluster).await;
     let status = match &opened {
         Ok(_) => CommandStatus::Done(String::from("100 records a second; w stops it")),
@@ -39,7 +39,7 @@ pub async fn run(cluster: ClusterName, outbox: Sender<Message>) {
 }
 
 /// The nodes' own addresses, so that the verdict about an application does not see this load.
-pub async fn brokers(cluster: &ClusterName) -> Result<Vec<BrokerAddress>, ControlError> {
+pub(super) async fn brokers(cluster: &ClusterName) -> Result<Vec<BrokerAddress>, ControlError> {
     let supervisor = ClusterHandle::connect(&user_dirs(), cluster).await?;
     let spec = load_spec(&user_dirs(), cluster)?;
     let profile = supervisor.broker_profile(&spec);
@@ -66,8 +66,9 @@ async fn open(cluster: &ClusterName) -> Result<Producer, String> {
 }
 
 async fn create(broker: &BrokerAddress) -> Result<(), String> {
-    let admin = Admin::connect(broker, ANSWER_TIMEOUT).await;
-    let admin = admin.map_err(|error| error.to_string())?;
+    let admin = Admin::connect(broker, ANSWER_TIMEOUT)
+        .await
+        .map_err(|error| error.to_string())?;
     let topic = NewTopic {
         name: String::from(TOPIC),
         partitions: Some(1),

@@ -41,7 +41,7 @@ use crate::cli::output::render::clock::time_of_day;
 const MESSAGES: usize = 256;
 
 #[derive(Debug)]
-pub enum ExitReason {
+pub(super) enum ExitReason {
     /// The user quit. If the dashboard started the cluster, the caller must stop or detach it.
     Quit(QuitChoice, Option<Box<OwnedCluster>>),
     /// The cluster failed, or `down` stopped it.
@@ -50,7 +50,7 @@ pub enum ExitReason {
 
 /// A cluster that was started for the dashboard.
 #[derive(Debug)]
-pub struct OwnedCluster {
+pub(super) struct OwnedCluster {
     pub launched: SupervisorProcess,
     /// The last status; `None` if the cluster has never been ready.
     pub ready: Option<Box<ClusterStatus>>,
@@ -59,7 +59,7 @@ pub struct OwnedCluster {
 /// Shows the dashboard until the user quits or the cluster ends. `owned_supervisor` is the cluster's supervisor, if the
 /// cluster was started for this dashboard. Fails if the terminal cannot be used or the signal handlers cannot be set
 /// up.
-pub async fn run(
+pub(super) async fn run(
     name: ClusterName,
     theme: Theme,
     owned_supervisor: Option<SupervisorProcess>,
@@ -157,8 +157,10 @@ impl Shell {
             };
             if let Some(leave) = leave {
                 let ready = self.ready.take();
-                let owned = self.launched.take();
-                let owned = owned.map(|launched| Box::new(OwnedCluster { launched, ready }));
+                let owned = self
+                    .launched
+                    .take()
+                    .map(|launched| Box::new(OwnedCluster { launched, ready }));
                 return Ok(ExitReason::Quit(leave, owned));
             }
         }
@@ -190,7 +192,8 @@ impl Shell {
             ClusterEvent::Ready { status } => self.note_ready(status),
             _ => {}
         }
-        let (at, event) = (time_of_day(), Box::new(event));
+        let at = time_of_day();
+        let event = Box::new(event);
         self.model.apply(Message::Event { at, event });
         None
     }
@@ -235,7 +238,8 @@ impl Shell {
         self.scenario = Some(stop);
         let starting = format!("{}: starting", scenario.name);
         self.model.apply(Message::Scenario(Some(starting)));
-        let (name, outbox) = (self.name.clone(), self.outbox.clone());
+        let name = self.name.clone();
+        let outbox = self.outbox.clone();
         let running = commands::run_scenario(name, scenario, stopped, outbox);
         self.tasks.spawn_local(running);
     }

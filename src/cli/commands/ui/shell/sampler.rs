@@ -34,7 +34,7 @@ type StatusReceiver = watch::Receiver<Option<Box<ClusterStatus>>>;
 
 /// Periodically sends the nodes' status and their CPU and memory usage to `outbox`. Pauses while the cluster is
 /// not running.
-pub async fn run(mut status: StatusReceiver, outbox: Sender<Message>) {
+pub(super) async fn run(mut status: StatusReceiver, outbox: Sender<Message>) {
     let mut ticks = interval(SAMPLE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut sampler = Sampler::default();
@@ -64,7 +64,7 @@ pub async fn run(mut status: StatusReceiver, outbox: Sender<Message>) {
 
 /// A node's address and process.
 #[derive(Debug, Clone, Copy)]
-pub struct PolledNode {
+pub(super) struct PolledNode {
     pub node: NodeId,
     pub pid: Option<u32>,
     port: StatusPort,
@@ -177,8 +177,8 @@ mod tests {
         let mut sampler = Sampler::default();
         let sample = sampler
             .sample(&PolledNode::all(&status), Instant::now())
-            .await;
-        let sample = sample.expect("a sample without any running node counts");
+            .await
+            .expect("a sample without any running node counts");
         assert_eq!((sample.seen.len(), sample.silent), (0, 2));
     }
 }

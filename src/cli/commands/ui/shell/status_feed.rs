@@ -22,7 +22,7 @@ const RETRY_EVERY: Duration = Duration::from_millis(250);
 ///
 /// Also forwards the cluster's events, unless `ownership` says that the dashboard started the cluster and so already
 /// receives them.
-pub async fn run(name: ClusterName, ownership: Ownership, outbox: Sender<Message>) {
+pub(super) async fn run(name: ClusterName, ownership: Ownership, outbox: Sender<Message>) {
     loop {
         let Err(error) = forward(&name, ownership, &outbox).await;
         if outbox.send(Message::Lost(Box::new(error))).await.is_err() {
@@ -54,7 +54,8 @@ async fn forward(
         // One status is enough for all events that are already queued.
         while let Some(event) = next {
             if ownership == Ownership::Theirs {
-                let (at, event) = (time_of_day(), Box::new(event));
+                let at = time_of_day();
+                let event = Box::new(event);
                 drop(outbox.send(Message::Event { at, event }).await);
             }
             next = events.next().now_or_never().flatten();

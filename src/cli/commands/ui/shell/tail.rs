@@ -19,7 +19,10 @@ const TAIL: u64 = 64 << 10;
 
 /// Polls the nodes' log files and sends new lines to the dashboard through `outbox`. `status` supplies the current list
 /// of nodes. Never returns.
-pub async fn run(status: watch::Receiver<Option<Box<ClusterStatus>>>, outbox: Sender<Message>) {
+pub(super) async fn run(
+    status: watch::Receiver<Option<Box<ClusterStatus>>>,
+    outbox: Sender<Message>,
+) {
     let mut polls = interval(POLL_EVERY);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut files: BTreeMap<NodeId, (PathBuf, LogFile)> = BTreeMap::new();

@@ -12,23 +12,25 @@ use crate::cli::commands::ui::model::ProcessUsage;
 
 /// Measures the memory of processes, and their CPU usage since the last measurement.
 #[derive(Debug, Default)]
-pub struct UsageMeter {
+pub(super) struct UsageMeter {
     last: BTreeMap<u32, (Instant, Duration)>,
 }
 
 impl UsageMeter {
     /// Each node's resident memory, and its CPU usage since the last call. Nodes without a process are left out.
-    pub fn measure(
+    pub(super) fn measure(
         &mut self,
         nodes: &[PolledNode],
         now: Instant,
     ) -> BTreeMap<NodeId, ProcessUsage> {
         let before = std::mem::take(&mut self.last);
-        let nodes = nodes.iter().filter_map(|node| Some((node.node, node.pid?)));
         nodes
+            .iter()
+            .filter_map(|node| Some((node.node, node.pid?)))
             .filter_map(|(node, pid)| {
                 let process = ProcessInfo::of(pid)?;
-                let (busy, memory) = (process.cpu_time, process.resident_mib());
+                let busy = process.cpu_time;
+                let memory = process.resident_mib();
                 let cpu = before
                     .get(&pid)
                     .and_then(|last| percent(*last, (now, busy)));

@@ -11,7 +11,7 @@ use crate::cli::commands::ui::model::{ClusterConnection, Model, Ownership};
 use crate::cli::output::render::Tone;
 
 /// Draws why there is no cluster to show, above the recent events.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let lines = match &model.connection {
         ClusterConnection::Lost(error) => lost(model, error, theme),
         _ => waiting(model, theme),

@@ -26,7 +26,7 @@ const USUAL: u64 = 3;
 const STEPS: u64 = 8;
 
 /// Draws the bar chart of acked records over time, newest on the right.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let columns: Vec<Column> = model.acks.latest_columns(usize::from(area.width)).collect();
     let peak = columns.iter().map(|column| column.acked).max().unwrap_or(0);
     let block = pane(theme, title(model, theme, (peak, area.width)));
@@ -35,8 +35,10 @@ pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let steps = u64::from(inner.height) * STEPS;
     let scale = (top(&columns, peak), steps);
     // Drawing starts at the right edge, so the newest bar comes first.
-    let bars = columns.iter().rev();
-    let bars = bars.map(|column| bar(*column, theme, scale));
+    let bars = columns
+        .iter()
+        .rev()
+        .map(|column| bar(*column, theme, scale));
     let acks = Sparkline::default()
         .data(bars.collect::<Vec<_>>())
         .max(steps)
@@ -50,8 +52,11 @@ pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
 /// The number of acks that fills a column. It is limited, so that a burst after an outage does not
 /// flatten all other columns.
 fn top(columns: &[Column], peak: u64) -> u64 {
-    let flowing = columns.iter().filter(|column| column.acked > 0);
-    let flowing = flowing.count().max(1) as u64;
+    let flowing = columns
+        .iter()
+        .filter(|column| column.acked > 0)
+        .count()
+        .max(1) as u64;
     let acked: u64 = columns.iter().map(|column| column.acked).sum();
     peak.min(USUAL * acked.div_ceil(flowing)).max(1)
 }

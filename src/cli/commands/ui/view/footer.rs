@@ -13,7 +13,7 @@ use crate::cli::output::render::Tone;
 const ACTIONS: [&str; 4] = ["k", "s", "p", "r"];
 
 /// Draws the footer: the last command or the log filter being typed, then two rows of key hints.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let rows = Layout::vertical([Constraint::Length(1); 3]);
     let [first, second, third] = rows.areas(area);
     let last = match &model.mode {

@@ -10,7 +10,7 @@ use crate::cli::commands::ui::model::{ClusterConnection, Model, Ownership, TestL
 use crate::cli::output::render::{Tone, tables};
 
 /// Draws the top line: the cluster's name, state and bootstrap addresses.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let mut spans = vec![
         theme.span(Tone::Notice, " chronik-dev "),
         bold(format!(" {} ", model.cluster)),
@@ -43,10 +43,10 @@ pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
 fn addresses(bootstrap: &str, room: usize) -> String {
     let first = bootstrap.split(',').next().unwrap_or_default();
     let choices = [format!("  {bootstrap}"), format!("  {first},…")];
-    let fitting = choices
+    choices
         .into_iter()
-        .find(|text| text.chars().count() <= room);
-    fitting.unwrap_or_default()
+        .find(|text| text.chars().count() <= room)
+        .unwrap_or_default()
 }
 
 fn facts(status: &ClusterStatus) -> String {

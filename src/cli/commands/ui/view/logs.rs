@@ -15,7 +15,7 @@ use crate::cli::output::render::Tone;
 const CLOCK: std::ops::Range<usize> = 11..23;
 
 /// Draws the newest log lines that pass the filter and fit in `area`.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let block = pane(theme, title(model, theme));
     let room = usize::from(block.inner(area).height);
     let lines = model.log.newest_lines(room);
@@ -24,8 +24,10 @@ pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
 }
 
 fn title(model: &Model, theme: Theme) -> text::Line<'static> {
-    let whose = model.log.node();
-    let whose = whose.map_or_else(|| String::from("all nodes"), |node| node.to_string());
+    let whose = model
+        .log
+        .node()
+        .map_or_else(|| String::from("all nodes"), |node| node.to_string());
     let mut spans = vec![bold(format!(" log of {whose} "))];
     let filter = model.log.filter();
     if !filter.text().is_empty() {

@@ -35,7 +35,7 @@ use crate::cli::output::render::{Tone, format_count};
 
 /// Determines how a [`Tone`] is drawn. Without color, tones differ only by bold and dim text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Theme {
+pub(super) enum Theme {
     Colored,
     /// For `NO_COLOR` and `--color never`.
     Plain,
@@ -68,7 +68,7 @@ const STRIP: (u16, u16) = (4, 6);
 const TALL: u16 = 32;
 
 /// Draws the whole dashboard: header, panes, footer and any open dialog.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>) {
     let [top, body, bottom] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Fill(1),
@@ -145,11 +145,15 @@ fn events(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let block = pane(theme, Line::from(title));
     let room = usize::from(block.inner(area).height);
     let hidden = model.events.len().saturating_sub(room);
-    let lines = model.events.iter().skip(hidden).map(|event| {
-        let time = theme.span(Tone::Quiet, format!("{} ", event.at));
-        Line::from(vec![time, theme.span(event.tone, safe(&event.text))])
-    });
-    let lines: Vec<Line<'_>> = lines.collect();
+    let lines: Vec<Line<'_>> = model
+        .events
+        .iter()
+        .skip(hidden)
+        .map(|event| {
+            let time = theme.span(Tone::Quiet, format!("{} ", event.at));
+            Line::from(vec![time, theme.span(event.tone, safe(&event.text))])
+        })
+        .collect();
     frame.render_widget(Paragraph::new(lines).block(block), area);
 }
 

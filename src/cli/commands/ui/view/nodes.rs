@@ -118,7 +118,7 @@ fn links(model: &Model, node: &NodeView) -> (Tone, String) {
 }
 
 /// The height of the dashboard's node pane in terminal rows. Returns 0 if the dashboard is not connected to a cluster.
-pub fn height(model: &Model, available_rows: u16) -> u16 {
+pub(super) fn height(model: &Model, available_rows: u16) -> u16 {
     let Some(status) = model.status() else {
         return 0;
     };
@@ -137,7 +137,7 @@ fn notes(status: &ClusterStatus, room: u16) -> u16 {
 
 /// Draws the dashboard's table of nodes, and the cluster's problems below it. Draws nothing while the dashboard is not
 /// connected to the cluster.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let Some(status) = model.status() else {
         return;
     };
@@ -154,7 +154,8 @@ pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     ])
     .areas(inner);
     table(model, theme, frame, rows);
-    let (mut problems, shown) = (wrong(status), usize::from(below.height));
+    let mut problems = wrong(status);
+    let shown = usize::from(below.height);
     let hidden = problems.len().saturating_sub(shown);
     problems.truncate(shown);
     if let Some((_, last)) = problems.last_mut().filter(|_| hidden > 0) {
@@ -174,15 +175,19 @@ fn table(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
         let title = Text::from(theme.span(Tone::Quiet, column.title));
         Cell::from(title.alignment(column.align()))
     });
-    let nodes = model.status().map(|status| &status.nodes[..]);
-    let rows = nodes.unwrap_or_default().iter().map(|node| {
-        let cells = chosen.iter().map(|column| {
-            let (tone, text) = (column.text)(model, node);
-            let text = Text::from(theme.span(tone, text));
-            Cell::from(text.alignment(column.align()))
+    let rows = model
+        .status()
+        .map(|status| &status.nodes[..])
+        .unwrap_or_default()
+        .iter()
+        .map(|node| {
+            let cells = chosen.iter().map(|column| {
+                let (tone, text) = (column.text)(model, node);
+                let text = Text::from(theme.span(tone, text));
+                Cell::from(text.alignment(column.align()))
+            });
+            Row::new(cells)
         });
-        Row::new(cells)
-    });
     let table = Table::new(rows, widths)
         .header(Row::new(headers))
         .column_spacing(1)
@@ -212,8 +217,10 @@ fn phases(status: &ClusterStatus) -> String {
     if status.state != ClusterState::Starting {
         return String::new();
     }
-    let passed = status.phases.iter();
-    let passed = passed.map(|phase| format!("{} {:.0} ms", phase.name, phase.ms));
+    let passed = status
+        .phases
+        .iter()
+        .map(|phase| format!("{} {:.0} ms", phase.name, phase.ms));
     format!("{} ", passed.collect::<Vec<_>>().join(" · "))
 }
 
@@ -223,8 +230,7 @@ fn wrong(status: &ClusterStatus) -> Vec<(Tone, String)> {
         let ends = tables::describe_fault_duration(&status.cluster, fault);
         (Tone::Doubt, format!("fault: {} ({ends})", fault.fault))
     });
-    let died = status.nodes.iter().filter(|node| node.died);
-    let died = died.map(|node| {
+    let died = status.nodes.iter().filter(|node| node.died).map(|node| {
         let how = node.exit.as_deref().unwrap_or("unknown exit status");
         (Tone::Bad, format!("✗ {} died: {}", node.name, safe(how)))
     });

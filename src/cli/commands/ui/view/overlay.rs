@@ -42,7 +42,7 @@ const HELP: [(&str, &str); 17] = [
 ];
 
 /// Draws the open dialog (help, scenario list or quit prompt), if any, over the dashboard.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>) {
     match &model.mode {
         Mode::Normal | Mode::Filtering { .. } => {}
         Mode::Help => open(frame, theme, (" help ", help(theme))),
@@ -58,7 +58,8 @@ pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>) {
 /// Draws a centered box that fits its content.
 fn open(frame: &mut Frame<'_>, theme: Theme, (title, lines): (&'static str, Vec<Line<'static>>)) {
     let wide = lines.iter().map(Line::width).max().unwrap_or(0) as u16;
-    let (width, height) = (wide + 4, lines.len() as u16 + 2);
+    let width = wide + 4;
+    let height = lines.len() as u16 + 2;
     let area = frame
         .area()
         .centered(Constraint::Length(width), Constraint::Length(height));
@@ -79,22 +80,24 @@ fn help(theme: Theme) -> Vec<Line<'static>> {
 }
 
 fn scenarios(model: &Model, theme: Theme, at: usize) -> Vec<Line<'static>> {
-    let rows = catalog::for_existing_cluster().into_iter().enumerate();
-    let rows = rows.map(|(place, scenario)| {
-        let chosen = place == at;
-        let mark = if chosen { "▸ " } else { "  " };
-        let line = Line::from(vec![
-            Span::raw(mark),
-            theme.span(Tone::Notice, format!("{:<22}", scenario.name)),
-            Span::raw(scenario.summary),
-        ]);
-        let weight = if chosen {
-            Modifier::BOLD
-        } else {
-            Modifier::empty()
-        };
-        line.style(Style::new().add_modifier(weight))
-    });
+    let rows = catalog::for_existing_cluster()
+        .into_iter()
+        .enumerate()
+        .map(|(place, scenario)| {
+            let chosen = place == at;
+            let mark = if chosen { "▸ " } else { "  " };
+            let line = Line::from(vec![
+                Span::raw(mark),
+                theme.span(Tone::Notice, format!("{:<22}", scenario.name)),
+                Span::raw(scenario.summary),
+            ]);
+            let weight = if chosen {
+                Modifier::BOLD
+            } else {
+                Modifier::empty()
+            };
+            line.style(Style::new().add_modifier(weight))
+        });
     let command =
         DashboardCommand::Run(catalog::for_existing_cluster()[at]).command_line(&model.cluster);
     let last = [

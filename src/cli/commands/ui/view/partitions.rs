@@ -29,12 +29,16 @@ struct Column {
 type CellText = Box<dyn Fn(&Row) -> (Tone, String)>;
 
 /// Draws the table of partitions at the current scroll position.
-pub fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
+pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let columns = columns(&model.nodes(), area.width);
     let room = usize::from(area.height.saturating_sub(2));
     let skipped = model.scroll.min(model.rows.len().saturating_sub(room));
-    let rows = model.rows.iter().skip(skipped).take(room);
-    let rows = rows.map(|row| fields(row, &columns, theme));
+    let rows = model
+        .rows
+        .iter()
+        .skip(skipped)
+        .take(room)
+        .map(|row| fields(row, &columns, theme));
     let widths = columns
         .iter()
         .map(|column| Constraint::Length(column.width));
@@ -75,8 +79,10 @@ fn title(theme: Theme, (above, below): (usize, usize)) -> Line<'static> {
 /// Adds the meaning of the replica symbols to the title, if it fits.
 fn with_legend(mut title: Line<'static>, model: &Model, theme: Theme, width: u16) -> Line<'static> {
     let room = usize::from(width).saturating_sub(title.width());
-    let legends = LEGENDS.map(|legend| theme.span(Tone::Quiet, legend));
-    let fitting = legends.into_iter().find(|legend| legend.width() <= room);
+    let fitting = LEGENDS
+        .map(|legend| theme.span(Tone::Quiet, legend))
+        .into_iter()
+        .find(|legend| legend.width() <= room);
     title
         .spans
         .extend(fitting.filter(|_| !model.rows.is_empty()));

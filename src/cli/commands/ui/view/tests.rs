@@ -338,10 +338,11 @@ fn control_characters_in_the_log_pane_are_escaped() {
 #[test]
 fn the_dashboard_draws_crosses_in_the_ack_chart_during_an_outage() {
     let picture = picture(&killed(), LARGE);
-    let acks = picture
+    let crosses = picture
         .lines()
-        .skip_while(|line| !line.contains("acks per 100 ms"));
-    let crosses = acks.take(6).map(|line| line.matches("×××").count());
+        .skip_while(|line| !line.contains("acks per 100 ms"))
+        .take(6)
+        .map(|line| line.matches("×××").count());
     assert!(crosses.sum::<usize>() >= 5, "{picture}");
 }
 

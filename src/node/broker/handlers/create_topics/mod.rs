@@ -28,7 +28,7 @@ const CONFIGS: i16 = 5;
 
 /// Handles CreateTopics: creates the requested topics, or only checks them if `validate_only` is set. Each topic
 /// succeeds or fails on its own.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     request: &CreateTopicsRequest,
@@ -42,8 +42,11 @@ pub async fn handle(
     } else {
         CreateMode::Create
     };
-    let created = cx.cluster.create_topics(wanted, timeout, check).await;
-    let mut created = created.into_iter();
+    let mut created = cx
+        .cluster
+        .create_topics(wanted, timeout, check)
+        .await
+        .into_iter();
     let mut next = |_: NewTopic| created.next().expect("each valid topic has an answer");
     let answers = plans.into_iter().map(|plan| plan.and_then(&mut next));
     respond(
@@ -66,8 +69,9 @@ fn plan(
         partitions: image.partition_count(),
     };
     let repeated = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
-    let topics = request.topics.iter();
-    topics
+    request
+        .topics
+        .iter()
         .map(|topic| {
             if !repeated.contains(topic.name.as_str()) {
                 return planner.plan(topic);
@@ -137,7 +141,8 @@ impl NewTopicValidator<'_> {
         }
         let mut by_index = BTreeMap::new();
         for assignment in &topic.assignments {
-            let (index, ids) = (assignment.partition_index, &assignment.broker_ids);
+            let index = assignment.partition_index;
+            let ids = &assignment.broker_ids;
             by_index.insert(index, check_replicas(self.spec, index, ids)?);
         }
         let assignments: Vec<Vec<NodeId>> = by_index.values().cloned().collect();
@@ -163,7 +168,8 @@ impl NewTopicValidator<'_> {
             Some(assignments) => assignments.len(),
             None => new.partitions.map_or(default, |count| count as usize),
         };
-        let (have, limit) = (self.partitions, settings.max_partitions());
+        let have = self.partitions;
+        let limit = settings.max_partitions();
         if have.saturating_add(requested) <= limit {
             self.partitions += requested;
             return Ok(());
@@ -266,15 +272,16 @@ fn effective(
             replicas,
         },
     };
-    let keys = configs::TOPIC.iter();
-    keys.map(|key| {
-        let value = layers.values(key).swap_remove(0);
-        CreatableTopicConfigs::default()
-            .with_name(text(key.name))
-            .with_value(Some(text(value.value)))
-            .with_config_source(value.source.code())
-    })
-    .collect()
+    configs::TOPIC
+        .iter()
+        .map(|key| {
+            let value = layers.values(key).swap_remove(0);
+            CreatableTopicConfigs::default()
+                .with_name(text(key.name))
+                .with_value(Some(text(value.value)))
+                .with_config_source(value.source.code())
+        })
+        .collect()
 }
 
 #[cfg(test)]

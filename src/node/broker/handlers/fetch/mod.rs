@@ -32,7 +32,7 @@ use self::plan::{
     FetchBudget, FetchPartitionData, advance_past, diverging_epoch, is_complete, is_from_consumer,
     record_bytes, response_limit,
 };
-pub use self::sessions::FetchSessions;
+pub(crate) use self::sessions::FetchSessions;
 use self::sessions::{NO_SESSION, SessionEpoch};
 use super::checks::check_epoch;
 use super::{HandlerContext, bugs};
@@ -59,7 +59,7 @@ type Replica = Result<Arc<Partition>, ResponseError>;
 ///
 /// The returned permit reserves memory for the response; keep it until the response is sent. It is `None` if nothing
 /// was reserved, as for a rejected request.
-pub async fn handle(
+pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
     mut request: FetchRequest,
@@ -186,8 +186,9 @@ impl Fetch<'_> {
     }
 
     fn replicas(&self) -> Vec<Replica> {
-        let topics = self.request.topics.iter();
-        topics
+        self.request
+            .topics
+            .iter()
             .flat_map(|topic| {
                 topic
                     .partitions
@@ -234,19 +235,23 @@ impl Fetch<'_> {
     }
 
     fn partitions(&self) -> impl Iterator<Item = &FetchPartition> {
-        let topics = self.request.topics.iter();
-        topics.flat_map(|topic| &topic.partitions)
+        self.request
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
     }
 
     /// The most bytes that the client wants of the partitions that have records for it.
     fn wanted_bytes(&self, replicas: &[Replica]) -> usize {
-        let wanted = replicas.iter().zip(self.partitions());
-        let wanted = wanted.filter_map(|(replica, requested)| {
-            let has_records = requested.fetch_offset < replica.as_ref().ok()?.offsets().log_end;
-            usize::try_from(requested.partition_max_bytes)
-                .ok()
-                .filter(|_| has_records)
-        });
+        let wanted = replicas
+            .iter()
+            .zip(self.partitions())
+            .filter_map(|(replica, requested)| {
+                let has_records = requested.fetch_offset < replica.as_ref().ok()?.offsets().log_end;
+                usize::try_from(requested.partition_max_bytes)
+                    .ok()
+                    .filter(|_| has_records)
+            });
         let bytes = wanted.fold(0, usize::saturating_add);
         bytes.min(response_limit(self.request))
     }
@@ -329,7 +334,8 @@ impl Fetch<'_> {
     async fn wait(&self, mut watches: Vec<ReplicaWatch>) -> WaitResult {
         let mut changes = FuturesUnordered::new();
         for watch in &mut watches {
-            let (offsets, appending) = (&mut watch.offsets, &mut watch.appending);
+            let offsets = &mut watch.offsets;
+            let appending = &mut watch.appending;
             changes.push(async move {
                 tokio::select! {
                     moved = offsets.changed() => moved.is_ok(),
@@ -366,8 +372,9 @@ impl Fetch<'_> {
 }
 
 fn watches(replicas: &[Replica]) -> Vec<ReplicaWatch> {
-    let hosted = replicas.iter().filter_map(|replica| replica.as_ref().ok());
-    hosted
+    replicas
+        .iter()
+        .filter_map(|replica| replica.as_ref().ok())
         .map(|replica| {
             let mut watch = ReplicaWatch {
                 offsets: replica.watch_offsets(),

@@ -18,7 +18,7 @@ const REPLICA_STATE: i16 = 15;
 
 /// What was read from one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FetchPartitionData {
+pub(super) struct FetchPartitionData {
     /// Whole batches.
     pub records: Bytes,
     /// The replica's offsets. All records are between its log start and its high watermark.
@@ -32,7 +32,7 @@ pub struct FetchPartitionData {
 impl FetchPartitionData {
     /// Creates one partition's part of a Fetch response, from its encoded record batches and its current `offsets`,
     /// such as the high watermark.
-    pub fn new(records: Bytes, offsets: Offsets) -> Self {
+    pub(super) fn new(records: Bytes, offsets: Offsets) -> Self {
         Self {
             records,
             offsets,
@@ -47,7 +47,7 @@ impl FetchPartitionData {
     ///
     /// Fails with `OffsetOutOfRange` if records at `fetch_offset` were deleted in the meantime, because the list may
     /// then be incomplete.
-    pub fn with_aborted_transactions(
+    pub(super) fn with_aborted_transactions(
         mut self,
         fetch_offset: i64,
         aborted_below: impl FnOnce(i64) -> Vec<AbortedTransaction>,
@@ -107,7 +107,7 @@ fn length_to_lost_marker(records: &[u8], aborted: &[AbortedTransaction]) -> Opti
 }
 
 /// Whether a Fetch request comes from a consumer rather than a follower. A consumer sends a negative replica id.
-pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
+pub(super) fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
     is_consumer(match version {
         REPLICA_STATE.. => request.replica_state.replica_id,
         _ => request.replica_id,
@@ -119,7 +119,7 @@ pub fn is_from_consumer(version: i16, request: &FetchRequest) -> bool {
 ///
 /// `end_of_epoch` must return this replica's newest epoch up to `requested.last_fetched_epoch`, and that epoch's end
 /// offset, or -1 if it is unknown. An unknown end offset makes the check fail with `OffsetOutOfRange`.
-pub fn diverging_epoch(
+pub(super) fn diverging_epoch(
     requested: &FetchPartition,
     end_of_epoch: impl FnOnce() -> (i32, i64),
 ) -> Result<Option<(i32, i64)>, ResponseError> {
@@ -140,9 +140,10 @@ pub fn diverging_epoch(
 ///
 /// Also true if waiting would not help: a partition has an error, has diverged from the client's leader epoch, or has
 /// more records than were read.
-pub fn is_complete(request: &FetchRequest, results: &[PartitionResult]) -> bool {
-    let wanted = usize::try_from(request.min_bytes).unwrap_or(0);
-    let wanted = wanted.min(response_limit(request));
+pub(super) fn is_complete(request: &FetchRequest, results: &[PartitionResult]) -> bool {
+    let wanted = usize::try_from(request.min_bytes)
+        .unwrap_or(0)
+        .min(response_limit(request));
     let mut bytes = 0;
     for result in results {
         match result {
@@ -157,14 +158,17 @@ pub fn is_complete(request: &FetchRequest, results: &[PartitionResult]) -> bool 
 }
 
 /// The total size of the records in the successful results, in bytes.
-pub fn record_bytes(results: &[PartitionResult]) -> usize {
-    let partitions = results.iter().flatten();
-    partitions.map(|data| data.records.len()).sum()
+pub(super) fn record_bytes(results: &[PartitionResult]) -> usize {
+    results
+        .iter()
+        .flatten()
+        .map(|data| data.records.len())
+        .sum()
 }
 
 /// Updates a waiting Fetch request so that it does not read the records in `results` again. Moves its fetch offsets
 /// past them, and reduces `min_bytes` by their size.
-pub fn advance_past(request: &mut FetchRequest, results: &[PartitionResult]) {
+pub(super) fn advance_past(request: &mut FetchRequest, results: &[PartitionResult]) {
     let wanted = request.min_bytes.min(response_limit(request) as i32);
     request.min_bytes = wanted - record_bytes(results) as i32;
     let topics = request.topics.iter_mut();
@@ -182,9 +186,10 @@ pub fn advance_past(request: &mut FetchRequest, results: &[PartitionResult]) {
 
 /// The maximum bytes of records in a Fetch response: the request's `max_bytes`, capped at [`FETCH_MAX_BYTES`]. The
 /// first batch may exceed this limit, so that a large batch cannot block a consumer.
-pub fn response_limit(request: &FetchRequest) -> usize {
-    let limit = usize::try_from(request.max_bytes).unwrap_or(0);
-    limit.min(FETCH_MAX_BYTES)
+pub(super) fn response_limit(request: &FetchRequest) -> usize {
+    usize::try_from(request.max_bytes)
+        .unwrap_or(0)
+        .min(FETCH_MAX_BYTES)
 }
 
 /// Divides the size limit of a response among its partitions, in the order of the request.
@@ -193,14 +198,14 @@ pub fn response_limit(request: &FetchRequest) -> usize {
 /// progress (KIP-74). If the first batch of a later partition does not fit, it is left for another
 /// fetch.
 #[derive(Debug)]
-pub struct FetchBudget {
+pub(super) struct FetchBudget {
     left: usize,
     is_first: bool,
 }
 
 impl FetchBudget {
     /// A budget of `limit` bytes of records for one fetch response.
-    pub fn new(limit: usize) -> Self {
+    pub(super) fn new(limit: usize) -> Self {
         Self {
             left: limit,
             is_first: true,
@@ -208,7 +213,7 @@ impl FetchBudget {
     }
 
     /// How many bytes to read from a partition; `None` if the response has no space left.
-    pub fn limit(&self, partition_max_bytes: i32) -> Option<usize> {
+    pub(super) fn limit(&self, partition_max_bytes: i32) -> Option<usize> {
         let limit = self.room(partition_max_bytes);
         (self.is_first || limit > 0).then_some(limit)
     }
@@ -216,7 +221,7 @@ impl FetchBudget {
     /// Returns `records` if they fit in both the remaining budget and `partition_max_bytes`, and subtracts their size
     /// from the budget. Otherwise returns empty bytes. The first records of a Fetch response are accepted at any size,
     /// so that a large batch cannot block a consumer.
-    pub fn accept(&mut self, records: Bytes, partition_max_bytes: i32) -> Bytes {
+    pub(super) fn accept(&mut self, records: Bytes, partition_max_bytes: i32) -> Bytes {
         if records.is_empty() {
             return records;
         }

@@ -26,18 +26,26 @@ const LEADERS: i16 = 16;
 
 /// Builds the response that rejects a whole Fetch request with `error`. Versions before 7 have no top-level error code,
 /// so there each requested partition gets the error.
-pub fn error_response(version: i16, request: &FetchRequest, error: ResponseError) -> FetchResponse {
+pub(super) fn error_response(
+    version: i16,
+    request: &FetchRequest,
+    error: ResponseError,
+) -> FetchResponse {
     if version >= TOP_ERROR {
         return FetchResponse::default().with_error_code(error.code());
     }
-    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    let results = partitions.map(|_| Err(error)).collect();
+    let results = request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|_| Err(error))
+        .collect();
     respond(version, request, results, |_, _| None)
 }
 
 /// Builds a Fetch response from `results`, one per partition in request order. If a partition's leader has changed,
 /// `find_leader` looks up the new one, so that the response can redirect the client (KIP-951).
-pub fn respond(
+pub(super) fn respond(
     version: i16,
     request: &FetchRequest,
     results: Vec<PartitionResult>,

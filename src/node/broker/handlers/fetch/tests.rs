@@ -104,10 +104,12 @@ fn only_a_read_committed_fetch_lists_aborted_transactions() {
         let mut response = respond::respond(12, &asks(1), vec![Ok(data)], |_, _| None);
         let data = response.responses.remove(0).partitions.remove(0);
         let aborted = data.aborted_transactions?;
-        let aborted = aborted
-            .iter()
-            .map(|transaction| (transaction.producer_id.0, transaction.first_offset));
-        Some(aborted.collect::<Vec<_>>())
+        Some(
+            aborted
+                .iter()
+                .map(|transaction| (transaction.producer_id.0, transaction.first_offset))
+                .collect::<Vec<_>>(),
+        )
     };
     let transaction = AbortedTransaction {
         producer_id: 7,
@@ -254,7 +256,8 @@ fn only_the_first_batch_of_a_fetch_response_can_exceed_the_size_limit() {
 
 #[test]
 fn a_fetch_reads_no_more_partitions_once_a_batch_does_not_fit_in_the_response() {
-    let (records, most) = (batch(0, 1), i32::MAX);
+    let records = batch(0, 1);
+    let most = i32::MAX;
     let mut budget = FetchBudget::new(records.len() + 1);
     assert_eq!(budget.accept(records.clone(), most), records);
     assert_eq!(budget.limit(most), Some(1));

@@ -14,7 +14,7 @@ const ZSTD: i16 = 7;
 const MAX_NAMED_RECORDS: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RejectedBatch {
+pub(crate) struct RejectedBatch {
     pub code: ResponseError,
     /// Details, if the error code does not say enough.
     pub message: Option<String>,
@@ -50,7 +50,7 @@ impl RejectedBatch {
 
 /// Checks the batches of one produce request.
 #[derive(Debug, Clone, Copy)]
-pub struct BatchValidator {
+pub(super) struct BatchValidator {
     pub version: i16,
     /// Whether the request has a transactional id.
     pub transactional: bool,
@@ -61,7 +61,11 @@ impl BatchValidator {
     /// Validates a batch from a Produce request, and returns it with the topic's compression and timestamp type
     /// applied. Fails if the batch is corrupt, too large or not allowed in this request. Also fails if a record breaks
     /// the topic's rules for keys or timestamps.
-    pub fn check(&self, batch: Bytes, topic: TopicConfigs<'_>) -> Result<Bytes, RejectedBatch> {
+    pub(super) fn check(
+        &self,
+        batch: Bytes,
+        topic: TopicConfigs<'_>,
+    ) -> Result<Bytes, RejectedBatch> {
         let header = validate_for_append(&batch, topic.max_message_bytes())?;
         self.check_client(&header)?;
         let summary = validate_records(&batch)?;
@@ -113,10 +117,8 @@ impl BatchValidator {
         summary: RecordsSummary,
         topic: TopicConfigs<'_>,
     ) -> Result<(), RejectedBatch> {
-        let (before, after) = (
-            topic.timestamp_before_max_ms(),
-            topic.timestamp_after_max_ms(),
-        );
+        let before = topic.timestamp_before_max_ms();
+        let after = topic.timestamp_after_max_ms();
         let ahead = summary.max_timestamp.saturating_sub(self.now_ms);
         let behind = self.now_ms.saturating_sub(summary.min_timestamp);
         let message = if ahead > after {
@@ -157,7 +159,8 @@ fn compressed(
     if header.compression()? == codec {
         return Ok(batch);
     }
-    let (batch, max) = (recompress(&batch, codec)?, topic.max_message_bytes());
+    let batch = recompress(&batch, codec)?;
+    let max = topic.max_message_bytes();
     if batch.len() > max {
         let size = batch.len();
         return Err(RecordError::TooLarge { size, max });
@@ -176,7 +179,8 @@ fn with_max_timestamp(batch: Bytes, header: &BatchHeader, max: i64) -> Bytes {
 }
 
 fn check_keys(batch: &Bytes) -> Result<(), RejectedBatch> {
-    let (mut index, mut without_key) = (0, Vec::new());
+    let mut index = 0;
+    let mut without_key = Vec::new();
     filter(batch, |record| {
         if record.key.is_none() && without_key.len() < MAX_NAMED_RECORDS {
             without_key.push(index);

@@ -35,7 +35,7 @@ use tokio::time::Instant;
 use self::check::RejectedBatch;
 use self::transaction::{Guards, client_error, partition_check, reject_unverified, take_guards};
 use self::validate::{CheckedBatch, ValidatedRequest};
-pub use self::validate::{needs_codec, validate, validate_in_thread};
+pub(crate) use self::validate::{needs_codec, validate, validate_in_thread};
 use super::view::LeaderHint;
 use super::{HandlerContext, bounded_timeout, bugs, text};
 use crate::metadata::{MetadataImage, TopicImage};
@@ -60,7 +60,7 @@ type PendingAppend = Either<BoxFuture<'static, AppendResult>, Ready<AppendResult
 type TopicResults = Vec<(TopicName, Vec<(i32, AppendResult)>)>;
 
 /// A request whose appends are enqueued.
-pub struct PendingProduce {
+pub(crate) struct PendingProduce {
     version: i16,
     acks: i16,
     topics: Vec<(TopicName, Vec<i32>)>,
@@ -74,7 +74,7 @@ pub struct PendingProduce {
 ///
 /// If the producer's previous transaction is still completing, retries for up to [`BUSY_WAIT`], as Apache Kafka does.
 /// That is faster than letting the client back off and retry.
-pub async fn verify_transaction(
+pub(crate) async fn verify_transaction(
     cx: &HandlerContext,
     version: i16,
     request: &ProduceRequest,
@@ -93,7 +93,8 @@ pub async fn verify_transaction(
         let Some(verification) = verification else {
             return guards;
         };
-        let (id, partitions) = (&verification.transactional_id, &verification.partitions);
+        let id = &verification.transactional_id;
+        let partitions = &verification.partitions;
         let checked = cx.transactions.check_partitions(
             id,
             verification.producer,
@@ -119,7 +120,7 @@ pub async fn verify_transaction(
 ///
 /// For a transactional request, get `guards` from [`verify_transaction`]. A partition uses them to reject a batch whose transaction
 /// has ended (KIP-890).
-pub fn start(
+pub(crate) fn start(
     cx: &HandlerContext,
     client_id: Option<&str>,
     validated_request: ValidatedRequest,
@@ -156,11 +157,12 @@ impl PendingProduce {
     /// Waits for every append and returns the response. A request with acks=0 gets no response:
     /// returns `None` if all appends succeeded. If one failed, returns an error, and the caller
     /// closes the connection to tell the client.
-    pub async fn finish(
+    pub(crate) async fn finish(
         self,
         cx: &HandlerContext,
     ) -> Result<Option<ProduceResponse>, ResponseError> {
-        let (version, acks) = (self.version, self.acks);
+        let version = self.version;
+        let acks = self.acks;
         let outcomes = self.outcomes().await;
         cx.count(&outcomes);
         if acks != 0 {
@@ -188,14 +190,17 @@ impl PendingProduce {
 
 impl HandlerContext {
     fn count(&self, outcomes: &TopicResults) {
-        let every = outcomes.iter().flat_map(|(_, partitions)| partitions);
-        let appended = every.filter(|(_, outcome)| outcome.is_ok()).count();
+        let appended = outcomes
+            .iter()
+            .flat_map(|(_, partitions)| partitions)
+            .filter(|(_, outcome)| outcome.is_ok())
+            .count();
         self.stats.produced_batches.add(appended as u64);
     }
 
     /// Returns a partition's current leader, to redirect a client that sent its request to the wrong node (KIP-951).
     /// Returns `None` if the partition or its leader is unknown.
-    pub fn leader_hint(&self, topic: &str, partition: i32) -> Option<LeaderHint> {
+    pub(crate) fn leader_hint(&self, topic: &str, partition: i32) -> Option<LeaderHint> {
         let image = self.cluster.image();
         let index = u32::try_from(partition).ok()?;
         let leadership = self

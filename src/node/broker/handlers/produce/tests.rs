@@ -142,8 +142,9 @@ async fn a_produce_request_waits_for_the_append_result_of_every_partition() {
     let codes: Vec<(&str, i32, bool)> = outcomes
         .iter()
         .flat_map(|(name, partitions)| {
-            let each = partitions.iter();
-            each.map(|(index, outcome)| (name.as_str(), *index, outcome.is_ok()))
+            partitions
+                .iter()
+                .map(|(index, outcome)| (name.as_str(), *index, outcome.is_ok()))
         })
         .collect();
     assert_eq!(codes, [("a", 4, true), ("a", 2, false), ("b", 0, false)]);

@@ -17,11 +17,11 @@ const ABORTABLE: i16 = 11;
 const ADDS_PARTITIONS: i16 = 12;
 
 /// The guards of the transactional batches in a request, or the errors that reject them.
-pub type Guards = HashMap<(TopicName, i32), Result<TransactionGuard, ResponseError>>;
+pub(super) type Guards = HashMap<(TopicName, i32), Result<TransactionGuard, ResponseError>>;
 
 /// A question to the transaction coordinator: are these partitions part of the transaction?
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verification {
+pub(super) struct Verification {
     pub transactional_id: TransactionalId,
     pub producer: Producer,
     pub partitions: Vec<(TopicName, i32)>,
@@ -32,18 +32,20 @@ pub struct Verification {
 /// The first result has a guard per batch, from `guard(topic, partition, producer_id)`. It lets the partition reject
 /// the batch if the transaction ends before the append. The second result lists the partitions that do not know the
 /// transaction yet, which the caller must verify with the coordinator; it is `None` if there are none.
-pub fn take_guards(
+pub(super) fn take_guards(
     request: &ProduceRequest,
     guard: impl Fn(&TopicName, i32, i64) -> Result<TransactionGuard, ResponseError>,
 ) -> (Guards, Option<Verification>) {
-    let (mut guards, mut verification) = (Guards::new(), None);
+    let mut guards = Guards::new();
+    let mut verification = None;
     let Some(transactional_id) = &request.transactional_id else {
         return (guards, verification);
     };
-    let topics = request.topic_data.iter();
-    let batches = topics.flat_map(|topic| {
-        let partitions = topic.partition_data.iter();
-        partitions.map(|data| ((topic.name.clone(), data.index), data.records.as_deref()))
+    let batches = request.topic_data.iter().flat_map(|topic| {
+        topic
+            .partition_data
+            .iter()
+            .map(|data| ((topic.name.clone(), data.index), data.records.as_deref()))
     });
     for (partition, records) in batches {
         let header = BatchHeader::parse(records.unwrap_or_default());
@@ -75,7 +77,7 @@ pub fn take_guards(
 /// Marks partitions of a Produce request as rejected with `error`, because the coordinator did not confirm that they
 /// belong to the producer's transaction. `partitions` lists them as (topic, partition index). The error is stored in
 /// `guards`, which holds one verification result per partition.
-pub fn reject_unverified(
+pub(super) fn reject_unverified(
     guards: &mut Guards,
     partitions: Vec<(TopicName, i32)>,
     error: ResponseError,
@@ -88,7 +90,7 @@ pub fn reject_unverified(
 /// Returns what the transaction coordinator must do before a transactional batch is appended (KIP-890). From Produce
 /// version 12 on, it adds the partition to the transaction. For older versions, it only verifies that the client has
 /// added the partition.
-pub fn partition_check(version: i16) -> PartitionCheck {
+pub(super) fn partition_check(version: i16) -> PartitionCheck {
     match version {
         ADDS_PARTITIONS.. => PartitionCheck::Add,
         _ => PartitionCheck::Verify,
@@ -98,7 +100,7 @@ pub fn partition_check(version: i16) -> PartitionCheck {
 /// Converts a transaction coordinator's error into one that clients understand in a Produce response (KIP-890).
 /// `version` is the version of that response. For example, `NotCoordinator` becomes `NotEnoughReplicas`, which makes
 /// clients retry without refreshing their metadata.
-pub fn client_error(version: i16, error: ResponseError) -> ResponseError {
+pub(super) fn client_error(version: i16, error: ResponseError) -> ResponseError {
     match error {
         ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
         ResponseError::TransactionAbortable if version < ABORTABLE => {

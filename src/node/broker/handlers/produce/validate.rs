@@ -21,9 +21,9 @@ const MAX_BYTES: usize = defaults::MAX_FRAME_BYTES;
 /// Limits the work for a request, which can have thousands of batches that expand to 64 MiB each.
 const MAX_TIME: Duration = Duration::from_secs(2);
 
-pub type CheckedBatch = Result<Bytes, RejectedBatch>;
+pub(super) type CheckedBatch = Result<Bytes, RejectedBatch>;
 
-pub struct ValidatedRequest {
+pub(crate) struct ValidatedRequest {
     pub version: i16,
     pub request: ProduceRequest,
     /// One for each partition, in the order of the request.
@@ -32,8 +32,9 @@ pub struct ValidatedRequest {
 
 /// Whether validating `request` involves compression: one of its batches is compressed, or the `compression.type` of
 /// one of its topics names a codec.
-pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
-    let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
+pub(crate) fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
+    let image = cx.cluster.image();
+    let spec = cx.cluster.spec();
     let is_compressed = |batch: &Bytes| {
         let codec = BatchHeader::parse(batch).and_then(|header| header.compression());
         codec.is_ok_and(|codec| codec != Compression::None)
@@ -56,14 +57,21 @@ pub fn needs_codec(cx: &HandlerContext, request: &ProduceRequest) -> bool {
 ///
 /// Decompression can be expensive, so the work for one request is limited by [`MAX_TIME`] and [`MAX_BYTES`]. Batches
 /// beyond either limit get the retriable error `RequestTimedOut`.
-pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> ValidatedRequest {
-    let (image, spec) = (cx.cluster.image(), cx.cluster.spec());
+pub(crate) fn validate(
+    cx: &HandlerContext,
+    version: i16,
+    request: ProduceRequest,
+) -> ValidatedRequest {
+    let image = cx.cluster.image();
+    let spec = cx.cluster.spec();
     let validator = BatchValidator {
         version,
         transactional: request.transactional_id.is_some(),
         now_ms: now_ms(),
     };
-    let (mut batches, mut bytes, began) = (Vec::new(), 0, Instant::now());
+    let mut batches = Vec::new();
+    let mut bytes = 0;
+    let began = Instant::now();
     for data in &request.topic_data {
         let topic = image
             .topic(&data.name)
@@ -90,12 +98,13 @@ pub fn validate(cx: &HandlerContext, version: i16, request: ProduceRequest) -> V
 ///
 /// Use it for compressed batches, which can expand to 64 MiB. On an async thread, that work could delay pings until the
 /// peers consider this node down.
-pub async fn validate_in_thread(
+pub(crate) async fn validate_in_thread(
     cx: &Arc<HandlerContext>,
     version: i16,
     request: ProduceRequest,
 ) -> ValidatedRequest {
-    let (cx, permit) = (Arc::clone(cx), DECOMPRESSION_PERMITS.acquire().await);
+    let cx = Arc::clone(cx);
+    let permit = DECOMPRESSION_PERMITS.acquire().await;
     let thread = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         validate(&cx, version, request)

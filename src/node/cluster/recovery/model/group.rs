@@ -255,8 +255,9 @@ impl<const N: usize> Group<N> {
     /// Only one disk is lost at a time: all other replicas must be complete.
     fn lose_disk(&mut self, node: Node) -> Option<()> {
         self.bounds.lost_disks = self.bounds.lost_disks.checked_sub(1)?;
-        let mut others = (0..N).filter(|other| *other != node);
-        let complete = others.all(|other| self.replicas[other].recovery == Recovery::Complete);
+        let complete = (0..N)
+            .filter(|other| *other != node)
+            .all(|other| self.replicas[other].recovery == Recovery::Complete);
         let emptied = Self::new(self.bounds).replicas[node];
         complete.then(|| {
             self.replicas[node] = Replica {

@@ -41,9 +41,14 @@ impl<const N: usize> Model for Voters<N> {
             ]);
             steps.extend((1..=TERMS).map(|term| Step::Append { term, to: node }));
             for other in (0..N).filter(|other| *other != node) {
-                let (voter, candidate) = (other, node);
-                let (from, to) = (other, node);
-                steps.extend([Step::Vote { voter, candidate }, Step::Answer { from, to }]);
+                steps.push(Step::Vote {
+                    voter: other,
+                    candidate: node,
+                });
+                steps.push(Step::Answer {
+                    from: other,
+                    to: node,
+                });
             }
         }
     }

@@ -23,7 +23,7 @@ use crate::metadata::{MetadataImage, PartitionImage, Reassignment, RecordLoss, T
 const TOPIC: TopicId = TopicId(Uuid::from_u128(1));
 
 /// Metadata with one topic "t" of two partitions.
-pub fn image() -> MetadataImage {
+pub(super) fn image() -> MetadataImage {
     image_of(TOPIC)
 }
 
@@ -81,8 +81,12 @@ async fn commit_at(
 }
 
 fn codes(response: &OffsetCommitResponse) -> Vec<i16> {
-    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.map(|partition| partition.error_code).collect()
+    response
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|partition| partition.error_code)
+        .collect()
 }
 
 async fn fetch_at(stage: &Stage, version: i16, request: OffsetFetchRequest) -> OffsetFetchResponse {
@@ -130,25 +134,31 @@ fn fetch_request(version: i16, partitions: Option<Vec<i32>>) -> OffsetFetchReque
 /// Partition, offset, epoch and metadata of every partition in the response.
 fn positions(response: &OffsetFetchResponse) -> Vec<(i32, i64, i32, String)> {
     let of_groups = response.groups.iter().flat_map(|group| {
-        let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.map(|partition| {
+        group
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|partition| {
+                (
+                    partition.partition_index,
+                    partition.committed_offset,
+                    partition.committed_leader_epoch,
+                    partition.metadata.as_deref().unwrap_or_default().to_owned(),
+                )
+            })
+    });
+    let of_topics = response
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|partition| {
             (
                 partition.partition_index,
                 partition.committed_offset,
                 partition.committed_leader_epoch,
                 partition.metadata.as_deref().unwrap_or_default().to_owned(),
             )
-        })
-    });
-    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let of_topics = partitions.map(|partition| {
-        (
-            partition.partition_index,
-            partition.committed_offset,
-            partition.committed_leader_epoch,
-            partition.metadata.as_deref().unwrap_or_default().to_owned(),
-        )
-    });
+        });
     of_groups.chain(of_topics).collect()
 }
 

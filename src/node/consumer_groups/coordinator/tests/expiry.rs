@@ -24,7 +24,8 @@ fn offset_expiration_removes_a_consumer_group_that_has_no_offsets_left() {
     let mut bench = Bench::new();
     bench.commit_to("g", "t", 0, 1);
     bench.store_all();
-    let (request, offsets) = (bench.request(), [("t".to_owned(), 0)]);
+    let request = bench.request();
+    let offsets = [("t".to_owned(), 0)];
     let deleted = bench
         .coordinator
         .delete_offsets("g", &offsets, request, &mut bench.effects);

@@ -61,7 +61,8 @@ fn removing_the_offsets_of_a_deleted_topic_keeps_a_new_commit_for_the_recreated_
 
 #[test]
 fn purging_the_offsets_of_a_recreated_topic_keeps_a_pending_transactional_offset() {
-    let (mut bench, mut other) = (Bench::new(), Bench::new());
+    let mut bench = Bench::new();
+    let mut other = Bench::new();
     let [before, after] = [0; 2].map(|_| TopicId::random());
     bench.commit_for(before, "t", 100);
     bench.store_all();

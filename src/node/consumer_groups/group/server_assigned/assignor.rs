@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{AssignedMember, Partitions, SubscribedTopics};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Assignor {
+pub(crate) enum Assignor {
     /// Gives all members about as many partitions, and moves few of them.
     #[default]
     Uniform,
@@ -27,7 +27,7 @@ type Subscribers = BTreeMap<TopicId, TopicSubscribers>;
 
 impl Assignor {
     /// The value of `group.remote.assignor` that selects this assignor.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
             Self::Range => "range",
@@ -35,7 +35,7 @@ impl Assignor {
     }
 
     /// `None` if no assignor has this name.
-    pub fn named(name: &str) -> Option<Self> {
+    pub(crate) fn named(name: &str) -> Option<Self> {
         [Self::Uniform, Self::Range]
             .into_iter()
             .find(|assignor| assignor.name() == name)

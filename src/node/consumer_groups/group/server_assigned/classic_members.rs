@@ -16,10 +16,9 @@ use crate::consumer_groups::group::{
 use crate::metadata::MetadataImage;
 
 fn with_ids(assignment: &MemberAssignment, image: &MetadataImage) -> Partitions {
-    let topics = assignment
+    assignment
         .iter()
-        .filter_map(|(name, indexes)| Some((image.topic(name)?.id, indexes)));
-    topics
+        .filter_map(|(name, indexes)| Some((image.topic(name)?.id, indexes)))
         .flat_map(|(id, indexes)| indexes.iter().map(move |index| (id, *index)))
         .collect()
 }
@@ -77,7 +76,7 @@ impl AssignedMember {
 
 impl ServerAssignedGroup {
     /// Takes over the members of a classic group. `None` if their assignor has data of its own, as Kafka Streams has.
-    pub fn from_classic<'a>(
+    pub(crate) fn from_classic<'a>(
         members: impl Iterator<Item = &'a Member>,
         generation: i32,
         image: &MetadataImage,
@@ -97,7 +96,7 @@ impl ServerAssignedGroup {
     }
 
     /// The members for a classic group; `None` if one of them sends ConsumerGroupHeartbeat.
-    pub fn to_classic(&self, now: Instant) -> Option<Vec<Member>> {
+    pub(crate) fn to_classic(&self, now: Instant) -> Option<Vec<Member>> {
         let members = (0..).zip(&self.members).map(|(order, (id, member))| {
             Some(Member {
                 protocols: member.classic_protocols.clone()?,
@@ -136,7 +135,7 @@ impl ServerAssignedGroup {
     }
 
     /// Handles JoinGroup. Fails if the client is no consumer, needs a member id or is fenced, or if the group is full.
-    pub fn join(
+    pub(crate) fn join(
         &mut self,
         join: &JoinRequest,
         image: &MetadataImage,
@@ -162,8 +161,8 @@ impl ServerAssignedGroup {
         let member = self.member_mut(id);
         member.client_id.clone_from(&join.client_id);
         member.client_host.clone_from(&join.client_host);
-        (member.session_timeout, member.rebalance_timeout) =
-            (join.session_timeout, join.rebalance_timeout);
+        member.session_timeout = join.session_timeout;
+        member.rebalance_timeout = join.rebalance_timeout;
         member.classic_protocols = Some(join.protocols.clone());
         self.subscribe(id, subscription, image);
         self.reconcile(id, Some(&owned), now);
@@ -198,7 +197,7 @@ impl ServerAssignedGroup {
     }
 
     /// Handles SyncGroup. Fails if the member is unknown or fenced, or must rejoin.
-    pub fn sync(
+    pub(crate) fn sync(
         &mut self,
         sync: &SyncRequest,
         now: Instant,
@@ -224,7 +223,7 @@ impl ServerAssignedGroup {
     }
 
     /// Handles Heartbeat. Fails if the member is unknown or fenced, or must rejoin.
-    pub fn classic_heartbeat(
+    pub(crate) fn classic_heartbeat(
         &mut self,
         identity: CommitIdentity<'_>,
         now: Instant,
@@ -239,7 +238,7 @@ impl ServerAssignedGroup {
     }
 
     /// Handles LeaveGroup, with which an admin client may remove any member. Fails if it is unknown or fenced.
-    pub fn leave(&mut self, leaving: &LeavingMember) -> Result<(), ResponseError> {
+    pub(crate) fn leave(&mut self, leaving: &LeavingMember) -> Result<(), ResponseError> {
         let instance = leaving.instance.as_deref();
         let id = match self.static_member(instance) {
             Some((id, _)) if leaving.member_id.is_empty() => id.clone(),

@@ -8,14 +8,14 @@ use kafka_protocol::ResponseError;
 use super::{AssignedMember, Assignor, Partitions, ServerAssignedGroup, Subscription};
 use crate::metadata::MetadataImage;
 
-pub const JOIN_EPOCH: i32 = 0;
+pub(crate) const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 /// A static member that leaves with this epoch keeps its partitions until its session ends.
-pub const STATIC_LEAVE_EPOCH: i32 = -2;
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The topics, and the broker's settings for one group.
 #[derive(Debug, Clone, Copy)]
-pub struct GroupContext<'a> {
+pub(crate) struct GroupContext<'a> {
     pub image: &'a MetadataImage,
     pub session_timeout: Duration,
     pub max_size: usize,
@@ -24,7 +24,7 @@ pub struct GroupContext<'a> {
 
 /// A valid request. `None` means that a field is the same as in the member's last heartbeat.
 #[derive(Debug, Clone, Default)]
-pub struct Heartbeat {
+pub(crate) struct Heartbeat {
     pub member_id: String,
     pub epoch: i32,
     pub instance: Option<String>,
@@ -39,7 +39,7 @@ pub struct Heartbeat {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeartbeatAccepted {
+pub(crate) struct HeartbeatAccepted {
     pub epoch: i32,
     /// `None` if the member knows it already.
     pub assignment: Option<Partitions>,
@@ -47,7 +47,7 @@ pub struct HeartbeatAccepted {
 
 impl Heartbeat {
     /// The bytes of the topic names and the pattern.
-    pub fn subscription_bytes(&self) -> usize {
+    pub(crate) fn subscription_bytes(&self) -> usize {
         self.names
             .iter()
             .flatten()
@@ -79,13 +79,14 @@ impl Heartbeat {
 impl ServerAssignedGroup {
     /// Applies a heartbeat. Fails without a change if the member is unknown or fenced, if its instance id is in use, or
     /// if the group is full.
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         request: Heartbeat,
         context: GroupContext<'_>,
         now: Instant,
     ) -> Result<HeartbeatAccepted, ResponseError> {
-        let (id, instance) = (request.member_id.as_str(), request.instance.as_deref());
+        let id = request.member_id.as_str();
+        let instance = request.instance.as_deref();
         if request.epoch == JOIN_EPOCH {
             self.check_instance_released(id, instance)?;
             self.admit(id, instance, context.max_size)?;
@@ -143,7 +144,8 @@ impl ServerAssignedGroup {
             assignor: request.assignor.or(before.assignor),
         };
         member.rack = request.rack.or(member.rack.take());
-        (member.client_id, member.client_host) = (request.client_id, request.client_host);
+        member.client_id = request.client_id;
+        member.client_host = request.client_host;
         member.rebalance_timeout = request
             .rebalance_timeout
             .unwrap_or(member.rebalance_timeout);

@@ -15,23 +15,25 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-pub use assignor::Assignor;
+pub(crate) use assignor::Assignor;
 use chronik_model::TopicId;
-pub use heartbeat::{GroupContext, Heartbeat, HeartbeatAccepted, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+pub(crate) use heartbeat::{
+    GroupContext, Heartbeat, HeartbeatAccepted, JOIN_EPOCH, STATIC_LEAVE_EPOCH,
+};
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use topics::SubscribedTopics;
-pub use topics::{Subscription, compile_pattern};
+pub(crate) use topics::{Subscription, compile_pattern};
 
 use super::{AssignmentProtocol, CommitIdentity, OffsetChange};
 use crate::metadata::MetadataImage;
 use crate::planted_bugs;
 
 /// Pairs of a topic and the index of a partition.
-pub type Partitions = BTreeSet<(TopicId, u32)>;
+pub(crate) type Partitions = BTreeSet<(TopicId, u32)>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct ServerAssignedGroup {
+pub(crate) struct ServerAssignedGroup {
     pub epoch: i32,
     pub members: BTreeMap<String, AssignedMember>,
     pub topics: SubscribedTopics,
@@ -41,7 +43,7 @@ pub struct ServerAssignedGroup {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct AssignedMember {
+pub(crate) struct AssignedMember {
     pub epoch: i32,
     /// The epoch that the member still sends if it has missed the responses with later ones.
     previous_epoch: i32,
@@ -105,7 +107,7 @@ impl AssignedMember {
         }
     }
 
-    pub fn end_session(&mut self, now: Instant) {
+    pub(crate) fn end_session(&mut self, now: Instant) {
         self.session_ends = Some(now);
     }
 
@@ -128,7 +130,7 @@ impl AssignedMember {
 
 impl ServerAssignedGroup {
     /// The name that Kafka uses for the group's state.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         let is_reconciled = |member: &AssignedMember| {
             member.epoch == self.epoch && member.assigned == member.target
         };
@@ -144,7 +146,7 @@ impl ServerAssignedGroup {
     }
 
     /// The assignor that most members ask for, or else the broker's default.
-    pub fn assignor(&self) -> Assignor {
+    pub(crate) fn assignor(&self) -> Assignor {
         let votes = self
             .members
             .values()
@@ -157,7 +159,7 @@ impl ServerAssignedGroup {
     }
 
     /// The names of all topics that a member subscribes to.
-    pub fn topics_in_use(&self) -> BTreeSet<String> {
+    pub(crate) fn topics_in_use(&self) -> BTreeSet<String> {
         self.members
             .values()
             .flat_map(|member| self.topics.names_in(&member.subscription))
@@ -166,7 +168,7 @@ impl ServerAssignedGroup {
     }
 
     /// When the next session or rebalance timeout is due.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.members
             .values()
             .filter_map(AssignedMember::deadline)
@@ -174,7 +176,7 @@ impl ServerAssignedGroup {
     }
 
     /// Starts the timers of all members, after the group was loaded from the log.
-    pub fn restart_sessions(&mut self, now: Instant) {
+    pub(crate) fn restart_sessions(&mut self, now: Instant) {
         for member in self.members.values_mut() {
             member.renew_session(now);
             if !member.revoking.is_empty() {
@@ -184,7 +186,7 @@ impl ServerAssignedGroup {
     }
 
     /// Removes the members that have missed a timeout.
-    pub fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         let late = self.members.extract_if(.., |_, member| {
             member.deadline().is_some_and(|deadline| deadline <= now)
         });
@@ -194,7 +196,7 @@ impl ServerAssignedGroup {
     /// Checks that a member may commit offsets. A commit may cross the heartbeat that raises the member's epoch, so an
     /// older epoch is valid if the member has owned all these partitions since then (KIP-1251). Otherwise fails as
     /// [`Self::check_epoch`] does.
-    pub fn check_commit(
+    pub(crate) fn check_commit(
         &self,
         identity: CommitIdentity<'_>,
         changes: &[OffsetChange],
@@ -214,7 +216,7 @@ impl ServerAssignedGroup {
     }
 
     /// Checks that a member may fetch offsets. Fails if it is unknown, or does not send its current epoch.
-    pub fn check_epoch(&self, identity: CommitIdentity<'_>) -> Result<(), ResponseError> {
+    pub(crate) fn check_epoch(&self, identity: CommitIdentity<'_>) -> Result<(), ResponseError> {
         match self.members.get(identity.member_id) {
             None => Err(ResponseError::UnknownMemberId),
             Some(member) if member.epoch == identity.generation => Ok(()),

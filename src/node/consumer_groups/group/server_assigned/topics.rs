@@ -15,7 +15,7 @@ use crate::metadata::MetadataImage;
 const MAX_COMPILED_PATTERN_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subscription {
+pub(crate) struct Subscription {
     pub names: BTreeSet<String>,
     /// A regular expression in the syntax of RE2; empty for none.
     pub pattern: String,
@@ -23,7 +23,7 @@ pub struct Subscription {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct SubscribedTopic {
+pub(crate) struct SubscribedTopic {
     /// An index of the metadata log. It is the first field, so that a topic sorts after a deleted one of its name.
     created_at: u64,
     pub id: TopicId,
@@ -31,7 +31,7 @@ pub struct SubscribedTopic {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct SubscribedTopics {
+pub(crate) struct SubscribedTopics {
     pub existing: BTreeMap<String, SubscribedTopic>,
     /// The topic names that each pattern matches.
     matches: BTreeMap<String, BTreeSet<String>>,
@@ -41,7 +41,7 @@ pub struct SubscribedTopics {
 
 impl Subscription {
     /// The bytes of the topic names and the pattern.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.names
             .iter()
             .chain([&self.pattern])
@@ -51,7 +51,7 @@ impl Subscription {
 }
 
 /// Compiles a pattern that must match a whole topic name. Fails if it is invalid or too large.
-pub fn compile_pattern(pattern: &str) -> Result<Regex, regex::Error> {
+pub(crate) fn compile_pattern(pattern: &str) -> Result<Regex, regex::Error> {
     // As in RE2, classes such as `\w` are ASCII.
     let compile = |text: &str| {
         RegexBuilder::new(text)
@@ -83,7 +83,8 @@ fn without_set_operations(pattern: &str) -> String {
         regex::Regex::new(r"(?s)\\[dswDSW]-|\\.|\[:\^?[a-z]+:\]|.")
             .expect("the expression is valid")
     });
-    let (mut escaped, mut is_in_class) = (String::new(), false);
+    let mut escaped = String::new();
+    let mut is_in_class = false;
     for token in TOKEN.find_iter(pattern).map(|token| token.as_str()) {
         match token.as_bytes() {
             [b'\\', _, b'-'] => escaped += &token.replace('-', r"\-"),
@@ -97,14 +98,14 @@ fn without_set_operations(pattern: &str) -> String {
 
 impl SubscribedTopics {
     /// Whether the last refresh has used this metadata.
-    pub fn is_from(&self, image: &MetadataImage) -> bool {
+    pub(crate) fn is_from(&self, image: &MetadataImage) -> bool {
         self.metadata_index == Some(image.applied)
     }
 
     /// Looks up the topics of the subscriptions, and returns whether they have changed.
     ///
     /// A new coordinator may have stale metadata, and must not revoke partitions because of it.
-    pub fn refresh<'a>(
+    pub(crate) fn refresh<'a>(
         &mut self,
         subscriptions: impl Iterator<Item = &'a Subscription>,
         image: &MetadataImage,
@@ -152,7 +153,7 @@ impl SubscribedTopics {
     }
 
     /// The topics that a subscription names or matches. Not all of them need to exist.
-    pub fn names_in<'a>(
+    pub(crate) fn names_in<'a>(
         &'a self,
         subscription: &'a Subscription,
     ) -> impl Iterator<Item = &'a String> {
@@ -165,7 +166,7 @@ impl SubscribedTopics {
     }
 
     /// Groups partitions by the name of their topic. Leaves out topics without a subscriber.
-    pub fn with_names(&self, partitions: &Partitions) -> MemberAssignment {
+    pub(crate) fn with_names(&self, partitions: &Partitions) -> MemberAssignment {
         let topics = self.existing.iter().map(|(name, topic)| {
             let own = partitions.range((topic.id, 0)..=(topic.id, u32::MAX));
             (

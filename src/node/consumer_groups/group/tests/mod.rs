@@ -15,18 +15,18 @@ use kafka_protocol::ResponseError;
 use super::*;
 use crate::consumer_groups::records::{GroupValue, Key};
 
-pub const SESSION: Duration = Duration::from_secs(10);
-pub const REBALANCE: Duration = Duration::from_mins(1);
+pub(super) const SESSION: Duration = Duration::from_secs(10);
+pub(super) const REBALANCE: Duration = Duration::from_mins(1);
 
 /// A group with its clock and its effects.
-pub struct Bench {
+pub(super) struct Bench {
     pub group: ConsumerGroup,
     pub effects: Effects,
     requests: u64,
 }
 
 /// A JoinGroup under construction.
-pub fn member(id: &str) -> JoinRequest {
+pub(super) fn member(id: &str) -> JoinRequest {
     JoinRequest {
         request: RequestId(0),
         version: 5,
@@ -44,7 +44,7 @@ pub fn member(id: &str) -> JoinRequest {
 }
 
 /// A JoinGroup without a member id; the member will get this one.
-pub fn newcomer(new_id: &str) -> JoinRequest {
+pub(super) fn newcomer(new_id: &str) -> JoinRequest {
     JoinRequest {
         new_id: new_id.to_owned(),
         version: 3,
@@ -53,7 +53,7 @@ pub fn newcomer(new_id: &str) -> JoinRequest {
 }
 
 /// The first JoinGroup of a static member, which will get this id.
-pub fn static_newcomer(instance: &str, new_id: &str) -> JoinRequest {
+pub(super) fn static_newcomer(instance: &str, new_id: &str) -> JoinRequest {
     JoinRequest {
         instance: Some(instance.to_owned()),
         version: 8,
@@ -61,7 +61,7 @@ pub fn static_newcomer(instance: &str, new_id: &str) -> JoinRequest {
     }
 }
 
-pub fn offers(names: &[&str]) -> Vec<AssignmentProtocol> {
+pub(super) fn offers(names: &[&str]) -> Vec<AssignmentProtocol> {
     let offer = |name: &&str| AssignmentProtocol {
         name: (*name).to_owned(),
         metadata: Bytes::from(format!("topics by {name}")),
@@ -70,11 +70,11 @@ pub fn offers(names: &[&str]) -> Vec<AssignmentProtocol> {
 }
 
 impl Bench {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self::with_delay(Duration::ZERO)
     }
 
-    pub fn with_delay(delay: Duration) -> Self {
+    pub(super) fn with_delay(delay: Duration) -> Self {
         let now = EventTime {
             at: Instant::now(),
             wall_ms: 1_000_000,
@@ -87,7 +87,7 @@ impl Bench {
     }
 
     /// Advances the clock and fires every timer at its time.
-    pub fn pass(&mut self, time: Duration) {
+    pub(super) fn pass(&mut self, time: Duration) {
         let until = self.effects.now.at + time;
         while let Some(due) = self.group.deadline().filter(|due| *due <= until) {
             self.go_to(due);
@@ -107,7 +107,7 @@ impl Bench {
         RequestId(self.requests)
     }
 
-    pub fn join(&mut self, join: JoinRequest) -> RequestId {
+    pub(super) fn join(&mut self, join: JoinRequest) -> RequestId {
         let request = self.request();
         self.group
             .join(JoinRequest { request, ..join }, &mut self.effects);
@@ -115,12 +115,12 @@ impl Bench {
     }
 
     /// Joins and expects a response at once.
-    pub fn join_now(&mut self, join: JoinRequest) -> Result<JoinAccepted, JoinRefused> {
+    pub(super) fn join_now(&mut self, join: JoinRequest) -> Result<JoinAccepted, JoinRefused> {
         let request = self.join(join);
         self.joined(request).expect("the join is answered at once")
     }
 
-    pub fn sync(&mut self, id: &str, generation: i32, assigned: &[&str]) -> RequestId {
+    pub(super) fn sync(&mut self, id: &str, generation: i32, assigned: &[&str]) -> RequestId {
         let request = self.request();
         let assignment = assigned
             .iter()
@@ -147,14 +147,17 @@ impl Bench {
         Some(self.effects.responses.remove(at).1)
     }
 
-    pub fn joined(&mut self, request: RequestId) -> Option<Result<JoinAccepted, JoinRefused>> {
+    pub(super) fn joined(
+        &mut self,
+        request: RequestId,
+    ) -> Option<Result<JoinAccepted, JoinRefused>> {
         match self.answer(request)? {
             GroupResponse::Join(answer) => Some(answer),
             other => panic!("a join was answered with {other:?}"),
         }
     }
 
-    pub fn synced(&mut self, request: RequestId) -> Option<Result<Bytes, ResponseError>> {
+    pub(super) fn synced(&mut self, request: RequestId) -> Option<Result<Bytes, ResponseError>> {
         match self.answer(request)? {
             GroupResponse::Sync(answer) => Some(answer.map(|synced| synced.assignment)),
             other => panic!("a sync was answered with {other:?}"),
@@ -162,7 +165,7 @@ impl Bench {
     }
 
     /// Ends the oldest write and returns the stored value.
-    pub fn store(&mut self, result: Result<(), ResponseError>) -> GroupValue {
+    pub(super) fn store(&mut self, result: Result<(), ResponseError>) -> GroupValue {
         let write = self.effects.writes.remove(0);
         assert_eq!(write.records.len(), 1);
         let record = &write.records[0];
@@ -194,11 +197,11 @@ impl Bench {
         GroupValue::decode(record.value.as_ref().unwrap()).unwrap()
     }
 
-    pub fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), ResponseError> {
+    pub(super) fn heartbeat(&mut self, id: &str, generation: i32) -> Result<(), ResponseError> {
         self.group.heartbeat(id, None, generation, self.effects.now)
     }
 
-    pub fn leave(&mut self, id: &str) -> Result<(), ResponseError> {
+    pub(super) fn leave(&mut self, id: &str) -> Result<(), ResponseError> {
         let leaver = LeavingMember {
             member_id: id.to_owned(),
             instance: None,
@@ -207,14 +210,14 @@ impl Bench {
     }
 
     /// A stable group of dynamic members in generation 2 (1 when there is only one).
-    pub fn stable(ids: &[&str]) -> Self {
+    pub(super) fn stable(ids: &[&str]) -> Self {
         let mut bench = Self::new();
         bench.settle(ids.iter().map(|id| newcomer(id)).collect());
         bench
     }
 
     /// Adds these new members together and makes the group stable.
-    pub fn settle(&mut self, members: Vec<JoinRequest>) {
+    pub(super) fn settle(&mut self, members: Vec<JoinRequest>) {
         let ids: Vec<String> = members.iter().map(|join| join.new_id.clone()).collect();
         let first = members[0].clone();
         let mut requests: Vec<RequestId> =
@@ -245,7 +248,7 @@ impl Bench {
     }
 
     /// Advances the clock while all these members send heartbeats.
-    pub fn live(&mut self, ids: &[&str], time: Duration) {
+    pub(super) fn live(&mut self, ids: &[&str], time: Duration) {
         let until = self.effects.now.at + time;
         while self.effects.now.at < until {
             for id in ids {
@@ -257,23 +260,23 @@ impl Bench {
         }
     }
 
-    pub fn ids(&self) -> Vec<&str> {
+    pub(super) fn ids(&self) -> Vec<&str> {
         self.group.members.keys().map(String::as_str).collect()
     }
 
     /// The group that a new coordinator loads after this one stored `value`.
-    pub fn reloaded(&self, value: GroupValue) -> ConsumerGroup {
+    pub(super) fn reloaded(&self, value: GroupValue) -> ConsumerGroup {
         let mut group = ConsumerGroup::new("g", Duration::ZERO, self.effects.now);
         group.restore(value, self.effects.now).unwrap();
         group
     }
 
-    pub fn assignments(&self) -> BTreeMap<String, Bytes> {
+    pub(super) fn assignments(&self) -> BTreeMap<String, Bytes> {
         self.group.assignment()
     }
 }
 
-pub fn refused(code: ResponseError) -> Result<JoinAccepted, JoinRefused> {
+pub(super) fn refused(code: ResponseError) -> Result<JoinAccepted, JoinRefused> {
     let member_id = String::new();
     Err(JoinRefused { code, member_id })
 }

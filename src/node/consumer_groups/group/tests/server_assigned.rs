@@ -61,15 +61,13 @@ type EpochAndPartitions = Result<(i32, Vec<u32>), ResponseError>;
 
 impl Bench {
     fn send(&mut self, heartbeat: Heartbeat, image: &MetadataImage) -> RequestId {
-        let (request, context) = (
-            self.request(),
-            GroupContext {
-                image,
-                session_timeout: SESSION,
-                max_size: 3,
-                default_assignor: Assignor::Uniform,
-            },
-        );
+        let request = self.request();
+        let context = GroupContext {
+            image,
+            session_timeout: SESSION,
+            max_size: 3,
+            default_assignor: Assignor::Uniform,
+        };
         self.group
             .consumer_heartbeat((request, heartbeat), context, &mut self.effects);
         request
@@ -279,8 +277,12 @@ fn both_assignors_spread_seven_partitions_evenly_over_three_members() {
                 &image(7),
             );
         }
-        let members = bench.group.server_assigned().unwrap().members.values();
-        let targets: Vec<String> = members
+        let targets: Vec<String> = bench
+            .group
+            .server_assigned()
+            .unwrap()
+            .members
+            .values()
             .map(|member| {
                 member
                     .target

@@ -16,10 +16,10 @@ use crate::consumer_groups::group::{
     AssignmentProtocol, CommitIdentity, JoinRequest, LeavingMember, OffsetChange, SyncRequest,
 };
 use crate::consumer_groups::records::{OffsetValue, offset_key};
-pub use crate::coordinator::memory_log::{MemoryLog, Mode};
+pub(crate) use crate::coordinator::memory_log::{MemoryLog, Mode};
 use crate::metadata::MetadataImage;
 
-pub struct Stage {
+pub(crate) struct Stage {
     pub log: Arc<MemoryLog>,
     pub shard: Arc<GroupShard<MemoryLog>>,
     tasks: TaskTracker,
@@ -28,13 +28,14 @@ pub struct Stage {
 
 impl Stage {
     /// Starts a shard over this log.
-    pub fn over(log: Arc<MemoryLog>) -> Self {
+    pub(crate) fn over(log: Arc<MemoryLog>) -> Self {
         let shard = Arc::new(CoordinatorShard::new(
             Arc::clone(&log),
             || Coordinator::new(Duration::ZERO),
             Arc::default(),
         ));
-        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let stop = CancellationToken::new();
         tasks.spawn(Arc::clone(&shard).run(stop.clone()));
         Self {
             log,
@@ -45,24 +46,24 @@ impl Stage {
     }
 
     /// A shard that leads, with an empty log.
-    pub fn leading() -> Self {
+    pub(crate) fn leading() -> Self {
         let log = Arc::new(MemoryLog::default());
         log.lead(1);
         Self::over(log)
     }
 
-    pub async fn commit_one(&self) {
+    pub(crate) async fn commit_one(&self) {
         self.commit(0, 1).await.unwrap();
     }
 
     /// Adds a member that subscribes to "t" and makes the group stable.
-    pub async fn settle_member(&self) {
+    pub(crate) async fn settle_member(&self) {
         self.join(Duration::from_secs(10)).await.unwrap();
         self.sync().await.unwrap();
     }
 
     /// Starts another term in which the log cannot be read.
-    pub fn lose_reads(&self) {
+    pub(crate) fn lose_reads(&self) {
         self.log.forbid_reads();
         self.log.lead(2);
     }
@@ -175,7 +176,7 @@ impl Stage {
 }
 
 /// Yields until a condition holds. Fails after a timeout.
-pub async fn until(mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {
             tokio::task::yield_now().await;
@@ -271,7 +272,8 @@ fn offset_value(offset: i64) -> OffsetValue {
 async fn a_follower_preloads_committed_offsets_before_it_becomes_the_group_coordinator() {
     let stage = Stage::over(Arc::default());
     let value = offset_value(5);
-    let (key, value) = (offset_key("g", "t", 0), value.encode());
+    let key = offset_key("g", "t", 0);
+    let value = value.encode();
     stage.log.put(Some(&key), Some(&value));
     until(async || stage.log.reads() == 1).await;
     stage.log.forbid_reads();

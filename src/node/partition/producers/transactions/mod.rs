@@ -19,7 +19,7 @@ const NO_OFFSET: i64 = -1;
 
 /// A transaction whose records consumers with `read_committed` skip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AbortedTransaction {
+pub(crate) struct AbortedTransaction {
     pub producer_id: i64,
     pub first_offset: i64,
     /// The offset of the marker.
@@ -28,7 +28,7 @@ pub struct AbortedTransaction {
 
 impl AbortedTransaction {
     /// Whether a batch belongs to this transaction.
-    pub fn contains(&self, batch: &BatchHeader) -> bool {
+    pub(crate) fn contains(&self, batch: &BatchHeader) -> bool {
         batch.is_transactional()
             && batch.producer_id == self.producer_id
             && (self.first_offset..self.last_offset).contains(&batch.base_offset)
@@ -39,7 +39,7 @@ impl AbortedTransaction {
 /// appended only if no marker of its producer was written since. Otherwise a late batch could open
 /// a transaction that stays open (KIP-890).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct TransactionGuard {
+pub(crate) struct TransactionGuard {
     last_marker: Option<i64>,
     /// The producer's epoch, if it has an open transaction here.
     open_epoch: Option<i16>,
@@ -48,7 +48,7 @@ pub struct TransactionGuard {
 impl TransactionGuard {
     /// Whether the producer has an open transaction with this epoch on the partition. If not, the broker must verify
     /// the transaction with its coordinator before it appends a batch (KIP-890).
-    pub fn is_open(&self, producer_epoch: i16) -> bool {
+    pub(crate) fn is_open(&self, producer_epoch: i16) -> bool {
         self.open_epoch == Some(producer_epoch)
     }
 }
@@ -77,7 +77,7 @@ impl Default for ProducerTransaction {
 
 impl ProducerTransaction {
     /// Encodes this producer's transaction state and appends the bytes to `out`.
-    pub fn encode(&self, out: &mut BytesMut) {
+    pub(super) fn encode(&self, out: &mut BytesMut) {
         let first_offset = planted_bugs::stored_transaction_start(self.first_offset);
         out.put_i64(first_offset.unwrap_or(NO_OFFSET));
         out.put_i32(self.coordinator_epoch);
@@ -85,7 +85,7 @@ impl ProducerTransaction {
         out.put_i64(self.last_outcome.unwrap_or(NO_OFFSET));
     }
 
-    pub fn decode(bytes: &mut Bytes) -> io::Result<Self> {
+    pub(super) fn decode(bytes: &mut Bytes) -> io::Result<Self> {
         let offset = |wire| (wire != NO_OFFSET).then_some(wire);
         Ok(Self {
             first_offset: offset(bytes.try_get_i64()?),
@@ -108,7 +108,7 @@ pub(super) struct Transactions {
 impl Transactions {
     /// Serializes the list of aborted transactions to `out`. Open transactions are left out, because they are
     /// serialized with each producer's state.
-    pub fn encode(&self, out: &mut BytesMut) {
+    pub(super) fn encode(&self, out: &mut BytesMut) {
         out.put_u32(self.aborted.len() as u32);
         for aborted in &self.aborted {
             out.put_i64(aborted.producer_id);
@@ -124,7 +124,7 @@ impl ProducerTable {
     ///
     /// Duplicates are recognized by the offset of the commit or abort in the coordinator's log. A later coordinator may
     /// reuse those offsets after a data loss, so a marker with a higher coordinator epoch is never a duplicate.
-    pub fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
+    pub(crate) fn check_marker(&self, marker: &Marker) -> Result<SequenceCheck, ResponseError> {
         let Some(producer) = self.by_id.get(&marker.producer_id) else {
             return Ok(SequenceCheck::Fresh);
         };
@@ -146,14 +146,14 @@ impl ProducerTable {
     }
 
     /// The first offset of the producer's open transaction. `None` if no transaction is open.
-    pub fn transaction_start(&self, producer_id: i64) -> Option<i64> {
+    pub(crate) fn transaction_start(&self, producer_id: i64) -> Option<i64> {
         self.by_id.get(&producer_id)?.transaction.first_offset
     }
 
     /// Captures the producer's transaction state before the broker verifies the transaction with its coordinator
     /// (KIP-890). Pass the result to [`Self::check_transaction`], which detects whether the transaction has ended in
     /// the meantime.
-    pub fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
+    pub(crate) fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {
         let producer = self.by_id.get(&producer_id);
         let open = producer.filter(|producer| producer.transaction.first_offset.is_some());
         TransactionGuard {
@@ -168,7 +168,7 @@ impl ProducerTable {
     /// Fails with `InvalidTxnState` for a non-transactional batch in an open transaction. Fails with
     /// `NotEnoughReplicas` if the producer has committed or aborted since the snapshot. That code is used to make the
     /// client retry, since the batch may belong to its next transaction.
-    pub fn check_transaction(
+    pub(crate) fn check_transaction(
         &self,
         producer_id: i64,
         guard: Option<TransactionGuard>,
@@ -184,7 +184,7 @@ impl ProducerTable {
     }
 
     /// Opens the producer's transaction at `base_offset`. Does nothing if one is open or the producer is unknown.
-    pub fn open_transaction(&mut self, producer_id: i64, base_offset: i64) {
+    pub(crate) fn open_transaction(&mut self, producer_id: i64, base_offset: i64) {
         if let Some(producer) = self.by_id.get_mut(&producer_id)
             && producer.transaction.first_offset.is_none()
         {
@@ -195,7 +195,7 @@ impl ProducerTable {
 
     /// Commits or aborts a producer's open transaction, as `marker` specifies. `offset` is the marker's offset in the
     /// log. Also fences earlier epochs of that producer, even if no transaction is open.
-    pub fn end_transaction(&mut self, marker: &Marker, offset: i64) {
+    pub(crate) fn end_transaction(&mut self, marker: &Marker, offset: i64) {
         let producer = self.active(marker.producer_id, marker.producer_epoch);
         if marker.producer_epoch > producer.epoch {
             producer.epoch = marker.producer_epoch;
@@ -220,12 +220,12 @@ impl ProducerTable {
 
     /// Returns the offset at which the oldest open transaction begins. Consumers with `read_committed` must stop there
     /// (KIP-98). Returns `None` if no transaction is open.
-    pub fn first_unstable_offset(&self) -> Option<i64> {
+    pub(crate) fn first_unstable_offset(&self) -> Option<i64> {
         self.transactions.open.first().copied()
     }
 
     /// Forgets the aborted transactions that ended before the offset `log_start`.
-    pub fn drop_aborted_below(&mut self, log_start: i64) {
+    pub(crate) fn drop_aborted_below(&mut self, log_start: i64) {
         let aborted = &mut self.transactions.aborted;
         let kept = aborted.partition_point(|aborted| aborted.last_offset < log_start);
         aborted.drain(..kept);
@@ -233,11 +233,14 @@ impl ProducerTable {
 
     /// Returns the aborted transactions that overlap the offsets `from..end`, sorted by first offset. A transaction
     /// extends to its abort marker.
-    pub fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
+    pub(crate) fn aborted_between(&self, from: i64, end: i64) -> Vec<AbortedTransaction> {
         let aborted = &self.transactions.aborted;
         let skipped = aborted.partition_point(|aborted| aborted.last_offset < from);
-        let later = aborted[skipped..].iter().copied();
-        let mut found: Vec<_> = later.filter(|aborted| aborted.first_offset < end).collect();
+        let mut found: Vec<_> = aborted[skipped..]
+            .iter()
+            .copied()
+            .filter(|aborted| aborted.first_offset < end)
+            .collect();
         found.sort_unstable_by_key(|aborted| aborted.first_offset);
         found
     }

@@ -70,8 +70,9 @@ fn the_producer_table_lists_the_aborted_transactions_in_an_offset_range() {
     };
     table.end_transaction(&later, 14);
     let firsts = |table: &ProducerTable, from, end| {
-        let aborted = table.aborted_between(from, end).into_iter();
-        aborted
+        table
+            .aborted_between(from, end)
+            .into_iter()
             .map(|transaction| transaction.first_offset)
             .collect::<Vec<_>>()
     };

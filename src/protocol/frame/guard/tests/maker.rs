@@ -10,13 +10,13 @@ use super::super::is_flexible;
 use super::super::schema::{Field, WireType, schema_of};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Side {
+pub(super) enum Side {
     Request,
     Response,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Prefix {
+pub(super) enum Prefix {
     I16,
     I32,
     Varint,
@@ -24,13 +24,13 @@ pub enum Prefix {
 
 /// Position of a count or a length in a frame.
 #[derive(Debug, Clone, Copy)]
-pub struct Count {
+pub(super) struct Count {
     pub at: usize,
     pub prefix: Prefix,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Plan {
+pub(super) enum Plan {
     Valid,
     /// The n-th of the lengths that must not be null is null.
     Null(usize),
@@ -40,7 +40,7 @@ pub enum Plan {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Subject {
+pub(super) struct Subject {
     pub key: ApiKey,
     pub version: i16,
     pub side: Side,
@@ -48,14 +48,14 @@ pub struct Subject {
 
 /// A frame and the positions of its counts.
 #[derive(Debug)]
-pub struct Made {
+pub(super) struct Made {
     pub frame: Vec<u8>,
     pub counts: Vec<Count>,
     /// Number of lengths that must not be null.
     pub strict: usize,
 }
 
-pub fn make(subject: Subject, plan: Plan, seed: u64) -> Made {
+pub(super) fn make(subject: Subject, plan: Plan, seed: u64) -> Made {
     let rng = StdRng::seed_from_u64(seed);
     let made = Made {
         frame: Vec::new(),
@@ -287,7 +287,7 @@ fn is_length(kind: WireType) -> bool {
     !matches!(kind, WireType::Fixed(_) | WireType::Struct(_))
 }
 
-pub fn varint(mut value: u32) -> Vec<u8> {
+pub(super) fn varint(mut value: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
     while value >= 0x80 {
         bytes.push(value as u8 | 0x80);

@@ -48,7 +48,8 @@ type Codec<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Decodes a frame with the codec and encodes the result again.
 fn through_codec(subject: Subject, frame: &[u8]) -> Codec<Bytes> {
-    let (key, version) = (subject.key, subject.version);
+    let key = subject.key;
+    let version = subject.version;
     let mut rest = Bytes::copy_from_slice(frame);
     let mut again = BytesMut::new();
     match subject.side {
@@ -202,7 +203,8 @@ fn trailing_bytes_after_a_request_are_ignored() {
         let longer = Bytes::from([&frame[..], &[1, 0, 0]].concat());
         let trailing = check_request(subject.key, subject.version, &longer);
         assert_eq!(trailing.unwrap(), 3, "{subject:?}");
-        let (one, other) = (decode_request(frame), decode_request(longer));
+        let one = decode_request(frame);
+        let other = decode_request(longer);
         assert_eq!(one.ok(), other.ok(), "{subject:?}");
     }
 }

@@ -21,7 +21,7 @@ const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
 /// Checks the high watermarks that brokers returned, and adds violations to `findings`. A high watermark must never
 /// decrease, and must be above every offset that the same broker has acked. A broker must not return records above it,
 /// or reject an acked offset as out of range.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     regressions(facts, findings);
     decreases(
         facts,
@@ -57,7 +57,8 @@ fn regressions(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     }
     for comparison in clients.into_values() {
         largest_before(comparison, |place, before| {
-            let (read, earlier) = (&reads[place], &reads[before.place]);
+            let read = &reads[place];
+            let earlier = &reads[before.place];
             let Some(now) = high_watermark(read).filter(|now| *now < before.offset) else {
                 return;
             };
@@ -109,17 +110,16 @@ fn behind_own_acks(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// Reports each response with records beyond its high watermark, and each high watermark that covers
 /// records which do not exist.
 fn bounds(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let ends = facts.partitions.iter();
-    let ends: Vec<Option<i64>> = ends
+    let ends: Vec<Option<i64>> = facts
+        .partitions
+        .iter()
         .map(|partition| largest_end(facts, *partition))
         .collect();
     let numbers = 0..facts.partitions.len();
     let all_sent: Vec<_> = numbers.map(|number| all_sent(facts, number)).collect();
     for response in &facts.watermarks {
-        let (number, high_watermark) = (
-            facts.partition_index(response.partition),
-            response.high_watermark,
-        );
+        let number = facts.partition_index(response.partition);
+        let high_watermark = response.high_watermark;
         let present = facts.offsets[number].offsets();
         let below = present.partition_point(|offset| *offset < high_watermark);
         if let Some(end) = response.records_end.filter(|end| *end > high_watermark) {
@@ -160,19 +160,19 @@ fn all_sent(facts: &HistoryIndex<'_>, partition: usize) -> Vec<Micros> {
 /// append its records, and a transaction without a result its marker. `None` without a final read.
 fn largest_end(facts: &HistoryIndex<'_>, partition: TopicPartition) -> Option<i64> {
     let history = facts.history;
-    let attempts = history
+    let pending = history
         .attempts
         .iter()
-        .filter(|attempt| attempt.partition == partition);
-    let pending = attempts.filter(|attempt| {
-        matches!(
-            attempt.outcome,
-            ProduceOutcome::Unknown {
-                code: None | Some(REQUEST_TIMED_OUT | NOT_ENOUGH_REPLICAS_AFTER_APPEND),
-                ..
-            }
-        )
-    });
+        .filter(|attempt| attempt.partition == partition)
+        .filter(|attempt| {
+            matches!(
+                attempt.outcome,
+                ProduceOutcome::Unknown {
+                    code: None | Some(REQUEST_TIMED_OUT | NOT_ENOUGH_REPLICAS_AFTER_APPEND),
+                    ..
+                }
+            )
+        });
     let records: i64 = pending.map(|attempt| i64::from(attempt.values.1)).sum();
     let undecided = history.transactions.iter().filter(|transaction| {
         transaction.input.0 != partition.0
@@ -229,7 +229,8 @@ fn known_ends(facts: &HistoryIndex<'_>) -> Vec<StartsAndKnownOffsets> {
 /// Reports responses to ListOffsets with an end that the log had passed on any broker. A consumer that
 /// starts there gets old records as new ones.
 fn stale_ends(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let (responses, mut partitions) = (&facts.history.listed_ends, known_ends(facts));
+    let responses = &facts.history.listed_ends;
+    let mut partitions = known_ends(facts);
     for (place, listed) in responses.iter().enumerate() {
         findings.examined += 1;
         let (starts, _) = &mut partitions[facts.partition_index(listed.partition)];
@@ -257,7 +258,8 @@ fn stale_ends(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// Reports offsets that a broker rejected as out of range, although the log had reached them. Such an
 /// error makes a consumer reset its position.
 fn rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let (reads, mut partitions) = (&facts.history.reads, known_ends(facts));
+    let reads = &facts.history.reads;
+    let mut partitions = known_ends(facts);
     let rejected = ReadAnswer::Error {
         code: OFFSET_OUT_OF_RANGE,
     };
@@ -289,21 +291,22 @@ fn rejections(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
 /// Retention counts from the log end. The log end at that time is estimated from the acked records,
 /// and from the high watermarks that clients got, because a log may have records without an ack.
 fn may_have_expired(history: &History, read: &Read) -> i64 {
-    let sent = history.attempts.iter();
-    let sent =
-        sent.filter(|attempt| attempt.partition == read.partition && attempt.sent <= read.answered);
-    let acked = sent
+    let acked = history
+        .attempts
+        .iter()
+        .filter(|attempt| attempt.partition == read.partition && attempt.sent <= read.answered)
         .filter_map(ProduceAttempt::last_offset)
         .max()
         .unwrap_or(-1)
         + 1;
-    let seen = history.reads.iter();
-    let seen =
-        seen.filter(|fetch| fetch.partition == read.partition && fetch.sent <= read.answered);
-    let seen = seen.filter_map(|fetch| match fetch.answer {
-        ReadAnswer::Records { high_watermark, .. } => Some(high_watermark),
-        _ => None,
-    });
+    let seen = history
+        .reads
+        .iter()
+        .filter(|fetch| fetch.partition == read.partition && fetch.sent <= read.answered)
+        .filter_map(|fetch| match fetch.answer {
+            ReadAnswer::Records { high_watermark, .. } => Some(high_watermark),
+            _ => None,
+        });
     history
         .header
         .minimum

@@ -14,7 +14,7 @@ use crate::history::{
 
 /// Checks that all nodes return complete and matching Metadata responses at the end of the scenario. Also reports
 /// responses from any time in the scenario that cannot be right, such as one that lists a partition twice.
-pub fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
+pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     repetitions(facts.history, findings);
     impossible_states(facts.history, findings);
     invented_partitions(facts.history, findings);
@@ -57,8 +57,11 @@ fn final_wait(response: &MetadataSeen) -> std::ops::Range<Micros> {
 
 /// Metadata has no leader epochs before version 7, and the nodes may offer different versions.
 fn has_epochs(response: &MetadataSeen) -> bool {
-    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.any(|partition| partition.epoch != NO_EPOCH)
+    response
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .any(|partition| partition.epoch != NO_EPOCH)
 }
 
 fn without_epochs(response: &MetadataSeen) -> MetadataSeen {
@@ -98,7 +101,9 @@ fn impossible_states(history: &History, findings: &mut ViolationLog<'_>) {
         let mut responses = history.metadata_of(partition);
         if let Some((response, seen)) = responses.find(|(_, seen)| !is_possible(seen)) {
             findings.record_violation(ViolationLocation::partition(partition), |name| {
-                let (node, at, state) = (response.node, response.at, of_partition(seen));
+                let node = response.node;
+                let at = response.at;
+                let state = of_partition(seen);
                 format!("{node} described {name} at {at} in a state that it cannot have: {state}")
             });
         }
@@ -109,8 +114,12 @@ fn impossible_states(history: &History, findings: &mut ViolationLog<'_>) {
 fn invented_partitions(history: &History, findings: &mut ViolationLog<'_>) {
     let invented = history.metadata.iter().find_map(|response| {
         response.topics.iter().find_map(|topic| {
-            let created = history.topics.iter().filter(|own| own.name == topic.name);
-            let count = created.map(|own| own.partitions.len() as u32).max()?;
+            let count = history
+                .topics
+                .iter()
+                .filter(|own| own.name == topic.name)
+                .map(|own| own.partitions.len() as u32)
+                .max()?;
             let last = topic.partitions.iter().map(|seen| seen.partition).max()?;
             (last >= count).then_some((response, &topic.name, last))
         })
@@ -132,9 +141,15 @@ fn last_responses<'a>(facts: &HistoryIndex<'a>) -> Option<BTreeMap<NodeId, &'a M
         EndReason::Complete | EndReason::GaveUp => {}
         EndReason::Interrupted => return None,
     }
-    let settled = facts.history.metadata.iter();
-    let settled = settled.filter(|seen| seen.at >= healed);
-    Some(settled.map(|seen| (seen.node, seen)).collect())
+    Some(
+        facts
+            .history
+            .metadata
+            .iter()
+            .filter(|seen| seen.at >= healed)
+            .map(|seen| (seen.node, seen))
+            .collect(),
+    )
 }
 
 /// Checks that a response has every topic with all its partitions, and every broker.
@@ -188,11 +203,10 @@ fn usable(history: &History, response: &MetadataSeen, findings: &mut ViolationLo
         let Some((_, seen)) = described.find(|(other, _)| std::ptr::eq(*other, response)) else {
             continue;
         };
-        let logs = history
+        let newest = history
             .replicas
             .iter()
-            .filter(|log| log.partition == partition && log.ended <= response.at);
-        let newest = logs
+            .filter(|log| log.partition == partition && log.ended <= response.at)
             .flat_map(|log| &log.records.epochs)
             .map(|epoch| epoch.1)
             .max();
@@ -211,7 +225,8 @@ fn usable(history: &History, response: &MetadataSeen, findings: &mut ViolationLo
             &final_wait(response),
             ViolationLocation::partition(partition),
             |name| {
-                let (node, state) = (response.node, of_partition(seen));
+                let node = response.node;
+                let state = of_partition(seen);
                 format!("at the end, {node} describes {name} as {state}, but {but}")
             },
         );
@@ -225,10 +240,10 @@ fn invented_epochs(history: &History, findings: &mut ViolationLog<'_>) {
         .partitions()
         .filter(|one| !history.is_deleted(one.0))
     {
-        let led = history
+        let led: Vec<_> = history
             .metadata_of(partition)
-            .filter(|(_, seen)| seen.leader.is_some());
-        let led: Vec<_> = led.collect();
+            .filter(|(_, seen)| seen.leader.is_some())
+            .collect();
         let last: BTreeMap<_, _> = led
             .iter()
             .map(|(response, seen)| (response.node, seen.epoch))
@@ -236,7 +251,9 @@ fn invented_epochs(history: &History, findings: &mut ViolationLog<'_>) {
         let highest = last.into_values().max().unwrap_or_default();
         if let Some((response, seen)) = led.iter().find(|(_, seen)| seen.epoch > highest) {
             findings.record_violation(ViolationLocation::partition(partition), |name| {
-                let (node, epoch, at) = (response.node, seen.epoch, response.at);
+                let node = response.node;
+                let epoch = seen.epoch;
+                let at = response.at;
                 format!(
                     "{node} reported epoch {epoch} of {name} at {at}, but the last one is {highest}"
                 )
@@ -283,18 +300,22 @@ fn compare(first: &MetadataSeen, other: &MetadataSeen, findings: &mut ViolationL
     };
     for name in names(first).union(&names(other)) {
         let of = |seen: &MetadataSeen| {
-            let topic = seen.topics.iter().find(|topic| topic.name == *name);
-            topic.map_or_else(
-                || BTreeMap::from([(String::from(name), String::from("unknown"))]),
-                show,
-            )
+            seen.topics
+                .iter()
+                .find(|topic| topic.name == *name)
+                .map_or_else(
+                    || BTreeMap::from([(String::from(name), String::from("unknown"))]),
+                    show,
+                )
         };
-        let (ours, theirs) = (of(first), of(other));
+        let ours = of(first);
+        let theirs = of(other);
         for key in ours.keys().chain(theirs.keys()).collect::<BTreeSet<_>>() {
             let values = [&ours, &theirs].map(|all| all.get(key).map_or("nothing", String::as_str));
             let [one, two] = values;
             if one != two {
-                let (first, other) = (first.node, other.node);
+                let first = first.node;
+                let other = other.node;
                 findings.record_after_wait(&wait, ViolationLocation::default(), |_| {
                     format!(
                         "the metadata of {key} differs: {first} returned {one}, {other} returned \

@@ -6,8 +6,8 @@ use crate::checker::{Invariant, check_history};
 use crate::history::{EndReason, Event, MetadataSeen, Micros, PartitionSeen, TopicDeleted};
 
 fn result(seen: impl IntoIterator<Item = MetadataSeen>) -> InvariantResult {
-    let reported = seen.into_iter().map(Event::Metadata);
-    reported
+    seen.into_iter()
+        .map(Event::Metadata)
         .fold(HistoryBuilder::new(), HistoryBuilder::event)
         .result(Invariant::MetadataAgrees)
 }

@@ -96,7 +96,7 @@ fn violation() -> Violation {
 }
 
 /// A scenario with one run of a plot and a hand-written check result.
-pub fn checked(plot: SampleRun, verdict: Conclusion) -> ScenarioReport {
+pub(crate) fn checked(plot: SampleRun, verdict: Conclusion) -> ScenarioReport {
     let history = plot.history();
     let metrics = measure(&history);
     let took = Duration::from_millis(5_640);
@@ -104,7 +104,7 @@ pub fn checked(plot: SampleRun, verdict: Conclusion) -> ScenarioReport {
     ScenarioReport::new(plot.scenario, vec![run])
 }
 
-pub fn one_of_each() -> Report {
+pub(crate) fn one_of_each() -> Report {
     let named = |scenario| SampleRun {
         scenario,
         ..SampleRun::good()

@@ -5,7 +5,7 @@ mod checked;
 
 use std::time::Duration;
 
-pub use checked::{checked, one_of_each};
+pub(crate) use checked::{checked, one_of_each};
 use chronik_model::{Engine, NodeId};
 
 use crate::checker::check_history;
@@ -22,7 +22,7 @@ use crate::report::{Report, RunReport, ScenarioReport};
 use crate::{Invariant, catalog};
 
 /// A string that must be escaped in every document.
-pub const HOSTILE: &str =
+pub(crate) const HOSTILE: &str =
     "a\"b'<script>alert(1)</script>&amp;]]>--><img src=x onerror=1>\u{1b}[31m\u{0}";
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -34,7 +34,7 @@ const RESTARTED: u64 = 3_600_000;
 const LOAD: std::ops::Range<u64> = 320_000..5_200_000;
 
 #[derive(Debug, Clone, Copy)]
-pub struct SampleRun {
+pub(crate) struct SampleRun {
     pub scenario: &'static str,
     pub topic: &'static str,
     /// Additional time in µs until a new leader serves.
@@ -45,7 +45,7 @@ pub struct SampleRun {
 }
 
 impl SampleRun {
-    pub fn good() -> Self {
+    pub(crate) fn good() -> Self {
         Self {
             scenario: "leader-failover",
             topic: "e2e-failover",
@@ -55,7 +55,7 @@ impl SampleRun {
         }
     }
 
-    pub fn lossy() -> Self {
+    pub(crate) fn lossy() -> Self {
         Self {
             lost: 14,
             slower: 60_000,
@@ -63,14 +63,14 @@ impl SampleRun {
         }
     }
 
-    pub fn hostile() -> Self {
+    pub(crate) fn hostile() -> Self {
         Self {
             topic: HOSTILE,
             ..Self::lossy()
         }
     }
 
-    pub fn interrupted() -> Self {
+    pub(crate) fn interrupted() -> Self {
         Self {
             scenario: "rolling-restart",
             how: EndReason::Interrupted,
@@ -79,7 +79,7 @@ impl SampleRun {
     }
 
     /// The report of the run, as the checker and the metrics see its history.
-    pub fn run(self) -> RunReport {
+    pub(crate) fn run(self) -> RunReport {
         let history = self.history();
         let check = check_history(&history);
         let metrics = measure(&history);
@@ -87,7 +87,7 @@ impl SampleRun {
         RunReport::new(&history, check, metrics, took)
     }
 
-    pub fn history(self) -> History {
+    pub(crate) fn history(self) -> History {
         let mut builder = SampleBuilder {
             history: History::new(self.header()),
             plot: self,
@@ -246,7 +246,9 @@ impl SampleBuilder {
             self.send(intended, partition, again);
         }
         for partition in 0..3 {
-            let (id, idempotent, every) = (ClientId(partition + 1), false, Micros(PACE));
+            let id = ClientId(partition + 1);
+            let idempotent = false;
+            let every = Micros(PACE);
             self.say(Event::ClientSpan(ClientSpan {
                 client: LoadClient::Producer {
                     id,
@@ -322,7 +324,8 @@ impl SampleBuilder {
             nodes: vec![NodeId(1)],
             edges: Vec::new(),
         }));
-        let (status, expected) = (String::from("killed by SIGKILL"), true);
+        let status = String::from("killed by SIGKILL");
+        let expected = true;
         self.node(
             KILLED + 900,
             NodeId(1),
@@ -411,7 +414,8 @@ impl SampleBuilder {
             records.push(offset as i64, ValueId::of(partition, offset));
         }
         let place = TopicPartition(0, partition);
-        let (at, end) = (Micros(LOAD.end + 200_000), all as i64);
+        let at = Micros(LOAD.end + 200_000);
+        let end = all as i64;
         self.say(Event::LogEnd(LogEnd {
             sent: Micros(0),
             last_stable_lag: None,
@@ -435,12 +439,12 @@ impl SampleBuilder {
     }
 }
 
-pub fn scenario(plots: &[SampleRun]) -> ScenarioReport {
+pub(crate) fn scenario(plots: &[SampleRun]) -> ScenarioReport {
     let runs = plots.iter().map(|plot| plot.run()).collect();
     ScenarioReport::new(plots[0].scenario, runs)
 }
 
-pub fn report(scenarios: Vec<ScenarioReport>) -> Report {
+pub(crate) fn report(scenarios: Vec<ScenarioReport>) -> Report {
     Report {
         seed: 42,
         scenarios,

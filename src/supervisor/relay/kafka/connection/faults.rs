@@ -109,10 +109,10 @@ impl ClientConnection {
     /// Returns whether a fault with this effect applies to the connection.
     pub(super) fn record_hit_of(&self, effect: &ClientEffect) -> bool {
         let faults = self.route.faults.borrow();
-        let hits = faults
+        faults
             .iter()
-            .filter(|active| active.fault.effect == *effect && self.is_hit_by(&active.fault));
-        hits.inspect(|active| self.note_hit(active.id, &active.fault))
+            .filter(|active| active.fault.effect == *effect && self.is_hit_by(&active.fault))
+            .inspect(|active| self.note_hit(active.id, &active.fault))
             .count()
             > 0
     }

@@ -26,7 +26,7 @@ pub(super) struct FrameReader<'a> {
 }
 
 impl<'a> FrameReader<'a> {
-    pub fn new(socket: ReadHalf<Stream<'a>>) -> Self {
+    pub(super) fn new(socket: ReadHalf<Stream<'a>>) -> Self {
         let frames = LengthDelimitedCodec::builder()
             .max_frame_length(MAX_FRAME_BYTES)
             .length_adjustment(LENGTH as isize)
@@ -41,7 +41,7 @@ impl<'a> FrameReader<'a> {
 
     /// Reads the next Kafka frame and queues it with its arrival time. Marks the reader as closed at the end of the
     /// stream or on an error.
-    pub async fn read(&mut self) {
+    pub(super) async fn read(&mut self) {
         let Some(Ok(frame)) = self.frames.next().await else {
             self.is_open = false;
             return;
@@ -67,7 +67,7 @@ impl<'a> FrameReader<'a> {
 
     /// Returns the next Kafka frame. If a delay fault is active on `connection`, first waits until the delay has
     /// passed. Returns `None` at the end of the stream or after a read error.
-    pub async fn next(&mut self, connection: &ClientConnection) -> Option<Bytes> {
+    pub(super) async fn next(&mut self, connection: &ClientConnection) -> Option<Bytes> {
         let arrived = self.first().await?;
         let mut faults = connection.route.faults.subscribe();
         while arrived.elapsed() < connection.delay() {
@@ -83,7 +83,7 @@ impl<'a> FrameReader<'a> {
 
     /// Returns whether the connection stays open until the future `wait` completes. Keeps reading in the meantime, to
     /// notice if the peer closes the connection.
-    pub async fn stays_open_during(&mut self, wait: impl Future<Output = ()>) -> bool {
+    pub(super) async fn stays_open_during(&mut self, wait: impl Future<Output = ()>) -> bool {
         tokio::select! {
             biased;
             () = wait => true,
@@ -103,7 +103,7 @@ impl<'a> FrameReader<'a> {
 
     /// Waits until the other side has closed the connection and no frame is left to process. If there is such a frame,
     /// this future never completes, so use it as a branch of `select!`.
-    pub async fn closed(&mut self) {
+    pub(super) async fn closed(&mut self) {
         if self.first().await.is_some() {
             std::future::pending::<()>().await;
         }

@@ -33,7 +33,7 @@ type DeliveryGuard = oneshot::Sender<()>;
 
 /// The requests that the relays of all nodes keep: at most one for each [`sender_of`], so that its retry passes.
 #[derive(Debug, Clone, Default)]
-pub struct LateRequests(Arc<Mutex<HashMap<String, ReleaseCondition>>>);
+pub(crate) struct LateRequests(Arc<Mutex<HashMap<String, ReleaseCondition>>>);
 
 #[derive(Debug)]
 struct ReleaseCondition {
@@ -135,7 +135,7 @@ impl LateRequests {
 
 impl LateDelivery {
     /// Sends the request when it is released. Fails if that does not happen, or the node does not respond, in time.
-    pub async fn run(mut self, recorder: &SharedRecorder) -> io::Result<()> {
+    pub(super) async fn run(mut self, recorder: &SharedRecorder) -> io::Result<()> {
         let _guard = timeout(NEXT_WRITE_TIMEOUT, &mut self.request.released).await?;
         let response = timeout(RESPONSE_TIMEOUT, self.exchange()).await??;
         let mut recorder = recorder.lock();

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use self::frame_reader::FrameReader;
-pub use self::late_request::LateRequests;
+pub(super) use self::late_request::LateRequests;
 use self::late_request::{LateDelivery, LateRequest};
 use super::deleted_topics;
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest, result_codes};
@@ -42,7 +42,7 @@ const LENGTH: usize = 4;
 const QUEUE: usize = 256;
 
 #[derive(Debug, Clone)]
-pub struct ClientRoute {
+pub(super) struct ClientRoute {
     pub node: NodeId,
     pub kafka_port: u16,
     /// The nodes' own addresses, node 1 first.
@@ -55,7 +55,7 @@ pub struct ClientRoute {
 }
 
 #[derive(Debug, Clone)]
-pub struct ActiveClientFault {
+pub(crate) struct ActiveClientFault {
     pub id: FaultId,
     pub fault: ClientFault,
     /// The number of requests to which the fault was applied.
@@ -90,7 +90,7 @@ struct QueuedRequest<'a> {
 
 /// Forwards Kafka requests and responses between `client` and the broker of `route`, until the connection ends. On an
 /// error, resets the client's connection.
-pub async fn relay(mut client: TcpStream, route: ClientRoute) {
+pub(super) async fn relay(mut client: TcpStream, route: ClientRoute) {
     let recorder = route.recorder.clone();
     let ended = exchange(&mut client, route).await;
     if !matches!(ended, Ok(None)) {
@@ -108,7 +108,8 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<Opti
     let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, route.kafka_port)).await?;
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
-    let (mut first, mut from_node) = ([0], [0]);
+    let mut first = [0];
+    let mut from_node = [0];
     tokio::select! {
         peeked = client.peek(&mut first) => peeked?,
         // The node has exited, or has closed the idle connection.
@@ -199,7 +200,8 @@ impl ClientConnection {
         let mut is_cut = false;
         while let Some(mut bytes) = requests.next(self).await {
             is_cut |= self.apply_cut(&ClientEffect::CutRequests);
-            let (mut pending, mut needs_response) = (None, true);
+            let mut pending = None;
+            let mut needs_response = true;
             if let Some(refusal) = self.refuse_new_api_versions(&bytes) {
                 pending = Some(refusal);
                 bytes.clear();
@@ -275,7 +277,8 @@ impl ClientConnection {
     /// A newer broker would accept a version of ApiVersions that the relay cannot read. Its client would
     /// then choose other such versions, and learn the broker's own address.
     fn refuse_new_api_versions(&self, bytes: &Bytes) -> Option<PendingRequest<'_>> {
-        let (head, api) = (frame::peek(&bytes[LENGTH..]).ok()?, ApiKey::ApiVersions);
+        let head = frame::peek(&bytes[LENGTH..]).ok()?;
+        let api = ApiKey::ApiVersions;
         let is_too_new =
             head.api_key == api as i16 && head.api_version > rewrite::max_version(head.api_key);
         is_too_new.then(|| PendingRequest {
@@ -303,8 +306,9 @@ impl ClientConnection {
         }
         // After version 0 of SaslHandshake, a token has text in place of the version.
         let api = rewrite::decoded_api(head.api_key).filter(|_| head.api_version < 0x100)?;
-        let request = frame::decode_request(bytes.slice(LENGTH..)).ok();
-        let request = request.filter(|_| head.api_version <= rewrite::max_version(head.api_key));
+        let request = frame::decode_request(bytes.slice(LENGTH..))
+            .ok()
+            .filter(|_| head.api_version <= rewrite::max_version(head.api_key));
         if request.is_none() && !self.has_unread.swap(true, Ordering::Relaxed) {
             self.route.note_unread();
         }
@@ -317,7 +321,8 @@ impl ClientConnection {
         mut client: WriteHalf<Stream<'_>>,
         mut queue: mpsc::Receiver<QueuedRequest<'_>>,
     ) -> io::Result<()> {
-        let (mut positions, mut is_cut) = (FetchPositions::new(), false);
+        let mut positions = FetchPositions::new();
+        let mut is_cut = false;
         loop {
             let QueuedRequest {
                 pending,

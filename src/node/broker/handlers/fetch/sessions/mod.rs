@@ -27,7 +27,7 @@ use super::super::text;
 use super::IDS;
 
 /// The epoch of a request that uses no session.
-pub const NO_SESSION: i32 = -1;
+pub(super) const NO_SESSION: i32 = -1;
 /// The epoch of a request that starts a session.
 const NEW_SESSION: i32 = 0;
 /// Kafka's default for `max.incremental.fetch.session.cache.slots`.
@@ -43,14 +43,14 @@ type PartitionKey = (TopicName, Uuid, i32);
 
 /// A session, and the epoch that its next request must have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SessionEpoch {
+pub(crate) struct SessionEpoch {
     pub id: i32,
     pub epoch: i32,
 }
 
 /// All fetch sessions of a broker.
 #[derive(Debug)]
-pub struct FetchSessions {
+pub(crate) struct FetchSessions {
     sessions: HashMap<i32, FetchSession>,
     last_id: i32,
 }
@@ -58,7 +58,7 @@ pub struct FetchSessions {
 impl FetchSessions {
     /// Creates an empty cache of fetch sessions (KIP-227). Session ids start after `last_id`. Pass a random value, so
     /// that ids from before a broker restart do not match new sessions.
-    pub fn new(last_id: i32) -> Self {
+    pub(crate) fn new(last_id: i32) -> Self {
         Self {
             sessions: HashMap::new(),
             last_id,
@@ -69,7 +69,7 @@ impl FetchSessions {
     /// to `request`. Returns the session's id and epoch, or `None` for a fetch without a session.
     ///
     /// Fails if the session is unknown, the epoch is wrong, or the client switches between topic names and topic ids.
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         version: i16,
         request: &mut FetchRequest,
@@ -100,7 +100,7 @@ impl FetchSessions {
     /// Makes `response` an incremental Fetch response (KIP-227): sets its session id, and keeps only the partitions
     /// that changed since the session's previous response. Fails if the fetch session was evicted or used by another
     /// request in the meantime.
-    pub fn finish(
+    pub(crate) fn finish(
         &mut self,
         session: SessionEpoch,
         response: &mut FetchResponse,
@@ -112,14 +112,14 @@ impl FetchSessions {
 
     /// Ends the long poll of a session if `waiting`, a request behind it, closes that session. Otherwise each `close()` of
     /// Java's consumer would take `fetch.max.wait.ms`, as it does with Apache Kafka.
-    pub fn cancel_poll_if_closing(&self, waiting: &FetchRequest) {
+    pub(crate) fn cancel_poll_if_closing(&self, waiting: &FetchRequest) {
         if waiting.session_epoch == NO_SESSION {
             self.close_token(waiting.session_id).cancel();
         }
     }
 
     /// A token that is cancelled when the client asks to close the session `id`.
-    pub fn close_token(&self, id: i32) -> CancellationToken {
+    pub(crate) fn close_token(&self, id: i32) -> CancellationToken {
         self.sessions
             .get(&id)
             .map(|session| session.closing.clone())
@@ -241,11 +241,14 @@ impl FetchSession {
                     requested.with_unknown_tagged_fields(BTreeMap::new());
             }
         }
-        let topics = request.forgotten_topics_data.iter();
-        let forgotten: HashSet<PartitionKey> = topics
+        let forgotten: HashSet<PartitionKey> = request
+            .forgotten_topics_data
+            .iter()
             .flat_map(|topic| {
-                let partitions = topic.partitions.iter();
-                partitions.map(|index| (topic.topic.clone(), topic.topic_id, *index))
+                topic
+                    .partitions
+                    .iter()
+                    .map(|index| (topic.topic.clone(), topic.topic_id, *index))
             })
             .collect();
         self.partitions.retain(|key, _| !forgotten.contains(key));

@@ -29,8 +29,9 @@ impl Stage {
     /// Starts a session with that many partitions; returns its id, 0 for none.
     fn start(&mut self, partitions: i32) -> i32 {
         let mut request = asks(0, 0, &partitions_up_to(partitions));
-        let begun = self.begin(&mut request).unwrap();
-        begun.map_or(0, |session| session.id)
+        self.begin(&mut request)
+            .unwrap()
+            .map_or(0, |session| session.id)
     }
 
     fn touch(&mut self, id: i32) {
@@ -45,9 +46,12 @@ impl Stage {
         let mut response = response(data);
         self.sessions.finish(session, &mut response).unwrap();
         assert_eq!(response.session_id, id);
-        let topics = response.responses.iter();
-        let partitions = topics.flat_map(|topic| &topic.partitions);
-        partitions.map(|data| data.partition_index).collect()
+        response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|data| data.partition_index)
+            .collect()
     }
 }
 
@@ -79,8 +83,10 @@ fn forgets(request: FetchRequest, partitions: &[i32]) -> FetchRequest {
 }
 
 fn named(request: &FetchRequest) -> Vec<(i32, i64)> {
-    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions
+    request
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
         .map(|asked| (asked.partition, asked.fetch_offset))
         .collect()
 }
@@ -157,7 +163,8 @@ fn a_fetch_session_cannot_mix_topic_names_and_topic_ids() {
 #[test]
 fn an_incremental_fetch_adds_and_removes_session_topics_by_topic_id() {
     let mut stage = Stage::new();
-    let (old, new) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let old = Uuid::from_u128(1);
+    let new = Uuid::from_u128(2);
     let topic = |id| {
         let partitions = vec![FetchPartition::default()];
         let topic = FetchTopic::default().with_topic_id(id);
@@ -331,12 +338,16 @@ type Wanted = BTreeMap<i32, i64>;
 
 /// The request that changes the partitions of a session from `old` to `new`.
 fn change(session: SessionEpoch, old: &Wanted, new: &Wanted) -> FetchRequest {
-    let changed = new
+    let changed: Vec<(i32, i64)> = new
         .iter()
-        .filter(|(index, offset)| old.get(index) != Some(offset));
-    let changed: Vec<(i32, i64)> = changed.map(|(index, offset)| (*index, *offset)).collect();
-    let gone = old.keys().filter(|index| !new.contains_key(index));
-    let gone: Vec<i32> = gone.copied().collect();
+        .filter(|(index, offset)| old.get(index) != Some(offset))
+        .map(|(index, offset)| (*index, *offset))
+        .collect();
+    let gone: Vec<i32> = old
+        .keys()
+        .filter(|index| !new.contains_key(index))
+        .copied()
+        .collect();
     forgets(asks(session.id, session.epoch, &changed), &gone)
 }
 
@@ -349,13 +360,13 @@ proptest! {
     ) {
         let mut stage = Stage::new();
         let mut session = SessionEpoch { id: 0, epoch: NEW_SESSION };
-        let (mut old, mut view) = (Wanted::new(), Wanted::new());
+        let mut old = Wanted::new();
+        let mut view = Wanted::new();
         for (new, watermarks) in steps.into_iter().zip(watermarks) {
             let mut request = change(session, &old, &new);
             let begun = stage.begin(&mut request).unwrap();
             prop_assert_eq!(named(&request).into_iter().collect::<Wanted>(), new.clone());
-            let full = new.keys().map(|index| (*index, watermarks[*index as usize]));
-            let full: Wanted = full.collect();
+            let full: Wanted = new.keys().map(|index| (*index, watermarks[*index as usize])).collect();
             let mut response = response(full.iter().map(|(index, offset)| data(*index, *offset)).collect());
             old = new;
             let Some(next) = begun else {

@@ -1,6 +1,8 @@
 //! Damaged files: they are detected, reported, set aside and repaired. No read returns a wrong
 //! entry.
 
+mod random;
+
 use std::fs;
 use std::path::PathBuf;
 
@@ -113,14 +115,14 @@ fn is_front_of(log: &GroupLog, model: &Model) {
     assert_eq!(log.state().last, kept.last().map(|entry| entry.at));
 }
 
-pub fn flip(path: &Path, byte: usize) {
+pub(super) fn flip(path: &Path, byte: usize) {
     let mut bytes = fs::read(path).unwrap();
     bytes[byte] ^= 0x10;
     fs::write(path, bytes).unwrap();
 }
 
 /// Position of a payload in a file of the write-ahead log.
-pub fn position_of(path: &Path, payload: &[u8]) -> usize {
+pub(super) fn position_of(path: &Path, payload: &[u8]) -> usize {
     let bytes = fs::read(path).unwrap();
     bytes
         .windows(payload.len())
@@ -227,8 +229,8 @@ fn a_flipped_bit_in_the_wal_is_detected_after_a_kill() {
         let (path, at) = wal
             .find_map(|path| {
                 let bytes = fs::read(&path).unwrap();
-                let mut windows = bytes.windows(payload.len());
-                windows
+                bytes
+                    .windows(payload.len())
                     .rposition(|window| window == payload)
                     .map(|at| (path, at))
             })
@@ -378,7 +380,8 @@ fn the_initial_wal_file_is_deleted_when_the_checkpoint_moves_to_a_later_file() {
 fn recovery_reports_data_loss_if_the_snapshot_that_replaced_old_entries_is_corrupt() {
     let dir = ram_dir();
     let storage = open(dir.path());
-    let (kept, purged) = (records(&storage, 0), records(&storage, 1));
+    let kept = records(&storage, 0);
+    let purged = records(&storage, 1);
     for log in [&kept, &purged] {
         append(log, (0..100).map(|index| data(1, index, 1)).collect());
         log.save_snapshot(at(1, 25), b"state").unwrap();
@@ -400,99 +403,4 @@ fn recovery_reports_data_loss_if_the_snapshot_that_replaced_old_entries_is_corru
     );
     assert_eq!(all(&records(&storage, 0)).len(), 100);
     assert_eq!(records(&storage, 1).state().lost, Some(Lost::Unknown));
-}
-
-/// Damage to one file.
-#[derive(Debug, Clone)]
-enum Harm {
-    Flip,
-    Cut,
-    Garbage,
-    Zeros,
-    Remove,
-}
-
-fn harm(path: &Path, harm: &Harm, place: f64) {
-    let mut bytes = fs::read(path).unwrap();
-    let at = (bytes.len() as f64 * place) as usize;
-    let end = bytes.len().min(at + 512);
-    match harm {
-        Harm::Flip if at < end => bytes[at] ^= 0x04,
-        Harm::Cut => bytes.truncate(at),
-        Harm::Garbage => bytes[at..end]
-            .iter_mut()
-            .for_each(|byte| *byte = byte.wrapping_mul(31) ^ 0xa5),
-        Harm::Zeros => bytes[at..end].fill(0),
-        Harm::Flip => {}
-        Harm::Remove => return fs::remove_file(path).unwrap(),
-    }
-    fs::write(path, bytes).unwrap();
-}
-
-fn every_file(root: &Path) -> Vec<PathBuf> {
-    if !root.is_dir() {
-        return vec![root.to_owned()];
-    }
-    let paths = fs::read_dir(root).unwrap().map(|file| file.unwrap().path());
-    let mut files: Vec<_> = paths.flat_map(|path| every_file(&path)).collect();
-    files.sort();
-    files
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
-
-    /// Damages one file of each class at a random position. Each log must be unchanged or reported.
-    #[test]
-    fn damage_to_any_single_file_causes_no_silent_data_loss(
-        file in any::<prop::sample::Index>(),
-        place in 0.0..1.0_f64,
-        kind in prop_oneof![
-            4 => Just(Harm::Flip), 1 => Just(Harm::Cut), 2 => Just(Harm::Garbage),
-            2 => Just(Harm::Zeros), 1 => Just(Harm::Remove),
-        ],
-        ended in prop_oneof![Just(Ended::Closed), Just(Ended::Killed)],
-        entries in prop_oneof![Just(12_u64), Just(60), Just(250)],
-    ) {
-        let old = old(ended, entries);
-        let files = every_file(old.dir.path());
-        harm(&files[file.index(files.len())], &kind, place);
-        old.judge();
-        // Logs that were set aside stay so, and valid logs stay valid.
-        let (storage, damage) = old.reopen();
-        prop_assert_eq!(damage, []);
-        for n in 0..GROUPS {
-            let log = records(&storage, n);
-            if log.state().lost.is_none() {
-                prop_assert_eq!(&Model::of(&log), &old.models[n as usize]);
-            }
-        }
-    }
-
-    /// Fills several files with random bytes. Recovery must not panic, and no read may return an
-    /// entry that was never written.
-    #[test]
-    fn raft_entries_recovered_from_damaged_files_match_the_entries_that_were_written(
-        harms in proptest::collection::vec(
-            (any::<prop::sample::Index>(), 0.0..1.0_f64, prop_oneof![
-                Just(Harm::Flip), Just(Harm::Cut), Just(Harm::Garbage), Just(Harm::Zeros),
-            ]),
-            1..6,
-        ),
-        ended in prop_oneof![Just(Ended::Closed), Just(Ended::Killed)],
-    ) {
-        let old = old(ended, 60);
-        let files = every_file(old.dir.path());
-        for (file, place, kind) in &harms {
-            harm(&files[file.index(files.len())], kind, *place);
-        }
-        let (storage, _) = old.reopen();
-        for n in 0..GROUPS {
-            let log = records(&storage, n);
-            let known = &old.models[n as usize].entries;
-            for entry in all(&log) {
-                prop_assert_eq!(&entry, &known[entry.at.index as usize]);
-            }
-        }
-    }
 }

@@ -1,6 +1,11 @@
 //! The mutations of a correct history. Each returns `None` if the history has nothing to change.
 
+mod final_state;
+
 use chronik_model::NodeId;
+pub(super) use final_state::{
+    commit_back, commit_gone, commit_passes, diverge, diverge_byte, metadata_differs, topic_gone,
+};
 use rand::Rng;
 use rand::rngs::StdRng;
 
@@ -27,15 +32,22 @@ fn acked(
     rng: &mut StdRng,
     wanted: fn(&ProduceAttempt) -> bool,
 ) -> Option<usize> {
-    let attempts = history.attempts.iter().enumerate();
-    let acked = attempts.filter(|(_, attempt)| attempt.acked_offset().is_some() && wanted(attempt));
+    let acked = history
+        .attempts
+        .iter()
+        .enumerate()
+        .filter(|(_, attempt)| attempt.acked_offset().is_some() && wanted(attempt));
     some(acked.map(|(place, _)| place), rng)
 }
 
 /// The values of a replica, by offset.
 fn values(replica: &ReplicaRead) -> Vec<ValueId> {
-    let runs = replica.records.values.iter();
-    runs.flat_map(|run| run.range().ids()).collect()
+    replica
+        .records
+        .values
+        .iter()
+        .flat_map(|run| run.range().ids())
+        .collect()
 }
 
 /// Changes the replicas of a partition on some nodes. Their offsets stay dense and start at 0.
@@ -64,15 +76,15 @@ fn rewrite(
     }
 }
 
-pub fn drop_record(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn drop_record(history: &mut History, rng: &mut StdRng) -> Option<()> {
     drop_value(history, rng, &NODES, 0)
 }
 
-pub fn drop_on_one(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn drop_on_one(history: &mut History, rng: &mut StdRng) -> Option<()> {
     drop_value(history, rng, &NODES[2..], 0)
 }
 
-pub fn drop_last_of_batch(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn drop_last_of_batch(history: &mut History, rng: &mut StdRng) -> Option<()> {
     drop_value(history, rng, &NODES, 1)
 }
 
@@ -94,23 +106,24 @@ fn drop_value(history: &mut History, rng: &mut StdRng, nodes: &[NodeId], from: u
     Some(())
 }
 
-pub fn cut_tail(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn cut_tail(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |attempt| attempt.identity.is_some())?;
     let attempt = &history.attempts[place];
-    let (partition, base) = (attempt.partition, attempt.acked_offset()?);
+    let partition = attempt.partition;
+    let base = attempt.acked_offset()?;
     rewrite(history, partition, &NODES, |held| {
         held.truncate(base as usize);
     });
     Some(())
 }
 
-pub fn leave_unread(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn leave_unread(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let replica = some(history.replicas.iter_mut(), rng)?;
     replica.unread = Some(String::from("error 78 until the deadline"));
     Some(())
 }
 
-pub fn same_offset(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn same_offset(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let one = acked(history, rng, |_| true)?;
     let other = acked(history, rng, |_| true)?;
     let base = history.attempts[other].acked_offset()?;
@@ -120,17 +133,19 @@ pub fn same_offset(history: &mut History, rng: &mut StdRng) -> Option<()> {
     differ.then_some(())
 }
 
-pub fn swap_records(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn swap_records(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |attempt| attempt.values.1 > 1)?;
     let attempt = &history.attempts[place];
-    let (partition, base) = (attempt.partition, attempt.acked_offset()? as usize);
+    let partition = attempt.partition;
+    let base = attempt.acked_offset()? as usize;
     rewrite(history, partition, &NODES, |held| held.swap(base, base + 1));
     Some(())
 }
 
-pub fn overwrite(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn overwrite(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let read = some(reads_with(history, 1), rng)?;
-    let (partition, offset) = (read.partition, read.offset as usize);
+    let partition = read.partition;
+    let offset = read.offset as usize;
     rewrite(history, partition, &NODES, |held| {
         let last = held.len() - 1;
         held.swap(offset, last);
@@ -145,22 +160,23 @@ pub fn overwrite(history: &mut History, rng: &mut StdRng) -> Option<()> {
     (offset + 1 < length).then_some(())
 }
 
-pub fn offset_plus_one(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn offset_plus_one(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |attempt| attempt.identity.is_some())?;
     let base = history.attempts[place].acked_offset()? + 1;
     history.attempts[place].outcome = ProduceOutcome::Ok { base };
     Some(())
 }
 
-pub fn store_twice(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn store_twice(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |attempt| attempt.identity.is_some())?;
     let attempt = &history.attempts[place];
-    let (partition, values) = (attempt.partition, attempt.values);
+    let partition = attempt.partition;
+    let values = attempt.values;
     rewrite(history, partition, &NODES, |held| held.extend(values.ids()));
     Some(())
 }
 
-pub fn phantom(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn phantom(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let partition = some(history.partitions().collect::<Vec<_>>().into_iter(), rng)?;
     rewrite(history, partition, &NODES, |held| {
         held.push(ValueId::of(500, 3));
@@ -199,16 +215,17 @@ fn change_read(
     Some(())
 }
 
-pub fn phantom_read(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn phantom_read(history: &mut History, rng: &mut StdRng) -> Option<()> {
     change_read(history, rng, 1, |_, records| {
         records.values[0].1 = ValueId::of(501, 0);
     })
 }
 
-pub fn refused(history: &mut History, rng: &mut StdRng) -> Option<()> {
-    let attempts = history.attempts.iter();
-    let failed =
-        attempts.filter(|attempt| matches!(attempt.outcome, ProduceOutcome::Failed { .. }));
+pub(super) fn refused(history: &mut History, rng: &mut StdRng) -> Option<()> {
+    let failed = history
+        .attempts
+        .iter()
+        .filter(|attempt| matches!(attempt.outcome, ProduceOutcome::Failed { .. }));
     let attempt = some(failed, rng)?;
     let value = attempt.values.0;
     let others = history
@@ -223,7 +240,7 @@ pub fn refused(history: &mut History, rng: &mut StdRng) -> Option<()> {
     Some(())
 }
 
-pub fn wrong_partition(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn wrong_partition(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |_| true)?;
     let attempt = &history.attempts[place];
     let other = TopicPartition(0, 1 - attempt.partition.1);
@@ -232,7 +249,7 @@ pub fn wrong_partition(history: &mut History, rng: &mut StdRng) -> Option<()> {
     Some(())
 }
 
-pub fn corrupt(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn corrupt(history: &mut History, rng: &mut StdRng) -> Option<()> {
     change_read(history, rng, 1, |_, records| {
         let offset = records.values[0].0;
         records.values[0].0 += 1;
@@ -250,11 +267,12 @@ pub fn corrupt(history: &mut History, rng: &mut StdRng) -> Option<()> {
 }
 
 /// Swaps two batches of an idempotent producer, in the acks and on every replica.
-pub fn swap_sends(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn swap_sends(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let one = acked(history, rng, |attempt| {
         attempt.identity.is_some() && attempt.values.1 == 1
     })?;
-    let (client, first) = (history.attempts[one].client, history.attempts[one].values);
+    let client = history.attempts[one].client;
+    let first = history.attempts[one].values;
     let same = |(_, attempt): &(usize, &ProduceAttempt)| {
         let single = attempt.values.1 == 1 && attempt.values != first;
         attempt.client == client && attempt.acked_offset().is_some() && single
@@ -264,7 +282,7 @@ pub fn swap_sends(history: &mut History, rng: &mut StdRng) -> Option<()> {
 }
 
 /// Swaps a batch with another producer's batch that was sent after the first one was acked.
-pub fn append_late(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn append_late(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let one = acked(history, rng, |attempt| attempt.values.1 == 1)?;
     let early = history.attempts[one].clone();
     let later = |(_, attempt): &(usize, &ProduceAttempt)| {
@@ -276,8 +294,12 @@ pub fn append_late(history: &mut History, rng: &mut StdRng) -> Option<()> {
     };
     let other = some(history.attempts.iter().enumerate().filter(later), rng)?.0;
     let repeated = |values: ValueRange| {
-        let all = history.attempts.iter();
-        all.filter(|attempt| attempt.values == values).count() > 1
+        history
+            .attempts
+            .iter()
+            .filter(|attempt| attempt.values == values)
+            .count()
+            > 1
     };
     if repeated(early.values) || repeated(history.attempts[other].values) {
         return None;
@@ -300,11 +322,12 @@ fn exchange(history: &mut History, one: usize, other: usize) -> Option<()> {
     Some(())
 }
 
-pub fn rewind(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn rewind(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let read = some(reads_with(history, 1), rng)?;
     let mut again = read.clone();
     let late = history.reads.iter().map(|read| read.answered.0).max()?;
-    (again.sent, again.answered) = (Micros(late + 10), Micros(late + 20));
+    again.sent = Micros(late + 10);
+    again.answered = Micros(late + 20);
     if matches!(again.assignment, AssignmentId::Group { .. }) {
         return None;
     }
@@ -312,17 +335,19 @@ pub fn rewind(history: &mut History, rng: &mut StdRng) -> Option<()> {
     Some(())
 }
 
-pub fn skip(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn skip(history: &mut History, rng: &mut StdRng) -> Option<()> {
     change_read(history, rng, 2, |_, records| {
         let first = &mut records.values[0];
-        (first.0, first.1.0, first.2) = (first.0 + 1, first.1.0 + 1, first.2 - 1);
+        first.0 += 1;
+        first.1.0 += 1;
+        first.2 -= 1;
         if first.2 == 0 {
             records.values.remove(0);
         }
     })
 }
 
-pub fn watermark_back(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn watermark_back(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let read = some(reads_with(history, 1), rng)?;
     let later = |other: &&mut Read| {
         let same = other.client == read.client && other.partition == read.partition;
@@ -342,12 +367,11 @@ pub fn watermark_back(history: &mut History, rng: &mut StdRng) -> Option<()> {
     Some(())
 }
 
-pub fn watermark_below_ack(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn watermark_below_ack(history: &mut History, rng: &mut StdRng) -> Option<()> {
     // The first node is killed during the run.
     let place = acked(history, rng, |attempt| attempt.broker != NodeId(1))?;
     let ack = history.attempts[place].clone();
-    let reads = history.reads.iter_mut();
-    let mut later = reads.filter(|read| {
+    let mut later = history.reads.iter_mut().filter(|read| {
         (read.partition, read.broker) == (ack.partition, ack.broker) && read.sent > ack.answered
     });
     let read = later.next()?;
@@ -358,9 +382,8 @@ pub fn watermark_below_ack(history: &mut History, rng: &mut StdRng) -> Option<()
     Some(())
 }
 
-pub fn refuse_sequence(history: &mut History, _: &mut StdRng) -> Option<()> {
-    let mut attempts = history.attempts.iter_mut();
-    let first = attempts.find(|attempt| {
+pub(super) fn refuse_sequence(history: &mut History, _: &mut StdRng) -> Option<()> {
+    let first = history.attempts.iter_mut().find(|attempt| {
         let identity = attempt.identity;
         identity.is_some_and(|identity| identity.sequence == 0) && attempt.acked_offset().is_some()
     })?;
@@ -369,10 +392,12 @@ pub fn refuse_sequence(history: &mut History, _: &mut StdRng) -> Option<()> {
 }
 
 /// Makes the last batch of a log unacked, lets a client read it, and removes it from the end.
-pub fn lose_what_was_read(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn lose_what_was_read(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let copy = some(history.replicas.iter(), rng)?;
-    let (partition, held) = (copy.partition, values(copy));
-    let (last, offset) = (*held.last()?, held.len() as i64 - 1);
+    let partition = copy.partition;
+    let held = values(copy);
+    let last = *held.last()?;
+    let offset = held.len() as i64 - 1;
     let mut batch = last;
     for attempt in &mut history.attempts {
         if attempt.values.ids().any(|value| value == last) {
@@ -382,7 +407,9 @@ pub fn lose_what_was_read(history: &mut History, rng: &mut StdRng) -> Option<()>
         }
     }
     let mut read = reads_with(history, 1).next()?;
-    (read.client, read.partition, read.offset) = (ClientId(77), partition, offset);
+    read.client = ClientId(77);
+    read.partition = partition;
+    read.offset = offset;
     let mut records = Records::default();
     records.push(offset, last);
     read.answer = ReadAnswer::Records {
@@ -398,103 +425,33 @@ pub fn lose_what_was_read(history: &mut History, rng: &mut StdRng) -> Option<()>
     Some(())
 }
 
-pub fn past_watermark(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn past_watermark(history: &mut History, rng: &mut StdRng) -> Option<()> {
     change_read(history, rng, 1, |high_watermark, records| {
         *high_watermark = records.end().unwrap_or_default() - 1;
     })
 }
 
-pub fn out_of_range(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn out_of_range(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let place = acked(history, rng, |_| true)?;
     let attempt = &history.attempts[place];
-    let (partition, offset, after) = (attempt.partition, attempt.acked_offset()?, attempt.answered);
-    let reads = history.reads.iter_mut();
-    let mut later = reads.filter(|read| read.partition == partition && read.sent > after);
-    let read = later.next()?;
+    let partition = attempt.partition;
+    let offset = attempt.acked_offset()?;
+    let after = attempt.answered;
+    let read = history
+        .reads
+        .iter_mut()
+        .find(|read| read.partition == partition && read.sent > after)?;
     read.offset = offset;
     read.answer = ReadAnswer::Error { code: 1 };
     Some(())
 }
 
-pub fn deposed(history: &mut History, rng: &mut StdRng) -> Option<()> {
+pub(super) fn deposed(history: &mut History, rng: &mut StdRng) -> Option<()> {
     let healed = history.faults[0].ended?;
-    let attempts = history.attempts.iter_mut();
-    let late = attempts.filter(|attempt| {
+    let late = history.attempts.iter_mut().filter(|attempt| {
         attempt.sent > healed && attempt.identity.is_none() && attempt.acked_offset().is_some()
     });
     let attempt = some(late, rng)?;
     attempt.broker = NodeId(attempt.broker.0 % 3 + 1);
     Some(())
-}
-
-pub fn commit_back(history: &mut History, rng: &mut StdRng) -> Option<()> {
-    let reported = history.committed.iter_mut();
-    let reported = some(
-        reported.filter(|reported| reported.offset.is_some_and(|at| at > 0)),
-        rng,
-    )?;
-    let (group, partition, before) = (reported.group.clone(), reported.partition, reported.sent);
-    let done = history.commits.iter().filter(|commit| {
-        commit.group == group
-            && commit.partition == partition
-            && commit.outcome == CommitOutcome::Ok
-            && commit.answered < before
-    });
-    let highest = done.map(|commit| commit.offset).max()?;
-    reported.offset = Some(highest - 1);
-    (highest > 0).then_some(())
-}
-
-pub fn commit_gone(history: &mut History, _: &mut StdRng) -> Option<()> {
-    let reported = history.committed.iter_mut();
-    let done = history
-        .commits
-        .iter()
-        .map(|commit| (commit.partition, &commit.outcome));
-    let done: Vec<_> = done
-        .filter(|(_, outcome)| **outcome == CommitOutcome::Ok)
-        .collect();
-    let mut last = reported
-        .rev()
-        .filter(|reported| done.iter().any(|(at, _)| *at == reported.partition));
-    last.next()?.offset = None;
-    Some(())
-}
-
-pub fn commit_passes(history: &mut History, rng: &mut StdRng) -> Option<()> {
-    let commit = some(history.commits.iter_mut(), rng)?;
-    commit.offset += 5_000;
-    Some(())
-}
-
-pub fn diverge(history: &mut History, rng: &mut StdRng) -> Option<()> {
-    let place = acked(history, rng, |_| true)?;
-    let attempt = &history.attempts[place];
-    let (partition, base) = (attempt.partition, attempt.acked_offset()? as usize);
-    rewrite(history, partition, &NODES[1..2], |held| {
-        held[base] = ValueId::of(0, 0);
-    });
-    (attempt_value(history, place) != ValueId::of(0, 0)).then_some(())
-}
-
-fn attempt_value(history: &History, place: usize) -> ValueId {
-    history.attempts[place].values.0
-}
-
-pub fn diverge_byte(history: &mut History, rng: &mut StdRng) -> Option<()> {
-    some(history.replicas.iter_mut(), rng)?.hash += 1;
-    Some(())
-}
-
-pub fn metadata_differs(history: &mut History, _: &mut StdRng) -> Option<()> {
-    let last = history.metadata.last_mut()?;
-    last.topics[0].partitions[1].epoch += 1;
-    Some(())
-}
-
-pub fn topic_gone(history: &mut History, _: &mut StdRng) -> Option<()> {
-    for seen in &mut history.metadata {
-        seen.topics.clear();
-    }
-    (!history.metadata.is_empty()).then_some(())
 }

@@ -4,6 +4,8 @@
 //! Invariant: a consumer with `read_committed` gets the records of a committed transaction from all
 //! partitions, and no others.
 
+mod disk_damage;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -52,9 +54,10 @@ async fn call(
         stream.read_exact(&mut response).await?;
         std::io::Result::Ok(response)
     };
-    let response = timeout(SOON, exchange).await;
-    let response = response.map_err(|_| format!("{key:?}: no response"))?;
-    let response = response.map_err(|error| format!("{key:?}: {error}"))?;
+    let response = timeout(SOON, exchange)
+        .await
+        .map_err(|_| format!("{key:?}: no response"))?
+        .map_err(|error| format!("{key:?}: {error}"))?;
     Ok(decode_response(key, version, response.into()).unwrap().1)
 }
 
@@ -109,10 +112,13 @@ impl<'a> Producer<'a> {
             .with_producer_epoch(-1);
         until("a producer session", async || {
             let addr = cluster.kafka(coordinator(cluster).await);
-            let connection = Connection::connect(&addr, SOON).await;
-            let connection = connection.map_err(|error| error.to_string())?;
-            let session = connection.call(request.clone(), SOON).await;
-            let session = session.map_err(|error| error.to_string())?;
+            let connection = Connection::connect(&addr, SOON)
+                .await
+                .map_err(|error| error.to_string())?;
+            let session = connection
+                .call(request.clone(), SOON)
+                .await
+                .map_err(|error| error.to_string())?;
             result(session.error_code)?.map_err(|code| format!("error {code}"))?;
             Ok(Self {
                 cluster,
@@ -197,10 +203,13 @@ async fn read_from(
         offset: 0,
     };
     let request = fetch_request(TOPIC, &[start], options).with_isolation_level(1);
-    let connection = Connection::connect(&cluster.kafka(leader), SOON).await;
-    let connection = connection.map_err(|error| error.to_string())?;
-    let fetched = connection.call(request, SOON).await;
-    let mut fetched = fetched.map_err(|error| error.to_string())?;
+    let connection = Connection::connect(&cluster.kafka(leader), SOON)
+        .await
+        .map_err(|error| error.to_string())?;
+    let mut fetched = connection
+        .call(request, SOON)
+        .await
+        .map_err(|error| error.to_string())?;
     let data = fetched.responses.remove(0).partitions.remove(0);
     match data.error_code {
         0 => Ok(committed_values(data)),
@@ -211,7 +220,8 @@ async fn read_from(
 /// Skips the records of aborted transactions, as Kafka's consumer does.
 fn committed_values(data: PartitionData) -> Vec<String> {
     let mut aborted = data.aborted_transactions.unwrap().into_iter().peekable();
-    let (mut skipped, mut values) = (BTreeSet::new(), Vec::new());
+    let mut skipped = BTreeSet::new();
+    let mut values = Vec::new();
     for batch in split(data.records.unwrap()).unwrap() {
         let header = BatchHeader::parse(&batch).unwrap();
         while let Some(next) = aborted.next_if(|next| next.first_offset <= header.last_offset()) {
@@ -302,13 +312,21 @@ async fn search_and_read_committed_skip_aborted_records_and_end_at_an_open_trans
     for options in ["-o start", "--from-beginning -g billing -n 3"] {
         let command = format!("consume orders --read-committed {options}");
         let read = cluster.run(&command).await;
-        let records = read["messages"].as_array().unwrap().iter();
-        let values: Vec<_> = records.map(|record| &record["value"]).collect();
+        let values: Vec<_> = read["messages"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|record| &record["value"])
+            .collect();
         assert_eq!(values, ["kept"; 3]);
     }
     let found = cluster.run("search orders").await;
-    let hits = found["hits"].as_array().unwrap().iter();
-    let values: Vec<_> = hits.map(|hit| &hit["document"]["message"]).collect();
+    let values: Vec<_> = found["hits"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|hit| &hit["document"]["message"])
+        .collect();
     assert_eq!(values, ["kept"; 3], "{found}");
 }
 
@@ -326,8 +344,8 @@ async fn a_transaction_on_a_new_topic_commits_while_the_coordinator_is_cut_off_f
         .await;
     until("the third node leads the metadata", async || {
         let now = cluster.view(coordinator).await?.controller;
-        let third = now.filter(|node| *node != coordinator);
-        third.ok_or(format!("{now:?} leads"))
+        now.filter(|node| *node != coordinator)
+            .ok_or(format!("{now:?} leads"))
     })
     .await;
     cluster
@@ -429,71 +447,4 @@ async fn move_to(cluster: &Cluster, (topic, partition): (&str, u32), replicas: &
         }
     })
     .await;
-}
-
-/// Restarts the cluster with a flipped bit in the last occurrence of `bytes` on the first node.
-async fn restart_with_damage(cluster: &Cluster, bytes: &[u8]) {
-    let data = cluster.node(NODES[0]).await.data_dir;
-    cluster.down().await;
-    damage::flip(
-        &damage::files(&Path::new(&data).join("groups"), ".log"),
-        bytes,
-    );
-    cluster.up_again().await;
-}
-
-#[tokio::test]
-async fn a_transaction_stays_aborted_after_disk_damage_destroys_the_abort_marker() {
-    let cluster = Cluster::up(Data::Kept).await;
-    cluster.create_topic(TOPIC, PARTITIONS).await;
-    keep_one_replica(&cluster, TOPIC).await;
-    let mut producer = Producer::start(&cluster).await;
-    producer.write_to(0, "aborted").await.unwrap();
-    let leader = cluster.kafka(NODES[0]);
-    produce::one(&leader, (TOPIC, 0), b"damage here", SOON)
-        .await
-        .unwrap();
-    producer.end(false).await.unwrap();
-    let mut next = Producer::start(&cluster).await;
-    restart_with_damage(&cluster, b"damage here").await;
-    next.write("committed").await.unwrap();
-    next.end(true).await.unwrap();
-    shows(&cluster, &["committed"]).await;
-}
-
-#[tokio::test]
-async fn an_open_transaction_is_aborted_if_the_coordinator_log_is_damaged() {
-    let settings = ["transaction.state.log.num.partitions=1"];
-    let cluster = Cluster::up_with(Data::Kept, &settings).await;
-    cluster.create_topic(TOPIC, PARTITIONS).await;
-    let mut producer = Producer::start(&cluster).await;
-    keep_one_replica(&cluster, STATE_TOPIC).await;
-    producer.write("first").await.unwrap();
-    producer.end(true).await.unwrap();
-    producer.write("open").await.unwrap();
-    restart_with_damage(&cluster, ID.as_bytes()).await;
-    let mut next = Producer::start(&cluster).await;
-    assert_ne!(next.id, producer.id);
-    next.write("second").await.unwrap();
-    next.end(true).await.unwrap();
-    shows(&cluster, &["first", "second"]).await;
-}
-
-#[tokio::test]
-async fn committing_a_transaction_fails_after_disk_damage_to_one_of_its_partitions() {
-    let cluster = Cluster::up(Data::Kept).await;
-    cluster.create_topic(TOPIC, PARTITIONS).await;
-    keep_one_replica(&cluster, TOPIC).await;
-    let mut producer = Producer::start(&cluster).await;
-    producer.write("partly lost").await.unwrap();
-    let leader = cluster.kafka(NODES[0]);
-    produce::one(&leader, (TOPIC, 0), b"damage here", SOON)
-        .await
-        .unwrap();
-    restart_with_damage(&cluster, b"damage here").await;
-    assert_eq!(producer.end(true).await, Err(TRANSACTION_ABORTABLE));
-    producer.end(false).await.unwrap();
-    producer.write("next").await.unwrap();
-    producer.end(true).await.unwrap();
-    shows(&cluster, &["next"]).await;
 }

@@ -43,7 +43,9 @@ struct Browser {
     workers: WorkerThreads,
 }
 
-/// The routes of the page and its data. `page_ports` are all loopback ports that serve these routes: if its own port
+/// The routes of the page and its data. `brokers` must list all brokers, node 1 first.
+///
+/// `page_ports` are all loopback ports that serve these routes: if its own port
 /// stops answering, an open page continues with another one.
 pub fn router(
     cluster_name: &str,

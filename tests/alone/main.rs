@@ -4,6 +4,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
+mod fault_commands;
 mod many_partitions;
 mod option_pairs;
 #[expect(dead_code, reason = "the tests in `it` use the rest")]
@@ -11,6 +12,7 @@ mod option_pairs;
 mod produce;
 mod readme;
 mod recorded;
+mod scenario_process;
 mod scenarios;
 #[expect(dead_code, reason = "the tests in `it` use the rest")]
 #[path = "../it/support/mod.rs"]

@@ -1,10 +1,11 @@
-//! Scenarios pass on a healthy cluster.
+//! Scenarios pass on a healthy cluster, and fail on a faulty one.
 
 use serde_json::Value;
 
 use crate::TURN;
 use crate::recorded::{self, passing};
 use crate::support::user::{Foreground, User, describe_output};
+use crate::support::verdict::assert_fails_for;
 
 /// Nodes have one thread on a small machine, and several from six cores on. The recorded runs have one.
 const SEVERAL_THREADS: &str = "--set=node.threads=2";
@@ -193,4 +194,60 @@ fn three_node_scenarios_do_not_run_on_a_single_node_cluster() {
         "{}",
         describe_output(&output)
     );
+}
+
+#[test]
+fn the_failover_scenario_fails_if_producers_stall_after_the_node_restarts() {
+    let _turn = TURN.blocking_lock();
+    let user = User::new();
+    user.up(&["--client-links"]);
+    let words = [
+        "scenario",
+        "leader-failover",
+        "--cluster",
+        "dev",
+        "--messages",
+        "5000",
+        "--json",
+    ];
+    let mut running = user.spawn(&words);
+    let healed = |line: &std::io::Result<String>| line.as_ref().unwrap().contains("after healing");
+    assert!(
+        running.stderr.find(healed).is_some(),
+        "the node has returned"
+    );
+    user.ok(&[
+        "net",
+        "fail",
+        "produce",
+        "NOT_LEADER_OR_FOLLOWER",
+        "--for",
+        "6s",
+    ]);
+    let envelope = serde_json::from_str(&running.stdout.next().unwrap().unwrap()).unwrap();
+    assert_fails_for("producer", &envelope);
+    let gap = &envelope["data"]["scenarios"][0]["metrics"]["longest_gap_ms"];
+    assert!(gap.as_f64().unwrap() > 5_500.0, "{gap}");
+}
+
+#[test]
+fn a_setting_that_a_scenario_overrides_or_leaves_out_is_named_as_not_tested() {
+    let _turn = TURN.blocking_lock();
+    const UNTESTED: [&str; 3] = [
+        "default.replication.factor=1",
+        "offsets.topic.replication.factor=1",
+        "log.cleanup.policy=compact",
+    ];
+    let summary = User::new().ok(&[
+        "scenario",
+        "clean-startup",
+        &format!("--set={}", UNTESTED.join(",")),
+    ]);
+    for setting in UNTESTED {
+        assert!(
+            summary.contains(&format!("Not tested: {setting}")),
+            "{summary}"
+        );
+    }
+    assert!(!summary.contains("ALL TESTS PASSED"), "{summary}");
 }

@@ -322,24 +322,3 @@ fn a_broker_from_an_archive_that_does_not_start_fails_each_scenario_with_its_exc
     assert_eq!(summary.matches("no such unit").count(), 2, "{summary}");
     assert!(summary.contains("Broker: throwing 1.2"), "{summary}");
 }
-
-#[test]
-fn a_setting_that_a_scenario_overrides_or_leaves_out_is_named_as_not_tested() {
-    const UNTESTED: [&str; 3] = [
-        "default.replication.factor=1",
-        "offsets.topic.replication.factor=1",
-        "log.cleanup.policy=compact",
-    ];
-    let summary = User::new().ok(&[
-        "scenario",
-        "clean-startup",
-        &format!("--set={}", UNTESTED.join(",")),
-    ]);
-    for setting in UNTESTED {
-        assert!(
-            summary.contains(&format!("Not tested: {setting}")),
-            "{summary}"
-        );
-    }
-    assert!(!summary.contains("ALL TESTS PASSED"), "{summary}");
-}

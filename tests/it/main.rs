@@ -25,7 +25,6 @@ mod elect_leaders;
 mod engines;
 mod environments;
 mod failover;
-mod fault_commands;
 mod faults;
 mod group;
 mod hostile;

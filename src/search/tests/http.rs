@@ -1,11 +1,11 @@
 //! Tests of the HTTP API that need no cluster: bodies, methods and media types.
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode, header};
 use axum::response::Response;
 use axum::routing::get;
-use chronik_ports::http::{MAX_BODY_BYTES, read_body};
+use chronik_ports::http::MAX_BODY_BYTES;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
@@ -38,7 +38,9 @@ async fn answer(request: Request<Body>) -> (StatusCode, Value) {
         .await
         .expect("routes always answer");
     let status = response.status();
-    let body = read_body(response.into_body()).await.expect("a body");
+    let body = to_bytes(response.into_body(), usize::MAX)
+        .await
+        .expect("a body");
     (status, serde_json::from_slice(&body).unwrap_or(Value::Null))
 }
 

@@ -67,7 +67,7 @@ const WRONG: &str = r#"
 {"sort": ["a", "a", "a", "a", "a", "a", "a", "a", "a"]} =>  => at most 8
 {"_source": 1} =>  => [_source] must be
 {"_source": {"wat": []}} =>  => unknown key [wat]
-{"timeout": "soon"} =>  => [timeout] [soon]
+{"timeout": "soon"} =>  => [timeout] must be a duration
 {"highlight": {}} =>  => needs [fields]
 {"highlight": {"fields": {}}} =>  => 1 to 64
 {"highlight": {"fields": {"a": {"fragment_size": 1}, "b": {}}}} =>  => [fragment_size]

@@ -7,4 +7,5 @@ pub(crate) mod load;
 pub(crate) mod output;
 pub(crate) mod terms;
 pub(crate) mod user;
+pub(crate) mod verdict;
 pub(crate) mod wait;

@@ -18,7 +18,7 @@ pub(super) struct BadLine {
 
 /// The samples of one scrape by metric name.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(super) struct Scrape(HashMap<String, Vec<Sample>>);
+pub(crate) struct Scrape(HashMap<String, Vec<Sample>>);
 
 #[derive(Debug, Clone, PartialEq)]
 struct Sample {

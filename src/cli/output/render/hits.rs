@@ -146,7 +146,7 @@ impl SearchResponse {
         }
         if self.extension.unsearched > 0 {
             let offsets = format_count(self.extension.unsearched, "offset");
-            warnings.push(format!("the search ended with {offsets} left; a clause such as _offset:<1000000 searches the older records"));
+            warnings.push(format!("the search ended with {offsets} left; a range of _offset in the query limits it to older records"));
         }
         let mut values = self.hits.hits.iter().flat_map(|hit| &hit.sort).peekable();
         if values.peek().is_some() && values.all(Value::is_null) {

@@ -3,6 +3,7 @@
 use std::{fs, thread};
 
 use super::*;
+use crate::storage::wal;
 
 fn header(batch: &[u8]) -> chronik_protocol::records::BatchHeader {
     chronik_protocol::records::BatchHeader::parse(batch).unwrap()
@@ -332,6 +333,21 @@ fn recovery_recreates_missing_backup_copies_of_metadata_log_files() {
     append(&log, vec![opaque(100)]);
 }
 
+/// Leaves out the file that is prepared once the current one is half full. Whether it exists depends on how the writes
+/// were grouped into batches.
+fn written_wal_files(root: &Path) -> usize {
+    let has_own_header = |entry: &fs::DirEntry| {
+        let number = wal::parse_file_number(entry.file_name().to_str().unwrap()).unwrap();
+        fs::read(entry.path())
+            .unwrap()
+            .starts_with(&wal::file_header(number))
+    };
+    let files: Vec<_> = fs::read_dir(root.join("wal")).unwrap().flatten().collect();
+    let written = files.iter().filter(|entry| has_own_header(entry)).count();
+    assert!(files.len() - written <= 1, "only one file is prepared");
+    written
+}
+
 #[test]
 fn entries_written_across_several_wal_files_are_intact_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
@@ -357,7 +373,7 @@ fn entries_written_across_several_wal_files_are_intact_after_a_restart() {
     let after: Vec<_> = (0..3).map(|n| all(&records(&storage, n))).collect();
     assert!(before == after);
     storage.close().unwrap();
-    let files = fs::read_dir(dir.path().join("wal")).unwrap().count();
+    let files = written_wal_files(dir.path());
     assert!(files <= 5, "{files} files are left of the write-ahead log");
 }
 

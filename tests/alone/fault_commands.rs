@@ -2,6 +2,7 @@
 
 use nix::sys::signal::Signal;
 
+use crate::TURN;
 use crate::support::user::{User, describe_output};
 use crate::support::wait::until;
 
@@ -27,6 +28,7 @@ fn run(user: &User, commands: &str) -> String {
 
 #[test]
 fn a_scenario_runs_and_prints_the_user_supplied_kill_and_start_commands() {
+    let _turn = TURN.blocking_lock();
     let said = run(&User::new(), "kill = '@ kill {id}'\nstart = '@ start {id}'");
     assert!(
         said.starts_with("exit Some(0)") && said.contains("Failover in"),
@@ -37,6 +39,7 @@ fn a_scenario_runs_and_prints_the_user_supplied_kill_and_start_commands() {
 
 #[test]
 fn a_scenario_passes_if_the_custom_kill_command_also_restarts_the_broker() {
+    let _turn = TURN.blocking_lock();
     // A node leads its partitions again five seconds after its return.
     let said = run(
         &User::new(),
@@ -47,6 +50,7 @@ fn a_scenario_passes_if_the_custom_kill_command_also_restarts_the_broker() {
 
 #[test]
 fn a_scenario_runs_the_custom_start_command_after_a_failed_kill_command() {
+    let _turn = TURN.blocking_lock();
     for (kill, why) in [
         ("echo denied >&2; false", "denied"),
         ("sleep 60", "did not end within 1s"),
@@ -67,6 +71,7 @@ fn a_scenario_runs_the_custom_start_command_after_a_failed_kill_command() {
 
 #[test]
 fn a_custom_kill_command_is_rejected_without_a_start_command() {
+    let _turn = TURN.blocking_lock();
     let said = run(&User::new(), "kill = '@ kill {id}'");
     assert!(
         said.starts_with("exit Some(2)") && said.contains("kill and start"),
@@ -76,6 +81,7 @@ fn a_custom_kill_command_is_rejected_without_a_start_command() {
 
 #[tokio::test]
 async fn a_node_killed_by_a_custom_command_is_restarted_even_if_the_scenario_process_dies() {
+    let _turn = TURN.lock().await;
     let user = User::new();
     let words = scenario(
         &user,

@@ -11,7 +11,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visi
 
 use crate::scalar::{Number, Scalar};
 
-/// The path of a value that is not a JSON object.
+/// The path of a value that is in no JSON object.
 pub(crate) const MESSAGE: &str = "message";
 /// The path of a document's own time. If the document lacks it, the record's timestamp counts.
 pub(crate) const DATE: &str = "@timestamp";
@@ -35,7 +35,7 @@ pub(crate) trait ValueSink {
     /// `Break` ends the visit.
     fn value(&mut self, place: Place<'_>, value: Scalar<'_>) -> ControlFlow<()>;
 
-    /// Forgets the values so far. They came from a text that began like a JSON object, but is none.
+    /// Forgets the values so far. They came from a text that began like JSON, but is none.
     fn restart(&mut self);
 }
 
@@ -102,7 +102,8 @@ struct ValueShape {
 }
 
 fn visit_value(text: &str, sink: &mut dyn ValueSink) -> ControlFlow<(), ValueShape> {
-    if text.trim_start().starts_with('{') {
+    let json = text.trim_start();
+    if json.starts_with(['{', '[', '"']) {
         let mut walk = JsonWalk {
             sink,
             path: String::new(),
@@ -116,7 +117,7 @@ fn visit_value(text: &str, sink: &mut dyn ValueSink) -> ControlFlow<(), ValueSha
             .is_ok()
         {
             return ControlFlow::Continue(ValueShape {
-                is_object: true,
+                is_object: json.starts_with('{'),
                 has_date: walk.has_date,
             });
         }
@@ -140,7 +141,12 @@ struct JsonWalk<'s> {
 impl JsonWalk<'_> {
     fn emit<E: Error>(&mut self, value: Scalar<'_>) -> Result<(), E> {
         self.has_date |= self.path == DATE;
-        self.is_stopped = self.sink.value(Place::Path(&self.path), value).is_break();
+        let path = if self.path.is_empty() {
+            MESSAGE
+        } else {
+            &self.path
+        };
+        self.is_stopped = self.sink.value(Place::Path(path), value).is_break();
         if self.is_stopped {
             return Err(E::custom("stopped"));
         }

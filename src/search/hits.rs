@@ -21,6 +21,8 @@ use crate::reader::Shard;
 pub(crate) struct Coverage {
     partitions: usize,
     has_unread_offsets: bool,
+    /// Whether records were deleted during the search. The result then fits neither the old log nor the new one.
+    pub has_lost_records: bool,
     /// The partitions whose last step has failed, by their position among the shards.
     failures: BTreeMap<usize, ShardFailure>,
 }
@@ -53,6 +55,7 @@ impl Coverage {
         let mut coverage = Self {
             partitions: shards.len(),
             has_unread_offsets: false,
+            has_lost_records: shards.iter().any(|shard| shard.has_lost_records),
             failures: BTreeMap::new(),
         };
         coverage.add(shards);
@@ -82,7 +85,7 @@ impl Coverage {
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        !self.has_unread_offsets
+        !self.has_unread_offsets && !self.has_lost_records
     }
 
     pub(crate) fn total(&self, value: u64) -> Total {
@@ -102,7 +105,11 @@ impl Coverage {
             reason,
         }) = self.failures.values().next()
         else {
-            let reason = "the search did not reach the end in time: raise [timeout], or search fewer records";
+            let reason = if self.has_lost_records {
+                "records were deleted during the search: try again"
+            } else {
+                "the search did not reach the end in time: raise [timeout], or search fewer records"
+            };
             return Err(ErrorResponse::new(
                 StatusCode::GATEWAY_TIMEOUT,
                 "timeout_exception",

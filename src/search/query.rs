@@ -93,6 +93,15 @@ impl Query {
         }
     }
 
+    pub(crate) fn negated(query: Self) -> Self {
+        Self::Bool {
+            must: Vec::new(),
+            should: Vec::new(),
+            must_not: vec![query],
+            at_least: 0,
+        }
+    }
+
     /// A range that includes the offset of each match in this partition. A search reads only that range.
     pub(crate) fn offsets_in(&self, partition: u32) -> Range<i64> {
         const ALL: Range<i64> = 0..i64::MAX;
@@ -285,11 +294,23 @@ impl Predicate {
 /// The words of a text from byte `from` on, as byte ranges. Each character that is no letter or digit separates words.
 pub(crate) fn words(text: &str, mut from: usize) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
-        let start = from + text[from..].find(char::is_alphanumeric)?;
-        let length = text[start..].find(|letter: char| !letter.is_alphanumeric());
+        let (skipped, first) = text[from..]
+            .char_indices()
+            .find(|(_, letter)| letter.is_alphanumeric())?;
+        let start = from + skipped;
+        let length = if is_own_word(first) {
+            Some(first.len_utf8())
+        } else {
+            text[start..].find(|letter: char| !letter.is_alphanumeric() || is_own_word(letter))
+        };
         from = length.map_or(text.len(), |length| start + length);
         Some(start..from)
     })
+}
+
+/// Chinese and Japanese have no spaces. As in Unicode's word boundaries (UAX #29), each ideograph and each hiragana is a word.
+fn is_own_word(letter: char) -> bool {
+    matches!(letter, '\u{3040}'..='\u{309f}' | '\u{3400}'..='\u{9fff}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
 }
 
 /// Most words are in lower case already, and need no copy.

@@ -36,6 +36,8 @@ pub(crate) struct Shard {
     pub scan: PartitionScan,
     /// Whether `scan` has been limited to the offsets that the leader has.
     is_bounded: bool,
+    /// Whether retention or a truncation has deleted records before the scan reached them.
+    pub has_lost_records: bool,
     /// Why the last step has failed.
     pub error: Option<ReadError>,
 }
@@ -49,6 +51,7 @@ impl Shard {
         Self {
             scan,
             is_bounded: false,
+            has_lost_records: false,
             error: None,
         }
     }
@@ -192,6 +195,8 @@ impl ShardReader {
         } else {
             scan.step(&self.admin).await?
         };
+        shard.has_lost_records |=
+            scan.order == ScanOrder::Newest && scan.unread.start > shard.scan.unread.start;
         Ok((scan, records))
     }
 

@@ -66,28 +66,31 @@ pub(crate) async fn search(api: SearchApi, request: ApiRequest) -> Reply {
     let search = search_request(&request.json()?, &params, now_ms())?;
     let deadline = began + search.timeout;
     let mut reader = open_reader(&api).await?;
-    let topics = select_topics(request.topics(), &params, &reader.admin.view)?;
+    let view = reader.admin.view.clone();
+    let topics = select_topics(request.topics(), &params, &view)?;
     let mut shards = shards_of(&topics, &search);
 
     let found = find(&mut reader, &mut shards, &search, deadline).await;
     let mut coverage = Coverage::of(&shards);
-    coverage.check(&search)?;
-    let total = coverage.total(found.total);
+    let matches = found.total;
     let page: Vec<Hit> = found.into_sorted().into_iter().skip(search.from).collect();
 
     let mut page_shards = shards_of_page(&shards, &page);
     let hits = read_page(&mut reader, &mut page_shards, &page, &search).await?;
+    check_same_topics(&api, &topics).await?;
     coverage.add(&page_shards);
+    coverage.has_lost_records |=
+        hits.len() < page.len() && page_shards.iter().all(Shard::is_finished);
     coverage.check(&search)?;
     let body = SearchBody {
         took: began.elapsed().as_millis() as u64,
         timed_out: !coverage.is_complete(),
-        shards: coverage.into_counts(),
         hits: HitList {
-            total,
+            total: coverage.total(matches),
             max_score: None,
             hits,
         },
+        shards: coverage.into_counts(),
         extension: Extension {
             unsearched: shards.iter().map(Shard::unread_offsets).sum(),
         },
@@ -102,10 +105,12 @@ pub(crate) async fn count(api: SearchApi, request: ApiRequest) -> Reply {
     let search = count_request(&request.json()?, &params, now_ms())?;
     let deadline = Instant::now() + search.timeout;
     let mut reader = open_reader(&api).await?;
-    let topics = select_topics(request.topics(), &params, &reader.admin.view)?;
+    let view = reader.admin.view.clone();
+    let topics = select_topics(request.topics(), &params, &view)?;
     let mut shards = shards_of(&topics, &search);
 
     let found = find(&mut reader, &mut shards, &search, deadline).await;
+    check_same_topics(&api, &topics).await?;
     let coverage = Coverage::of(&shards);
     coverage.check(&search)?;
     Ok(request.reply(&CountBody {
@@ -121,6 +126,22 @@ async fn open_reader(api: &SearchApi) -> Result<ShardReader, ErrorResponse> {
         decoder: Decoder::new(api.registry),
         skipped_offsets: api.skipped_offsets,
     })
+}
+
+/// Fails if a topic was deleted during the search. Fetch names a topic by its name, so the search may have continued in a
+/// new topic of that name.
+async fn check_same_topics(api: &SearchApi, topics: &[&TopicView]) -> Result<(), ErrorResponse> {
+    let view = api.connect().await?.view;
+    match topics
+        .iter()
+        .find(|topic| view.topic(&topic.name).is_none_or(|now| now.id != topic.id))
+    {
+        Some(deleted) => Err(ErrorResponse::unavailable(format!(
+            "the topic {} was deleted during the search",
+            deleted.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// The newest records are read first, so that a search which times out has the most relevant hits.

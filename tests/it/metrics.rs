@@ -62,7 +62,7 @@ async fn scrape(addr: SocketAddr, accept: &str) -> (String, String) {
     (kind.unwrap().to_owned(), body.to_owned())
 }
 
-async fn samples(cluster: &Cluster, node: NodeId) -> Samples {
+pub(crate) async fn samples(cluster: &Cluster, node: NodeId) -> Samples {
     let (_, text) = scrape(cluster.metrics(node), "*/*").await;
     read(&text)
 }

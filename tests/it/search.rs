@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::metrics::samples;
 use crate::produce;
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::support::user::{User, base};
@@ -302,6 +303,55 @@ async fn a_search_that_does_not_reach_the_end_says_so_and_a_count_fails() {
         assert_eq!(answer["timed_out"], true, "{answer}");
         assert_eq!(answer["hits"]["total"]["relation"], "gte", "{answer}");
     }
+}
+
+/// The response to a search during which `change` deletes the records of the topic. The search
+/// cannot end before that, because the partition of a second topic has no leader until afterwards.
+async fn search_during(change: &[&str]) -> (u16, Value) {
+    let cluster = orders().await;
+    cluster
+        .run("topic create single --partitions 1 --replication-factor 1")
+        .await;
+    let victim = cluster.leader("single", 0).await;
+    cluster.run(&format!("kill {victim}")).await;
+    let node = others(victim)[0];
+    all_found(cluster.search(node)).await;
+    let fetched_bytes = async || {
+        let mut sum = 0.0;
+        for node in others(victim) {
+            sum += samples(&cluster, node).await["chronik_fetched_bytes_total"];
+        }
+        sum
+    };
+    let before = fetched_bytes().await;
+    let changed = async {
+        until("the search has read records", async || {
+            (fetched_bytes().await > before)
+                .then_some(())
+                .ok_or(String::from("no fetch yet"))
+        })
+        .await;
+        for command in change {
+            cluster.run(command).await;
+        }
+        cluster.run("start all").await;
+    };
+    tokio::join!(get(cluster.search(node), "/orders,single/_search"), changed).0
+}
+
+#[tokio::test]
+async fn a_search_is_not_complete_if_its_topic_is_emptied_or_replaced_meanwhile() {
+    let (_, emptied) = search_during(&["topic truncate orders"]).await;
+    assert_eq!(emptied["timed_out"], true, "{emptied}");
+    let (status, replaced) = search_during(&[
+        "topic delete orders",
+        "topic create orders --partitions 3 --replication-factor 2",
+    ])
+    .await;
+    assert!(
+        status == 503 && replaced.to_string().contains("deleted during"),
+        "{replaced}"
+    );
 }
 
 #[test]

@@ -146,7 +146,7 @@ fn path(args: &Args) -> String {
 
 fn body(args: &Args) -> Bytes {
     let mut body = json!({ "from": args.from, "size": args.size, "timeout": format!("{}s", SEARCH_TIMEOUT.as_secs()) });
-    if let Some(query) = &args.query {
+    if let Some(query) = args.query.as_ref().filter(|query| !query.trim().is_empty()) {
         body["query"] = json!({ "query_string": { "query": query } });
         body["highlight"] = json!({
             "pre_tags": [hits::OPEN.to_string()],

@@ -26,6 +26,11 @@ pub(super) fn field(name: &str) -> Parsed<Field> {
         "_partition" => Field::Partition,
         "_offset" => Field::Offset,
         "_timestamp" => Field::Timestamp,
+        _ if name.starts_with("_key.") => {
+            return invalid(
+                "a key has no fields: search its words without a field name, or all of it with _key",
+            );
+        }
         _ if name.contains('^') => return Err(no_ranking(name)),
         _ if list_contains(UNSERVED, name) || name.contains('*') => {
             return invalid(format!(

@@ -31,8 +31,8 @@ impl<'a> RequestObject<'a> {
         }
         let object = Self::with_any_keys(name, value)?;
         match object
-            .fields
-            .keys()
+            .entries()
+            .map(|(key, _)| key)
             .find(|key| !list_contains(allowed_keys, key))
         {
             None => Ok(object),
@@ -56,14 +56,21 @@ impl<'a> RequestObject<'a> {
         }
     }
 
+    /// Leaves out `"boost": 1`, which asks for no ranking. Many examples and query builders send it. As the only key, `boost` may be the
+    /// name of a field.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
-        self.fields.iter().map(|(key, value)| (key.as_str(), value))
+        self.fields
+            .iter()
+            .map(|(key, value)| (key.as_str(), value))
+            .filter(|(key, value)| {
+                *key != "boost" || value.as_f64() != Some(1.0) || self.fields.len() == 1
+            })
     }
 
     /// The object's only key and its value. Fails if there are no or several keys.
     pub(super) fn single(&self) -> Parsed<(&'a str, &'a Value)> {
         let place = self.place;
-        if self.fields.len() > 1 && self.fields.contains_key("boost") {
+        if self.fields.len() > 1 && self.entries().any(|(key, _)| key == "boost") {
             return Err(no_ranking("boost"));
         }
         let mut entries = self.entries();

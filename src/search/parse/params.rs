@@ -7,8 +7,8 @@ use super::Parsed;
 use super::object::{absent_feature, list_contains, shorten_and_escape};
 use crate::error::ErrorResponse;
 
-/// Accepted by every endpoint: output formats, and hints that do not change the result.
-const EVERYWHERE: &str = "pretty, human, error_trace";
+/// Accepted by every endpoint: output formats. `filter_path` is ignored, so a response has all its fields.
+const EVERYWHERE: &str = "pretty, human, error_trace, filter_path";
 /// Accepted by every endpoint that takes topic names.
 pub(crate) const TOPICS: &str = "ignore_unavailable";
 /// Maximum bytes of all parameters.

@@ -93,6 +93,10 @@ paid && card => 1
 card AND NOT paid => 0
 !card => 765432
 paid AND (card OR 1000) => 21
+paid AND card OR 404 => 41
+404 OR paid AND NOT card => 42
+120 OR NOT _offset:<7 => 70
+paid failed -card => 52
 status:(failed paid) => 210
 user.name:ann => 0
 user.name:MÜLLER => 3
@@ -177,6 +181,8 @@ const CLAUSES: &str = r#"
 {"term": {"status": "FAILED"}} =>
 {"term": {"ip": {"value": "10.0.0.1"}}} => 0
 {"term": {"ok": true}} => 1
+{"term": {"ok": {"value": true, "boost": 1.0}}} => 1
+{"terms": {"ok": [true], "boost": 1}} => 1
 {"term": {"at": 1772359200000}} => 2
 {"terms": {"amount": [120, 1000]}} => 20
 {"terms": {"_offset": [1, 6]}} => 61
@@ -285,6 +291,29 @@ fn very_deep_wide_or_long_records_are_searched_to_their_end() {
         .collect();
     assert_eq!(hits(&with_query_string("needle"), &records), "210");
     assert_eq!(hits(&with_query_string("last:needle"), &records), "21");
+}
+
+#[test]
+fn words_are_found_in_chinese_text_and_in_json_that_is_no_object() {
+    let values = [
+        r#"{"cn":"我爱你中国abc"}"#,
+        r#""caf\u00e9""#,
+        r#"[{"a":"first\nsecond"}]"#,
+        "[INFO] first",
+    ];
+    let records: Vec<_> = (0..)
+        .zip(values)
+        .map(|(offset, value)| record(offset, Some(value.as_bytes())))
+        .collect();
+    for (query, expected) in
+        rows("中国 => 0\n国中 =>\nabc => 0\nmessage:café => 1\na:second => 2\nfirst => 32")
+    {
+        assert_eq!(
+            hits(&with_query_string(query), &records),
+            expected,
+            "{query}"
+        );
+    }
 }
 
 #[test]

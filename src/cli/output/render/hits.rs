@@ -144,6 +144,9 @@ impl SearchResponse {
                 escape(first["reason"]["reason"].as_str().unwrap_or_default())
             ));
         }
+        if self.shards["total"] == 0 {
+            warnings.push("no topic matches this pattern".to_owned());
+        }
         if self.extension.unsearched > 0 {
             let offsets = format_count(self.extension.unsearched, "offset");
             warnings.push(format!("the search ended with {offsets} left; a range of _offset in the query limits it to older records"));

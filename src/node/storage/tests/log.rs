@@ -333,19 +333,21 @@ fn recovery_recreates_missing_backup_copies_of_metadata_log_files() {
     append(&log, vec![opaque(100)]);
 }
 
-/// Leaves out the file that is prepared once the current one is half full. Whether it exists depends on how the writes
-/// were grouped into batches.
+/// Counts the current file of the write-ahead log and the spares, of which there are at most four. Leaves out the file
+/// `synced`, and the next file, which is prepared in the background and has no header yet.
 fn written_wal_files(root: &Path) -> usize {
-    let has_own_header = |entry: &fs::DirEntry| {
-        let number = wal::parse_file_number(entry.file_name().to_str().unwrap()).unwrap();
-        fs::read(entry.path())
-            .unwrap()
-            .starts_with(&wal::file_header(number))
+    let is_written = |entry: &fs::DirEntry| {
+        wal::parse_file_number(entry.file_name().to_str().unwrap()).is_some_and(|number| {
+            fs::read(entry.path())
+                .unwrap()
+                .starts_with(&wal::file_header(number))
+        })
     };
-    let files: Vec<_> = fs::read_dir(root.join("wal")).unwrap().flatten().collect();
-    let written = files.iter().filter(|entry| has_own_header(entry)).count();
-    assert!(files.len() - written <= 1, "only one file is prepared");
-    written
+    fs::read_dir(root.join("wal"))
+        .unwrap()
+        .flatten()
+        .filter(is_written)
+        .count()
 }
 
 #[test]

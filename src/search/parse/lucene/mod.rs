@@ -28,8 +28,7 @@ pub(super) fn query_string(
     context: &mut ParseContext,
     depth: usize,
 ) -> Parsed<Query> {
-    const KNOWN: &str =
-        "query, default_field, fields, default_operator, minimum_should_match, lenient";
+    const KNOWN: &str = "query, default_field, fields, default_operator, minimum_should_match, lenient, analyze_wildcard";
     let object = RequestObject::new("query_string", body, KNOWN)?;
     let fields = match (object.text("default_field")?, object.get("fields")) {
         (Some(_), Some(_)) => {
@@ -75,9 +74,14 @@ struct QueryStringParser<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Occur {
-    Should,
     Must,
     Not,
+}
+
+/// One or more clauses that are joined by `AND`, each with the `+`, `-` or `NOT` before it.
+struct AndChain {
+    clauses: Vec<(Option<Occur>, Query)>,
+    is_beside_or: bool,
 }
 
 impl QueryStringParser<'_> {
@@ -93,37 +97,38 @@ impl QueryStringParser<'_> {
         }
     }
 
-    /// Reads clauses up to the end or a closing parenthesis. Combines them like Lucene: `AND` makes
-    /// the clauses on both sides required, `OR` makes the next clause optional, and clauses without
-    /// an operator use the default operator.
+    /// Reads clauses up to the end or a closing parenthesis. `AND` binds more tightly than `OR`. Lucene has no such
+    /// precedence: there, `a AND b OR c` misses the records that have only `c`.
     fn group(&mut self, fields: &[Field], depth: usize) -> Parsed<Query> {
         self.context.enter(depth)?;
         let minimum = self.minimum_should_match.take();
-        let is_and_default = self.operator == WordRule::Every;
-        let mut clauses: Vec<(Occur, Query)> = Vec::new();
+        let mut chains: Vec<AndChain> = Vec::new();
         loop {
             let conjunction = self.cursor.conjunction();
-            let prefix = self.cursor.occur();
+            let occur = self.cursor.occur();
             if matches!(self.cursor.peek(), None | Some(')')) {
-                if conjunction.is_some() || prefix.is_some() {
+                if conjunction.is_some() || occur.is_some() {
                     return Err(self.cursor.syntax_error("a word"));
                 }
-                return combine_clauses(clauses, minimum);
+                return combine_chains(chains, minimum);
             }
-            match (conjunction, clauses.last_mut()) {
-                (Some(Conjunction::And), Some((last @ Occur::Should, _))) => *last = Occur::Must,
-                (Some(Conjunction::Or), Some((last @ Occur::Must, _))) if is_and_default => {
-                    *last = Occur::Should;
+            let clause = (occur, self.clause(fields, depth)?);
+            let is_and = conjunction.map_or(self.operator == WordRule::Every, |word| {
+                word == Conjunction::And
+            });
+            let is_beside_or = conjunction == Some(Conjunction::Or);
+            match chains.last_mut() {
+                Some(last) if is_and => last.clauses.push(clause),
+                last => {
+                    if let Some(last) = last {
+                        last.is_beside_or |= is_beside_or;
+                    }
+                    chains.push(AndChain {
+                        clauses: vec![clause],
+                        is_beside_or,
+                    });
                 }
-                _ => {}
             }
-            let is_required = conjunction.map_or(is_and_default, |word| word == Conjunction::And);
-            let default = if is_required {
-                Occur::Must
-            } else {
-                Occur::Should
-            };
-            clauses.push((prefix.unwrap_or(default), self.clause(fields, depth)?));
         }
     }
 
@@ -194,19 +199,28 @@ impl QueryStringParser<'_> {
     }
 }
 
-/// An empty group matches no record.
-fn combine_clauses(clauses: Vec<(Occur, Query)>, minimum: Option<&Value>) -> Parsed<Query> {
-    if clauses.is_empty() {
+/// An empty group matches no record. A single `+a` or `-a` applies to the whole group, unless it stands beside an `OR`.
+fn combine_chains(chains: Vec<AndChain>, minimum: Option<&Value>) -> Parsed<Query> {
+    if chains.is_empty() {
         return Ok(Query::any_of([]));
     }
     let mut must = Vec::new();
     let mut should = Vec::new();
     let mut must_not = Vec::new();
-    for (occur, query) in clauses {
-        match occur {
-            Occur::Must => must.push(query),
-            Occur::Should => should.push(query),
-            Occur::Not => must_not.push(query),
+    for AndChain {
+        mut clauses,
+        is_beside_or,
+    } in chains
+    {
+        match clauses[..] {
+            [(Some(Occur::Must), _)] if !is_beside_or => must.push(clauses.remove(0).1),
+            [(Some(Occur::Not), _)] if !is_beside_or => must_not.push(clauses.remove(0).1),
+            _ => should.push(Query::all_of(clauses.into_iter().map(
+                |(occur, query)| match occur {
+                    Some(Occur::Not) => Query::negated(query),
+                    _ => query,
+                },
+            ))),
         }
     }
     combine(must, should, must_not, minimum)

@@ -232,12 +232,12 @@ fn the_failover_scenario_fails_if_producers_stall_after_the_node_restarts() {
 
 #[test]
 fn a_setting_that_a_scenario_overrides_or_leaves_out_is_named_as_not_tested() {
-    let _turn = TURN.blocking_lock();
     const UNTESTED: [&str; 3] = [
         "default.replication.factor=1",
         "offsets.topic.replication.factor=1",
         "log.cleanup.policy=compact",
     ];
+    let _turn = TURN.blocking_lock();
     let summary = User::new().ok(&[
         "scenario",
         "clean-startup",

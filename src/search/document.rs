@@ -37,13 +37,18 @@ pub(crate) trait ValueSink {
 
     /// Forgets the values so far. They came from a text that began like JSON, but is none.
     fn restart(&mut self);
+
+    /// If not, the record's value is skipped. Reading it is most of the work.
+    fn needs_document(&self) -> bool {
+        true
+    }
 }
 
 /// Passes all values of a decoded record to the sink, except nulls. Invalid UTF-8 is replaced, as by `consume`.
 pub(crate) fn visit(partition: u32, record: &Record, sink: &mut dyn ValueSink) -> ControlFlow<()> {
     let has_date = match &record.value {
-        Some(value) => visit_value(&to_text(value), sink)?.has_date,
-        None => false,
+        Some(value) if sink.needs_document() => visit_value(&to_text(value), sink)?.has_date,
+        _ => false,
     };
     if let Some(key) = &record.key {
         sink.value(Place::Key, Scalar::Text(&String::from_utf8_lossy(key)))?;

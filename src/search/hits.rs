@@ -14,7 +14,7 @@ use crate::document;
 use crate::error::{ErrorResponse, NO_SHARD};
 use crate::highlight::MarkedTexts;
 use crate::order::{Hit, SortValue};
-use crate::parse::SearchRequest;
+use crate::parse::{SearchRequest, SourceFilter};
 use crate::reader::Shard;
 
 /// How much of its partitions a search has read.
@@ -194,9 +194,10 @@ impl<'a> HitBody<'a> {
             timestamp: (record.timestamp >= 0).then_some(record.timestamp),
             key: record.key.as_deref().map(String::from_utf8_lossy),
             headers: headers(record),
-            source: request
-                .source
-                .apply(document::source(record.value.as_deref())),
+            source: match &request.source {
+                SourceFilter::Nothing => None,
+                filter => filter.apply(document::source(record.value.as_deref())),
+            },
             highlight: request
                 .highlight
                 .as_ref()

@@ -65,6 +65,12 @@ impl ValueSink for Matcher<'_> {
         ControlFlow::Continue(())
     }
 
+    fn needs_document(&self) -> bool {
+        self.conditions
+            .iter()
+            .any(|(condition, _)| condition.field.is_in_document())
+    }
+
     fn restart(&mut self) {
         for (_, is_satisfied) in &mut self.conditions {
             *is_satisfied = false;

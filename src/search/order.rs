@@ -158,6 +158,10 @@ impl ValueSink for KeyCollector<'_> {
         ControlFlow::Continue(())
     }
 
+    fn needs_document(&self) -> bool {
+        self.sort.iter().any(|key| key.field.is_in_document())
+    }
+
     fn restart(&mut self) {
         self.values.fill(Directed::Missing);
     }

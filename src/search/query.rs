@@ -160,6 +160,10 @@ impl Field {
         }
     }
 
+    pub(crate) fn is_in_document(&self) -> bool {
+        matches!(self, Self::Everything | Self::Path(_) | Self::Keyword(_))
+    }
+
     /// Whether texts are split into words and may stand for numbers and dates. In other fields they count only as a
     /// whole, and with their case.
     pub(crate) fn is_analyzed(&self) -> bool {

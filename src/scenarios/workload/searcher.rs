@@ -30,8 +30,9 @@ const NEWEST_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(12);
 /// The client waits this much longer than the time limit of a search, because the node then still reads the hits.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(400);
-/// Timeout of one request when all records are read.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of one request when all records are read. It is longer than a node's own limit, because a repeated search
+/// would have to begin again.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of offsets in one request.
 const PAGE: usize = 5_000;
 /// Pause before a search that was not complete is repeated.

@@ -19,7 +19,7 @@ pub(crate) use params::{Params, TOPICS, parse_timeout, wrong_value};
 pub(crate) use request::{
     SearchRequest, count_params, count_request, search_params, search_request,
 };
-pub(crate) use source::matches_wildcard;
+pub(crate) use source::{SourceFilter, matches_wildcard};
 
 use crate::error::ErrorResponse;
 

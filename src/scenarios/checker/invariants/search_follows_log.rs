@@ -163,6 +163,8 @@ fn everything(log: &Log, found: &HashSet<i64>, read: &SearchRead, findings: &mut
             ViolationLocation::partition(read.partition),
             |name| format!("{node}'s search did not find all of {name} in time: {why}"),
         );
+        // The node has not called this result complete, so only its time is judged.
+        return;
     }
     for (offset, value) in log {
         findings.examined += 1;

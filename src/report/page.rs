@@ -13,7 +13,7 @@ const POLICY: &str =
 
 pub struct Page<'a> {
     pub conclusion: Conclusion,
-    /// What the report is about, such as `scenarios`. It follows the name of the product.
+    /// The kind of report, such as `scenarios`. The title shows it after the name of the product.
     pub subject: &'a str,
     /// The heading and the most important facts.
     pub header: Markup,

@@ -34,7 +34,7 @@ impl Scalar<'_> {
 pub(crate) struct Number {
     /// The nearest double. It is finite.
     rounded: f64,
-    /// What an integer has lost by that rounding.
+    /// The difference between an integer and `rounded`. It is 0 for a fraction.
     remainder: i32,
 }
 

@@ -4,11 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::NodeId;
-use proptest::collection::vec;
-use proptest::prelude::{ProptestConfig, Strategy, any, prop_assert_eq, proptest};
+use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
-use super::generator::{Shape, clean};
-use super::random_change::change;
+use super::random_change::histories;
 use crate::Invariant;
 use crate::checker::check_history;
 use crate::checker::findings::InvariantResult;
@@ -367,18 +365,32 @@ impl<'a> Naive<'a> {
                 .history
                 .replicas
                 .iter()
-                .rev()
-                .clone()
-                .find(|copy| copy.partition == a.partition)?;
+                .rfind(|copy| copy.partition == a.partition)?;
             let base = a.acked_offset().filter(|base| *base < copy.end)?;
             let first = a.identity.is_none() || self.attempts_of(a.values.0)[0] == a;
-            copy.records.epoch_at(base).filter(|_| first)
+            let epoch = copy.records.epoch_at(base).filter(|_| first)?;
+            let mut stored = copy.records.values.iter().flat_map(|run| run.pairs());
+            let replaced = stored.any(|(offset, value)| offset == base && value != a.values.0);
+            // The epoch of a record that has replaced the acked one says nothing about the ack.
+            let acked_earlier = replaced && self.epoch_led(a).is_some_and(|led| led < epoch);
+            (!acked_earlier).then_some(epoch)
         };
         let attempts = &self.history.attempts;
         attempts.iter().any(|a| {
             let mut named = self.history.metadata_of(a.partition);
             named.any(|(_, seen)| Some(seen.epoch) == acked(a) && seen.leader != Some(a.broker))
         })
+    }
+
+    /// The epoch in which the broker last named itself as the leader, before it responded.
+    fn epoch_led(&self, attempt: &ProduceAttempt) -> Option<i32> {
+        let (_, seen) = self
+            .history
+            .metadata_of(attempt.partition)
+            .filter(|(response, _)| response.node == attempt.broker)
+            .filter(|(response, _)| response.at <= attempt.answered)
+            .last()?;
+        (seen.leader == Some(attempt.broker)).then_some(seen.epoch)
     }
 
     fn two_epochs(&self) -> bool {
@@ -464,23 +476,6 @@ fn reported(read: &Read) -> Option<i64> {
         ReadAnswer::Records { high_watermark, .. } => Some(high_watermark),
         _ => None,
     }
-}
-
-fn histories() -> impl Strategy<Value = History> {
-    let shape = Shape {
-        partitions: 2,
-        batches: 60,
-        batch: 3,
-        claimed: 0,
-    };
-    let changes = vec((any::<u8>(), any::<usize>(), any::<i64>()), 0..4);
-    (any::<u64>(), changes).prop_map(move |(seed, changes)| {
-        let mut history = clean(seed, shape);
-        for one in changes {
-            change(&mut history, one);
-        }
-        history
-    })
 }
 
 proptest! {

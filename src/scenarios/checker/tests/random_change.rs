@@ -1,11 +1,33 @@
 //! Random changes of a history, on which the naive checker and the real one must agree.
 
+use proptest::collection::vec;
+use proptest::prelude::{Strategy, any};
+
+use super::generator::{Shape, clean};
 use crate::history::{History, ProduceOutcome, Read, ReadAnswer};
 
 /// A random change: its kind, position and amount.
 type Change = (u8, usize, i64);
 
-pub(super) fn change(history: &mut History, (what, place, by): Change) {
+/// Valid histories with up to three random changes.
+pub(super) fn histories() -> impl Strategy<Value = History> {
+    let shape = Shape {
+        partitions: 2,
+        batches: 60,
+        batch: 3,
+        claimed: 0,
+    };
+    let changes = vec((any::<u8>(), any::<usize>(), any::<i64>()), 0..4);
+    (any::<u64>(), changes).prop_map(move |(seed, changes)| {
+        let mut history = clean(seed, shape);
+        for one in changes {
+            change(&mut history, one);
+        }
+        history
+    })
+}
+
+fn change(history: &mut History, (what, place, by): Change) {
     let of = |len: usize| place % len.max(1);
     let small = by.rem_euclid(4) + 1;
     match what % 10 {

@@ -51,6 +51,7 @@ mod replicas;
 mod restart;
 mod scenario;
 mod search;
+mod search_errors;
 mod search_model;
 mod services;
 mod settings;

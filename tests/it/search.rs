@@ -1,5 +1,4 @@
-//! Search: every node returns results of the whole cluster, reports missing partitions and rejects
-//! invalid requests.
+//! Search: every node returns results of the whole cluster, and reports missing partitions.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,8 +6,6 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use chronik_client::http;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::metrics::samples;
 use crate::produce;
@@ -33,13 +30,13 @@ pub(crate) async fn post(
     Ok((status, body))
 }
 
-async fn get(addr: SocketAddr, path: &str) -> (u16, Value) {
+pub(crate) async fn get(addr: SocketAddr, path: &str) -> (u16, Value) {
     let (status, body) = http::get(addr, path, SOON * 3).await.unwrap();
     (status, serde_json::from_slice(&body).unwrap_or(Value::Null))
 }
 
 /// A cluster with a topic that has [`EACH`] records in each partition.
-async fn orders() -> Cluster {
+pub(crate) async fn orders() -> Cluster {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     for partition in 0..PARTITIONS {
@@ -87,7 +84,7 @@ fn total(answer: &Value) -> i64 {
 }
 
 /// One search must find all records. It waits for the leaders itself.
-async fn all_found(addr: SocketAddr) -> Value {
+pub(crate) async fn all_found(addr: SocketAddr) -> Value {
     let (status, answer) = post(addr, &format!("/{TOPIC}/_search"), &json!({ "size": 100 }))
         .await
         .unwrap();
@@ -397,106 +394,4 @@ fn search_finds_the_fields_of_records_that_have_a_schema() {
             );
         }
     }
-}
-
-#[tokio::test]
-async fn an_invalid_search_is_rejected_with_a_reason() {
-    let cluster = orders().await;
-    let addr = cluster.search(NODES[1]);
-    refused(addr).await;
-    let cut = cluster.try_run("search nope x").await;
-    assert_eq!((cut.code, cut.error_code()), (Some(5), "NO_TOPIC"));
-    for query in ["search orders (x", "search orders --sort _score"] {
-        let cut = cluster.try_run(query).await;
-        assert_eq!((cut.code, cut.error_code()), (Some(2), "QUERY"), "{query}");
-    }
-    strangers(addr).await;
-    all_found(addr).await;
-    cluster.assert_no_panic();
-}
-
-/// Path, body, expected status and expected error type.
-const WRONG: &str = r#"
-/nope/_search | {} | 404 | index_not_found_exception
-/orders/_search | {"wat": 1} | 400 | parsing_exception
-/orders/_search?wat=1 | {} | 400 | illegal_argument_exception
-/orders/_search | {"sort": ["_score"]} | 400 | illegal_argument_exception
-/orders/_search | {"size": 10001} | 400 | illegal_argument_exception
-/orders/_search | {"query": {"regexp": {"user.name": "(a{1000}){1000}"}}} | 400 | parsing_exception
-/orders/_search | {"aggs": {"a": {"histogram": {"field": "amount", "interval": 0.00001}}}} | 400 | illegal_argument_exception
-/orders/_update/1 | {} | 400 | illegal_argument_exception
-"#;
-
-async fn refused(addr: SocketAddr) {
-    for line in WRONG.lines().filter(|line| !line.is_empty()) {
-        let [path, body, status, kind] = line.split(" | ").collect::<Vec<_>>().try_into().unwrap();
-        let body = serde_json::from_str(body).unwrap();
-        let (answered, answer) = post(addr, path, &body).await.unwrap();
-        assert_eq!(answered.to_string(), status, "{line}: {answer}");
-        assert_eq!(answer["error"]["type"], kind, "{line}: {answer}");
-        assert_eq!(
-            answer["error"]["root_cause"][0]["type"], kind,
-            "{line}: {answer}"
-        );
-    }
-    for (path, name) in [
-        ("/_nodes", "[_nodes]"),
-        ("/_msearch", "[_msearch]"),
-        ("/_all/_msearch", "[_msearch]"),
-        ("/orders/_doc/0-1", "[_doc]"),
-        ("/orders/_mapping", "[_mapping]"),
-        ("/_cat/indices", "[_cat]"),
-        ("/orders", "[GET /orders]"),
-    ] {
-        let (status, answer) = get(addr, path).await;
-        let reason = answer["error"]["reason"].as_str().unwrap();
-        assert!(status == 400 && reason.starts_with(name), "{answer}");
-    }
-    let parens = format!("{}a{}", "(".repeat(1000), ")".repeat(1000));
-    let deep = json!({ "query": { "query_string": { "query": parens } } });
-    let (status, answer) = post(addr, "/orders/_search", &deep).await.unwrap();
-    assert_eq!(
-        (status, &answer["error"]["type"]),
-        (400, &json!("parsing_exception")),
-        "{answer}"
-    );
-    let large = json!({ "x": "y".repeat(10 << 20) });
-    // The node may close the connection before the client has sent 10 MiB and reads the response.
-    if let Ok((status, answer)) = post(addr, "/orders/_search", &large).await {
-        assert_eq!(status, 413, "{answer}");
-    }
-}
-
-/// Requests from foreign hosts and origins, and incomplete requests.
-async fn strangers(addr: SocketAddr) {
-    let ask = |headers: &str| {
-        format!("GET /orders/_search HTTP/1.1\r\n{headers}Connection: close\r\n\r\n")
-    };
-    let foreign = "Host: localhost\r\nOrigin: http://evil.example\r\n";
-    for headers in [
-        "Host: evil.example\r\n",
-        "Host: localhost.evil.example\r\n",
-        foreign,
-        "",
-    ] {
-        let answer = say(addr, &ask(headers)).await;
-        let status = answer.split_whitespace().nth(1).unwrap_or_default();
-        assert!(matches!(status, "403" | "400"), "{headers}: {answer}");
-    }
-    let half_head = "GET /orders/_search HTTP/1.1\r\nHost: loc";
-    let half_body =
-        "POST /orders/_search HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n{";
-    let (to_head, to_body) = tokio::join!(say(addr, half_head), say(addr, half_body));
-    assert!(!to_head.contains("200 OK"), "{to_head}");
-    assert!(to_body.contains("408"), "{to_body}");
-}
-
-/// Sends `words` and returns everything received. The node must close the connection.
-async fn say(addr: SocketAddr, words: &str) -> String {
-    let mut stream = TcpStream::connect(addr).await.unwrap();
-    stream.write_all(words.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    let ended = tokio::time::timeout(SOON * 6, stream.read_to_end(&mut answer)).await;
-    ended.expect("the node closes").ok();
-    String::from_utf8_lossy(&answer).into_owned()
 }

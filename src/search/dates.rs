@@ -4,7 +4,12 @@ use std::ops::RangeInclusive;
 
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
-/// Whether a date that names a whole day, month or other period means its first or its last ms.
+/// Nanoseconds since the epoch.
+pub(crate) type Nanos = i128;
+
+pub(crate) const NANOS_PER_MS: Nanos = 1_000_000;
+
+/// Whether a date that names a whole day, month or other period means its first or its last moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rounding {
     Down,
@@ -21,44 +26,60 @@ enum Unit {
     Minute,
     Second,
     Milli,
+    Micro,
+    Nano,
 }
 
 /// Maximum steps of date math in one expression.
 const MAX_STEPS: usize = 16;
 
-/// The first and the last ms since the epoch that a date in a query means, such as a whole day. `now_ms` is the value of
+/// The first and the last moment that a date in a query means, such as a whole day. `now_ms` is the value of
 /// `now`. Four digits are a year, and any other integer is ms. `None` if the text is no date.
-pub(crate) fn period(text: &str, now_ms: i64) -> Option<RangeInclusive<i64>> {
-    let first = expression(text, now_ms, Rounding::Down)?;
-    let last = expression(text, now_ms, Rounding::Up)?;
+pub(crate) fn period(text: &str, now_ms: i64) -> Option<RangeInclusive<Nanos>> {
+    if text.len() != 4 && is_integer(text) {
+        return text.parse().ok().map(period_of_ms);
+    }
+    let first = expression(text, now_ms, Rounding::Down)?.unix_timestamp_nanos();
+    let last = expression(text, now_ms, Rounding::Up)?.unix_timestamp_nanos();
     Some(first..=last.max(first))
 }
 
-/// The ms since the epoch of a text in a record, if it is a date with or without a time. The default zone is UTC.
-pub(crate) fn instant(text: &str) -> Option<i64> {
-    // This runs for many texts, so most of them must fail at once.
-    if text.as_bytes().get(7) != Some(&b'-') {
-        return None;
-    }
-    to_ms(literal(text)?.0)
+pub(crate) fn period_of_ms(ms: i64) -> RangeInclusive<Nanos> {
+    let first = Nanos::from(ms) * NANOS_PER_MS;
+    first..=first + NANOS_PER_MS - 1
 }
 
-fn expression(text: &str, now_ms: i64, rounding: Rounding) -> Option<i64> {
+/// The time of a text in a record, if it is a date with or without a time of day. The default zone is UTC.
+pub(crate) fn instant(text: &str) -> Option<Nanos> {
+    // This runs for many texts, so most of them must fail at once.
+    if !matches!(text.as_bytes().get(7), Some(b'-' | b'/')) {
+        return None;
+    }
+    Some(literal(text)?.0.unix_timestamp_nanos())
+}
+
+/// Whether a text begins as date math does, or with a year and a separator.
+pub(crate) fn begins_like_date(text: &str) -> bool {
+    let is_math = text
+        .strip_prefix("now")
+        .is_some_and(|steps| steps.starts_with(['+', '-', '/']));
+    let has_year = text
+        .split_once(['-', '/'])
+        .is_some_and(|(year, _)| digits(year, 4).is_some());
+    is_math || has_year
+}
+
+fn expression(text: &str, now_ms: i64, rounding: Rounding) -> Option<OffsetDateTime> {
     if let Some(steps) = text.strip_prefix("now") {
-        let now = from_ms(now_ms)?;
-        return to_ms(walk(now, steps, rounding)?);
+        return walk(from_ms(now_ms)?, steps, rounding);
     }
     if let Some((date, steps)) = text.split_once("||") {
-        let (from, _) = literal(date)?;
-        return to_ms(walk(from, steps, rounding)?);
-    }
-    if text.len() != 4 && is_integer(text) {
-        return text.parse().ok();
+        return walk(literal(date)?.0, steps, rounding);
     }
     let (from, unit) = literal(text)?;
     match rounding {
-        Rounding::Down => to_ms(from),
-        Rounding::Up => to_ms(last_of(from, unit)?),
+        Rounding::Down => Some(from),
+        Rounding::Up => last_of(from, unit),
     }
 }
 
@@ -69,11 +90,7 @@ fn is_integer(text: &str) -> bool {
 }
 
 fn from_ms(ms: i64) -> Option<OffsetDateTime> {
-    OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).ok()
-}
-
-fn to_ms(moment: OffsetDateTime) -> Option<i64> {
-    i64::try_from(moment.unix_timestamp_nanos().div_euclid(1_000_000)).ok()
+    OffsetDateTime::from_unix_timestamp_nanos(Nanos::from(ms) * NANOS_PER_MS).ok()
 }
 
 /// Applies steps such as `+1d`, `-2h` and `/d`, in order.
@@ -127,6 +144,8 @@ fn add(moment: OffsetDateTime, unit: Unit, count: i32) -> Option<OffsetDateTime>
         Unit::Minute => 60,
         Unit::Second => 1,
         Unit::Milli => return moment.checked_add(time::Duration::milliseconds(count.into())),
+        Unit::Micro => return moment.checked_add(time::Duration::microseconds(count.into())),
+        Unit::Nano => return moment.checked_add(time::Duration::nanoseconds(count.into())),
     };
     moment.checked_add(time::Duration::seconds(seconds * i64::from(count)))
 }
@@ -161,29 +180,29 @@ fn first_of(moment: OffsetDateTime, unit: Unit) -> Option<OffsetDateTime> {
         Unit::Hour => Time::from_hms(hour, 0, 0),
         Unit::Minute => Time::from_hms(hour, minute, 0),
         Unit::Second => Time::from_hms(hour, minute, second),
-        Unit::Milli => return Some(moment),
+        Unit::Milli | Unit::Micro | Unit::Nano => return Some(moment),
         _ => Ok(Time::MIDNIGHT),
     };
     Some(moment.replace_date(date).replace_time(time.ok()?))
 }
 
-/// The last ms of the unit that begins at `first`.
+/// The last moment of the unit that begins at `first`.
 fn last_of(first: OffsetDateTime, unit: Unit) -> Option<OffsetDateTime> {
     match add(first, unit, 1) {
-        Some(next) => next.checked_sub(time::Duration::milliseconds(1)),
+        Some(next) => next.checked_sub(time::Duration::NANOSECOND),
         // The `time` crate supports no dates after the year 9999.
         None => Some(PrimitiveDateTime::MAX.assume_utc()),
     }
 }
 
-/// Parses `2026[-01[-31[T12[:30[:00[.123]]]]]][Z|+02:00]`. Also returns the smallest unit that is
-/// given.
+/// Parses `2026[-01[-31[T12[:30[:00[.123]]]]]][Z|+02:00]`. The date may have slashes instead of dashes. Also
+/// returns the smallest unit that is given.
 fn literal(text: &str) -> Option<(OffsetDateTime, Unit)> {
     let (date, time) = match text.split_once(['T', ' ']) {
         Some((date, time)) => (date, Some(time)),
         None => (text, None),
     };
-    let mut parts = date.split('-');
+    let mut parts = date.split(['-', '/']);
     let year = digits(parts.next()?, 4)?;
     let month = parts.next().map(|month| digits(month, 2));
     let day = parts.next().map(|day| digits(day, 2));
@@ -243,11 +262,13 @@ fn clock(text: &str) -> Option<(Time, Unit)> {
     if parts.next().is_some() || (fraction.is_some() && second.is_none()) {
         return None;
     }
-    let unit = match (minute, second, fraction) {
+    let unit = match (minute, second, fraction.map(str::len)) {
         (None, ..) => Unit::Hour,
         (_, None, _) => Unit::Minute,
         (.., None) => Unit::Second,
-        _ => Unit::Milli,
+        (.., Some(..=3)) => Unit::Milli,
+        (.., Some(..=6)) => Unit::Micro,
+        _ => Unit::Nano,
     };
     let nanos = fraction.map_or(Some(0), nanos)?;
     let minute = minute.unwrap_or(Some(0))?;
@@ -269,11 +290,11 @@ mod tests {
     const NOW: i64 = 1_774_952_430_500;
 
     fn down(text: &str) -> i64 {
-        *period(text, NOW).unwrap().start()
+        (period(text, NOW).unwrap().start() / NANOS_PER_MS) as i64
     }
 
     fn up(text: &str) -> i64 {
-        *period(text, NOW).unwrap().end()
+        (period(text, NOW).unwrap().end() / NANOS_PER_MS) as i64
     }
 
     #[test]
@@ -303,9 +324,10 @@ mod tests {
 
     #[test]
     fn a_text_in_a_record_is_a_date_only_if_it_names_a_day() {
-        assert_eq!(instant("1970-01-02"), Some(86_400_000));
-        assert_eq!(instant("1970-01-01T00:00:01Z"), Some(1000));
-        assert_eq!(instant("1970-01-01T00:00:01"), Some(1000));
+        assert_eq!(instant("1970-01-02"), Some(86_400_000 * NANOS_PER_MS));
+        assert_eq!(instant("1970/01/01 00:00:00.000002"), Some(2000));
+        assert_eq!(instant("1970-01-01T00:00:01Z"), Some(1000 * NANOS_PER_MS));
+        assert_eq!(instant("1970-01-01T00:00:01"), Some(1000 * NANOS_PER_MS));
         assert_eq!(instant("1970-01-01T01:00:00+01:00"), Some(0));
         for text in [
             "",

@@ -63,9 +63,9 @@ pub(crate) fn visit(partition: u32, record: &Record, sink: &mut dyn ValueSink) -
         }
     }
     if record.timestamp >= 0 {
-        sink.value(Place::Timestamp, Scalar::Time(record.timestamp))?;
+        sink.value(Place::Timestamp, Scalar::of_ms(record.timestamp))?;
         if !has_date {
-            sink.value(Place::DefaultDate, Scalar::Time(record.timestamp))?;
+            sink.value(Place::DefaultDate, Scalar::of_ms(record.timestamp))?;
         }
     }
     sink.value(Place::Partition, Scalar::Number(Number::integer(partition)))?;

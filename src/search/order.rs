@@ -144,7 +144,7 @@ impl ValueSink for KeyCollector<'_> {
     fn value(&mut self, place: Place<'_>, value: Scalar<'_>) -> ControlFlow<()> {
         for (key, best) in self.sort.iter().zip(&mut self.values) {
             if key.field.has(place) {
-                let value = if key.field.is_analyzed() {
+                let value = if key.field.has_typed_texts() {
                     value.typed()
                 } else {
                     value
@@ -174,6 +174,6 @@ fn sort_value(value: Scalar<'_>) -> SortValue {
         }
         Scalar::Number(number) => SortValue::Number(number),
         Scalar::Bool(flag) => SortValue::Number(Number::integer(flag)),
-        Scalar::Time(ms) => SortValue::Number(Number::integer(ms)),
+        Scalar::Time(time) => SortValue::Number(Number::ms_of(time)),
     }
 }

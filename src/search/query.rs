@@ -148,8 +148,13 @@ impl Field {
     /// Whether the value at `place` belongs to this field.
     pub(crate) fn has(&self, place: Place<'_>) -> bool {
         match (self, place) {
-            (Self::Path(own) | Self::Keyword(own), Place::Path(name))
-            | (Self::Header(own), Place::Header(name)) => own == name,
+            // The document may have a field that is really named `keyword`.
+            (Self::Keyword(own), Place::Path(name)) => {
+                matches!(name.strip_prefix(own), Some("" | ".keyword"))
+            }
+            (Self::Path(own), Place::Path(name)) | (Self::Header(own), Place::Header(name)) => {
+                own == name
+            }
             (Self::Path(path), Place::DefaultDate) => path == DATE,
             (Self::Everything, Place::Path(_) | Place::Key | Place::Header(_))
             | (Self::Key, Place::Key)
@@ -164,8 +169,12 @@ impl Field {
         matches!(self, Self::Everything | Self::Path(_) | Self::Keyword(_))
     }
 
-    /// Whether texts are split into words and may stand for numbers and dates. In other fields they count only as a
-    /// whole, and with their case.
+    /// Whether a range or a sort reads a text that looks like a number or a date as one.
+    pub(crate) fn has_typed_texts(&self) -> bool {
+        !matches!(self, Self::Keyword(_))
+    }
+
+    /// Whether texts are split into words. In other fields they count only as a whole, and with their case.
     pub(crate) fn is_analyzed(&self) -> bool {
         matches!(self, Self::Everything | Self::Path(_))
     }
@@ -208,7 +217,7 @@ impl Condition {
             return true;
         };
         let found = match value {
-            Scalar::Text(_) if self.field.is_analyzed() && !operand.is_only_text() => {
+            Scalar::Text(_) if self.field.has_typed_texts() && !operand.is_only_text() => {
                 match value.typed() {
                     Scalar::Text(_) => None,
                     typed => operand.locate(typed),

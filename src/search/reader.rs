@@ -36,6 +36,10 @@ pub(crate) struct Shard {
     pub scan: PartitionScan,
     /// Whether `scan` has been limited to the offsets that the leader has.
     is_bounded: bool,
+    /// The requested offsets after those of `scan`, which the log did not have yet.
+    later: Range<i64>,
+    /// Whether `scan` has passed an offset without a record.
+    has_gaps: bool,
     /// Whether retention or a truncation has deleted records before the scan reached them.
     pub has_lost_records: bool,
     /// Why the last step has failed.
@@ -51,6 +55,8 @@ impl Shard {
         Self {
             scan,
             is_bounded: false,
+            later: 0..0,
+            has_gaps: false,
             has_lost_records: false,
             error: None,
         }
@@ -58,6 +64,21 @@ impl Shard {
 
     pub(crate) fn is_finished(&self) -> bool {
         self.scan.unread.is_empty()
+    }
+
+    /// Takes the scan after a step that has returned this many records.
+    ///
+    /// Compaction may remove a record before a backward scan reaches it, because a newer one has arrived meanwhile. The
+    /// scan would then miss both. So a scan that has passed a gap also reads the records that have arrived since it began.
+    fn advance(&mut self, scan: PartitionScan, records: usize) {
+        let before = self.unread_offsets();
+        self.scan = scan;
+        self.has_gaps |= before - self.unread_offsets() > records as u64;
+        if self.is_finished() && self.has_gaps && self.scan.order == ScanOrder::Newest {
+            self.scan.unread = self.later.clone();
+            self.is_bounded = false;
+            self.has_gaps = false;
+        }
     }
 
     fn is_readable(&self) -> bool {
@@ -137,7 +158,7 @@ impl ShardReader {
                 if receive(step).is_break() {
                     return;
                 }
-                shard.scan = scan;
+                shard.advance(scan, records.len());
                 last_progress = Instant::now();
                 if last_progress >= deadline {
                     return;
@@ -186,7 +207,9 @@ impl ShardReader {
                 .admin
                 .offset(topic, *partition, OffsetSpec::LastStable)
                 .await?;
-            *unread = unread.start.max(start)..unread.end.min(end - self.skipped_offsets);
+            let end = unread.end.min(end - self.skipped_offsets);
+            shard.later = end..unread.end;
+            *unread = unread.start.max(start)..end;
             shard.is_bounded = true;
         }
         let mut scan = shard.scan.clone();
@@ -205,5 +228,27 @@ impl ShardReader {
         if let Ok(Ok(admin)) = timeout(STEP_TIMEOUT, self.brokers.connect()).await {
             self.admin = admin;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What remains to be read after one step over the offsets 0..10, if the log ended there when the search began.
+    fn unread_after(records: usize) -> Range<i64> {
+        let mut shard = Shard::new("orders", 0, 0..10, ScanOrder::Newest);
+        shard.is_bounded = true;
+        shard.later = 10..i64::MAX;
+        let mut scan = shard.scan.clone();
+        scan.continue_after(0..10);
+        shard.advance(scan, records);
+        shard.scan.unread
+    }
+
+    #[test]
+    fn a_scan_that_has_passed_a_gap_goes_on_with_the_newer_records() {
+        assert!(unread_after(10).is_empty());
+        assert_eq!(unread_after(9), 10..i64::MAX);
     }
 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use serde::Serialize;
 
-use crate::dates;
+use crate::dates::{self, NANOS_PER_MS, Nanos};
 
 /// One value of a record.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -14,16 +14,20 @@ pub(crate) enum Scalar<'a> {
     Text(&'a str),
     Number(Number),
     Bool(bool),
-    /// The record's timestamp, in ms since the epoch.
-    Time(i64),
+    /// The record's timestamp, or a text that is a date.
+    Time(Nanos),
 }
 
 impl Scalar<'_> {
+    pub(crate) fn of_ms(ms: i64) -> Self {
+        Self::Time(Nanos::from(ms) * NANOS_PER_MS)
+    }
+
     /// Reads a text that is a number or a date as one. JSON has no dates, and Protobuf writes a 64-bit integer as text.
     pub(crate) fn typed(self) -> Self {
         match self {
             Self::Text(text) if let Some(number) = Number::parse(text) => Self::Number(number),
-            Self::Text(text) if let Some(ms) = dates::instant(text) => Self::Time(ms),
+            Self::Text(text) if let Some(time) = dates::instant(text) => Self::Time(time),
             other => other,
         }
     }
@@ -54,6 +58,12 @@ impl Number {
             rounded: value + 0.0,
             remainder: 0,
         }
+    }
+
+    /// The ms since the epoch. The fraction tells microseconds apart.
+    pub(crate) fn ms_of(time: Nanos) -> Self {
+        let whole = time.div_euclid(NANOS_PER_MS) as f64;
+        Self::fraction(whole + time.rem_euclid(NANOS_PER_MS) as f64 / NANOS_PER_MS as f64)
     }
 
     /// `None` unless the text is a finite number, such as `404` or `-1.5e3`.
@@ -115,8 +125,8 @@ impl Serialize for Number {
 pub(crate) struct Operand {
     pub text: String,
     pub number: Option<Number>,
-    /// The first and the last ms that it means as a date. They differ for a whole day, for example.
-    pub period: Option<RangeInclusive<i64>>,
+    /// The first and the last moment that it means as a date, such as those of a whole day.
+    pub period: Option<RangeInclusive<Nanos>>,
 }
 
 impl Operand {
@@ -127,10 +137,10 @@ impl Operand {
             (Scalar::Bool(flag), _) => Some(flag.cmp(&self.text.parse().ok()?)),
             (Scalar::Number(number), Some(own)) => Some(number.cmp(&own)),
             // Avro and many JSON documents store a time as ms since the epoch.
-            (Scalar::Number(number), None) => self.locate(Scalar::Time(number.as_i64()?)),
-            (Scalar::Time(ms), _) => {
+            (Scalar::Number(number), None) => self.locate(Scalar::of_ms(number.as_i64()?)),
+            (Scalar::Time(time), _) => {
                 let period = self.period.as_ref()?;
-                Some(ms.cmp(&ms.clamp(*period.start(), *period.end())))
+                Some(time.cmp(&time.clamp(*period.start(), *period.end())))
             }
         }
     }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::metrics::samples;
 use crate::produce;
+use crate::search_errors::send_raw;
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::support::user::{User, base};
 use crate::support::wait::until;
@@ -162,7 +163,7 @@ async fn told_by_one_node(addr: SocketAddr) {
         shown["nodes"][0]["state"] == "serving" && shown["topics"][0]["name"] == TOPIC,
         "{shown}"
     );
-    let page = say(
+    let page = send_raw(
         addr,
         "GET /_ui HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
     )

@@ -105,7 +105,7 @@ async fn assert_foreign_and_incomplete_requests_rejected(addr: SocketAddr) {
 }
 
 /// Sends `request` and returns everything received. The node must close the connection.
-async fn send_raw(addr: SocketAddr, request: &str) -> String {
+pub(crate) async fn send_raw(addr: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(addr).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = Vec::new();

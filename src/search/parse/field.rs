@@ -31,6 +31,7 @@ pub(super) fn field(name: &str) -> Parsed<Field> {
                 "a key has no fields: search its words without a field name, or all of it with _key",
             );
         }
+        "_headers" => return invalid("name one header, as in _headers.trace"),
         _ if name.contains('^') => return Err(no_ranking(name)),
         _ if list_contains(UNSERVED, name) || name.contains('*') => {
             return invalid(format!(
@@ -54,7 +55,7 @@ pub(super) fn operand(field: &Field, value: &Value, context: &ParseContext) -> P
         number: Number::parse(&text),
         period: value
             .as_i64()
-            .map(|ms| ms..=ms)
+            .map(dates::period_of_ms)
             .or_else(|| dates::period(&text, context.now_ms)),
         text,
     };
@@ -62,17 +63,32 @@ pub(super) fn operand(field: &Field, value: &Value, context: &ParseContext) -> P
         Field::Path(path) => path == DATE,
         other => *other == Field::Timestamp,
     };
-    let shown = || shorten_and_escape(&operand.text);
     if holds_dates && operand.period.is_none() {
-        return invalid(format!(
-            "failed to parse date [{}]; examples: 2026-01-31, 2026-01-31T12:30:00Z, now-1h, now/d, 2026-01-31||+1M/d",
-            shown()
-        ));
+        return invalid_date(&operand);
     }
     if matches!(field, Field::Partition | Field::Offset)
         && operand.number.and_then(Number::as_i64).is_none()
     {
-        return invalid(format!("[{}] is not a whole number", shown()));
+        return invalid(format!(
+            "[{}] is not a whole number",
+            shorten_and_escape(&operand.text)
+        ));
     }
     Ok(operand)
+}
+
+/// Like [`operand`], but also fails for a mistyped date. As a text, it would give a range that the user does not mean.
+pub(super) fn range_end(field: &Field, value: &Value, context: &ParseContext) -> Parsed<Operand> {
+    let end = operand(field, value, context)?;
+    if field.is_analyzed() && end.is_only_text() && dates::begins_like_date(&end.text) {
+        return invalid_date(&end);
+    }
+    Ok(end)
+}
+
+fn invalid_date(operand: &Operand) -> Parsed<Operand> {
+    invalid(format!(
+        "failed to parse date [{}]; examples: 2026-01-31, 2026-01-31T12:30:00Z, now-1h, now/d, 2026-01-31||+1M/d",
+        shorten_and_escape(&operand.text)
+    ))
 }

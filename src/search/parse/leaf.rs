@@ -6,7 +6,7 @@ use std::ops::Bound;
 use regex::RegexBuilder;
 use serde_json::Value;
 
-use super::field::{field, operand};
+use super::field::{field, operand, range_end};
 use super::object::{
     RequestObject, invalid, list_contains, plain_text, shorten_and_escape, string_list, wrong_type,
 };
@@ -148,6 +148,16 @@ pub(super) fn text_query(
     let found: Vec<String> = words(&operand.text, 0)
         .map(|word| lowercase(&operand.text[word]).into_owned())
         .collect();
+    if field.is_analyzed() && found.is_empty() && !operand.text.trim().is_empty() {
+        // Symbols such as an emoji are in no word.
+        let symbols = Pattern {
+            kind: "match",
+            text: &operand.text,
+            to_regex: |text| format!(".*{}.*", regex::escape(text)),
+            ignores_case: false,
+        };
+        return symbols.query(field, context);
+    }
     // The words of a date or of a fraction would match unrelated texts one by one.
     let rule = if operand.is_only_text() {
         rule
@@ -246,8 +256,8 @@ pub(super) fn range_query(
     }
     let end = |end: &Bound<Value>| match end {
         Bound::Unbounded => Ok(Bound::Unbounded),
-        Bound::Included(value) => operand(field, value, context).map(Bound::Included),
-        Bound::Excluded(value) => operand(field, value, context).map(Bound::Excluded),
+        Bound::Included(value) => range_end(field, value, context).map(Bound::Included),
+        Bound::Excluded(value) => range_end(field, value, context).map(Bound::Excluded),
     };
     Ok(Query::on(
         field,

@@ -166,6 +166,52 @@ fn a_query_string_finds_the_matching_records_newest_first() {
     }
 }
 
+/// Each row has a query, a value that it finds, and one that it does not find.
+const NEAR_MISSES: &str = r#"
+search.keyword:shoes | {"search":{"keyword":"shoes"}} | {"search":{"keywords":"shoes"}}
+t:"2024-03-01T10:00:00.123456Z" | {"t":"2024-03-01T10:00:00.123456Z"} | {"t":"2024-03-01T10:00:00.123457Z"}
+t:>"2024-03-01T10:00:00.123001Z" | {"t":"2024-03-01T10:00:00.123002Z"} | {"t":"2024-03-01T10:00:00.123001Z"}
+t:"2024-03-01T10:00:00.123Z" | {"t":"2024-03-01T10:00:00.123999Z"} | {"t":"2024-03-01T10:00:00.124Z"}
+t:[2010-03-01 TO 2010-03-31] | {"t":"2010/03/31 23:00:00"} | {"t":"2010/04/01 00:00:00"}
+€ | {"note":"costs 5 € a day"} | {"note":"costs 5 $ a day"}
+"#;
+
+#[test]
+fn a_query_tells_similar_values_apart() {
+    for row in NEAR_MISSES.trim().lines() {
+        let (query, values) = row.split_once(" | ").unwrap();
+        let records: Vec<_> = values
+            .split(" | ")
+            .enumerate()
+            .map(|(offset, value)| record(offset, Some(value.as_bytes())))
+            .collect();
+        assert_eq!(hits(&with_query_string(query), &records), "0", "{query}");
+    }
+}
+
+#[test]
+fn a_sort_tells_microseconds_apart_and_reads_keys_as_numbers() {
+    let records = [(0, "10", 2), (1, "9", 1), (2, "100", 3)].map(|(offset, key, micros)| {
+        let value = format!(r#"{{"t":"2024-03-01T10:00:00.12300{micros}Z"}}"#);
+        Record {
+            key: Some(key.into()),
+            ..record(offset, Some(value.as_bytes()))
+        }
+    });
+    assert_eq!(hits(&json!({ "sort": "t" }), &records), "102");
+    assert_eq!(hits(&json!({ "sort": "_key" }), &records), "102");
+    assert_eq!(hits(&with_query_string("_key:>9"), &records), "20");
+}
+
+#[test]
+fn a_range_with_a_mistyped_date_is_refused() {
+    for query in ["t:>now-1hour", "t:<now-1D", "t:[2026-13-01 TO *]"] {
+        let reason = reason(&with_query_string(query), "");
+        assert!(reason.contains("failed to parse date"), "{query}: {reason}");
+    }
+    request(&with_query_string("t:>nowhere AND id.keyword:>2026-x"), "");
+}
+
 const CLAUSES: &str = r#"
 {"match_all": {}} => 76543210
 {"match_none": {}} =>

@@ -1,7 +1,9 @@
 //! Parses dates and date math: `2026-01-31`, `now-1h/d`, `2026-01-31||+1M`.
 
 use std::ops::RangeInclusive;
+use std::sync::LazyLock;
 
+use regex::Regex;
 use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
 /// Nanoseconds since the epoch.
@@ -58,15 +60,13 @@ pub(crate) fn instant(text: &str) -> Option<Nanos> {
     Some(literal(text)?.0.unix_timestamp_nanos())
 }
 
-/// Whether a text begins as date math does, or with a year and a separator.
+/// Whether a text begins as date math does, or has the shape `2026-1-31`. An id such as `2026-0001` has neither.
 pub(crate) fn begins_like_date(text: &str) -> bool {
-    let is_math = text
-        .strip_prefix("now")
-        .is_some_and(|steps| steps.starts_with(['+', '-', '/']));
-    let has_year = text
-        .split_once(['-', '/'])
-        .is_some_and(|(year, _)| digits(year, 4).is_some());
-    is_math || has_year
+    static SHAPE: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^(?i:now *(?:[-+] *\d|/|$))|^\d{4}[-/]\d\d?[-/]\d")
+            .expect("the pattern is valid")
+    });
+    SHAPE.is_match(text)
 }
 
 fn expression(text: &str, now_ms: i64, rounding: Rounding) -> Option<OffsetDateTime> {
@@ -230,14 +230,17 @@ fn digits(text: &str, width: usize) -> Option<i32> {
     plain.then(|| text.parse().ok())?
 }
 
-fn zoned(time: &str) -> Option<(&str, UtcOffset)> {
-    if let Some(time) = time.strip_suffix(['Z', 'z']) {
+/// A name after the offset is ignored, as in Go's `+0100 CET` and Java's `+01:00[Europe/Paris]`. Without an offset, the
+/// only names are those of UTC.
+fn zoned(text: &str) -> Option<(&str, UtcOffset)> {
+    let (time, zone) = text.split_at(text.find([' ', '+', '-', 'Z', 'z']).unwrap_or(text.len()));
+    let zone = zone.trim_start().split([' ', '[']).next()?;
+    if ["", "Z", "z", "UTC", "GMT"].contains(&zone) {
         return Some((time, UtcOffset::UTC));
     }
-    let Some(at) = time.find(['+', '-']) else {
-        return Some((time, UtcOffset::UTC));
-    };
-    let (time, zone) = time.split_at(at);
+    if !zone.starts_with(['+', '-']) {
+        return None;
+    }
     let sign = if zone.starts_with('-') { -1 } else { 1 };
     let (hours, minutes) = match zone[1..].split_once(':') {
         Some(parts) => parts,
@@ -329,7 +332,18 @@ mod tests {
         assert_eq!(instant("1970-01-01T00:00:01Z"), Some(1000 * NANOS_PER_MS));
         assert_eq!(instant("1970-01-01T00:00:01"), Some(1000 * NANOS_PER_MS));
         assert_eq!(instant("1970-01-01T01:00:00+01:00"), Some(0));
+        for time in [
+            "01:00:00 +0100",
+            "01:00:00 +01:00",
+            "01:00:00 +0100 CET",
+            "00:00:00 UTC",
+            "00:00Z[UTC]",
+            "01:00+01:00[Europe/Paris]",
+        ] {
+            assert_eq!(instant(&format!("1970-01-01 {time}")), Some(0), "{time}");
+        }
         for text in [
+            "1970-01-01 01:00:00 CET",
             "",
             "1970",
             "1970-01",

@@ -165,6 +165,14 @@ impl Field {
         }
     }
 
+    /// For `PATH.keyword`, the field that a document may really have under that name. Its texts consist of words.
+    pub(crate) fn literal_keyword(&self) -> Option<Self> {
+        match self {
+            Self::Keyword(path) => Some(Self::Path(format!("{path}.keyword"))),
+            _ => None,
+        }
+    }
+
     pub(crate) fn is_in_document(&self) -> bool {
         matches!(self, Self::Everything | Self::Path(_) | Self::Keyword(_))
     }
@@ -304,12 +312,13 @@ impl Predicate {
     }
 }
 
-/// The words of a text from byte `from` on, as byte ranges. Each character that is no letter or digit separates words.
+/// The words of a text from byte `from` on, as byte ranges. Any other character than a letter, a digit
+/// or a symbol such as an emoji separates words.
 pub(crate) fn words(text: &str, mut from: usize) -> impl Iterator<Item = Range<usize>> {
     std::iter::from_fn(move || {
         let (skipped, first) = text[from..]
             .char_indices()
-            .find(|(_, letter)| letter.is_alphanumeric())?;
+            .find(|(_, letter)| letter.is_alphanumeric() || is_own_word(*letter))?;
         let start = from + skipped;
         let length = if is_own_word(first) {
             Some(first.len_utf8())
@@ -321,9 +330,12 @@ pub(crate) fn words(text: &str, mut from: usize) -> impl Iterator<Item = Range<u
     })
 }
 
-/// Chinese and Japanese have no spaces. As in Unicode's word boundaries (UAX #29), each ideograph and each hiragana is a word.
+/// Chinese and Japanese have no spaces. As in Unicode's word boundaries (UAX #29), each ideograph and each hiragana is a
+/// word. So is each currency sign, arrow, pictogram and emoji.
 fn is_own_word(letter: char) -> bool {
-    matches!(letter, '\u{3040}'..='\u{309f}' | '\u{3400}'..='\u{9fff}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
+    let is_ideograph = matches!(letter, '\u{3040}'..='\u{309f}' | '\u{3400}'..='\u{9fff}' | '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}');
+    is_ideograph
+        || matches!(letter, '\u{20a0}'..='\u{20cf}' | '\u{2190}'..='\u{2bff}' | '\u{1f000}'..='\u{1faff}')
 }
 
 /// Most words are in lower case already, and need no copy.

@@ -88,7 +88,7 @@ pub(super) fn range_end(field: &Field, value: &Value, context: &ParseContext) ->
 
 fn invalid_date(operand: &Operand) -> Parsed<Operand> {
     invalid(format!(
-        "failed to parse date [{}]; examples: 2026-01-31, 2026-01-31T12:30:00Z, now-1h, now/d, 2026-01-31||+1M/d",
+        "failed to parse date [{}]; examples: 2026-01-31, 2026-01-31T12:30:00Z, now-1h, now/d, 2026-01-31||+1M/d; FIELD.keyword compares texts",
         shorten_and_escape(&operand.text)
     ))
 }

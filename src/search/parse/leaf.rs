@@ -149,7 +149,7 @@ pub(super) fn text_query(
         .map(|word| lowercase(&operand.text[word]).into_owned())
         .collect();
     if field.is_analyzed() && found.is_empty() && !operand.text.trim().is_empty() {
-        // Symbols such as an emoji are in no word.
+        // Punctuation such as `->` is in no word.
         let symbols = Pattern {
             kind: "match",
             text: &operand.text,
@@ -165,6 +165,12 @@ pub(super) fn text_query(
         WordRule::Phrase { slop: 0 }
     };
     let whole = Query::on(field, Predicate::OneOf(vec![operand]));
+    if let Some(literal) = field.literal_keyword() {
+        return Ok(Query::any_of([
+            whole,
+            text_query(&literal, value, rule, context)?,
+        ]));
+    }
     if !field.is_analyzed() || found.is_empty() {
         return Ok(whole);
     }
@@ -299,6 +305,14 @@ impl Pattern<'_> {
     /// Fails if the pattern is too long, or its regular expression is invalid or too large.
     pub(super) fn query(&self, field: &Field, context: &mut ParseContext) -> Parsed<Query> {
         context.count_pattern()?;
+        let own = self.compile_for(field)?;
+        Ok(match field.literal_keyword() {
+            Some(literal) => Query::any_of([own, self.compile_for(&literal)?]),
+            None => own,
+        })
+    }
+
+    fn compile_for(&self, field: &Field) -> Parsed<Query> {
         let Self { kind, text, .. } = self;
         if text.chars().nth(MAX_PATTERN).is_some() {
             return invalid(format!("[{kind}] takes at most {MAX_PATTERN} characters"));

@@ -173,6 +173,11 @@ t:"2024-03-01T10:00:00.123456Z" | {"t":"2024-03-01T10:00:00.123456Z"} | {"t":"20
 t:>"2024-03-01T10:00:00.123001Z" | {"t":"2024-03-01T10:00:00.123002Z"} | {"t":"2024-03-01T10:00:00.123001Z"}
 t:"2024-03-01T10:00:00.123Z" | {"t":"2024-03-01T10:00:00.123999Z"} | {"t":"2024-03-01T10:00:00.124Z"}
 t:[2010-03-01 TO 2010-03-31] | {"t":"2010/03/31 23:00:00"} | {"t":"2010/04/01 00:00:00"}
+s.keyword:red | {"s":{"keyword":"Red Shoes"}} | {"s":"Red Shoes"}
+s.keyword:sho* | {"s":{"keyword":"Red Shoes"}} | {"s":"Red Shoes"}
+id:[2024-0001 TO 2024-0050] | {"id":"2024-0002"} | {"id":"2024-0051"}
+"ok 👍" | {"note":"it is ok 👍"} | {"note":"it is ok 👎"}
+"->" | {"note":"a -> b"} | {"note":"a - b"}
 € | {"note":"costs 5 € a day"} | {"note":"costs 5 $ a day"}
 "#;
 
@@ -205,11 +210,19 @@ fn a_sort_tells_microseconds_apart_and_reads_keys_as_numbers() {
 
 #[test]
 fn a_range_with_a_mistyped_date_is_refused() {
-    for query in ["t:>now-1hour", "t:<now-1D", "t:[2026-13-01 TO *]"] {
+    for query in [
+        "t:>now-1hour",
+        "t:<now-1D",
+        "t:>NOW-1h",
+        "t:[2026-13-01 TO *]",
+    ] {
         let reason = reason(&with_query_string(query), "");
         assert!(reason.contains("failed to parse date"), "{query}: {reason}");
     }
-    request(&with_query_string("t:>nowhere AND id.keyword:>2026-x"), "");
+    request(
+        &with_query_string("t:>now-playing AND id.keyword:>2026-13-01"),
+        "",
+    );
 }
 
 const CLAUSES: &str = r#"

@@ -12,6 +12,8 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Timeout of an attempt. It is a little longer than the 250 ms after which the other replicas
 /// replace a leader that does not respond.
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
+/// The timeout for a new connection grows to at most eight times its length.
+const MAX_CONNECT_DOUBLINGS: u32 = 3;
 /// A broker that did not respond is skipped for this long, unless it responds to its observer.
 const SKIPPED_FOR: Duration = Duration::from_secs(1);
 
@@ -64,6 +66,8 @@ pub(super) struct BrokerRotation {
     lines: BTreeMap<NodeId, NumberedConnection>,
     silent: SilentBrokers,
     pub connect_within: Duration,
+    /// How many attempts to connect have timed out since the last that succeeded.
+    connect_timeouts: u32,
     dialed: u32,
     /// The number of this partition's first connection, minus 1. Connections for other partitions
     /// of the client have other numbers.
@@ -89,6 +93,7 @@ impl BrokerRotation {
             lines: BTreeMap::new(),
             silent: silent_brokers,
             connect_within: ATTEMPT_TIMEOUT,
+            connect_timeouts: 0,
             dialed: 0,
             base: connection_id_base,
         }
@@ -111,7 +116,12 @@ impl BrokerRotation {
             self.lines.remove(&at);
         }
         if !self.lines.contains_key(&at) {
-            let connection = Connection::open(&self.brokers[&at], self.connect_within).await;
+            let connection = Connection::open(&self.brokers[&at], self.connect_timeout()).await;
+            match connection {
+                Ok(_) => self.connect_timeouts = 0,
+                Err(ClientError::Timeout { .. }) => self.connect_timeouts += 1,
+                Err(_) => {}
+            }
             let connection = connection.inspect_err(|error| self.record_failure(error))?;
             self.dialed += 1;
             let number = self.base + self.dialed;
@@ -119,6 +129,12 @@ impl BrokerRotation {
                 .insert(at, NumberedConnection { connection, number });
         }
         Ok(&self.lines[&at])
+    }
+
+    /// It doubles with each timeout in a row. On a busy machine a TLS handshake can take longer than an attempt,
+    /// and a client that always gives up halfway would never connect.
+    fn connect_timeout(&self) -> Duration {
+        self.connect_within * (1 << self.connect_timeouts.min(MAX_CONNECT_DOUBLINGS))
     }
 
     /// Drops the connection to the current broker after a request got no response. If `error` is a timeout, the
@@ -228,6 +244,22 @@ mod tests {
         route.silent.note_response(NodeId(1));
         route.advance();
         assert_eq!(route.broker(), NodeId(1));
+    }
+
+    #[tokio::test]
+    async fn the_timeout_for_a_connection_grows_when_no_broker_responds_in_time() {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = BrokerProfile::anonymous().at(silent.local_addr().unwrap());
+        let two = brokers([1, 2].map(|id| (NodeId(id), addr.clone())));
+        let mut route = BrokerRotation::new(two, SilentBrokers::default(), None, 0);
+        route.connect_within = Duration::from_millis(5);
+        let mut timeouts = Vec::new();
+        for _ in 0..5 {
+            timeouts.push(route.connect_timeout().as_millis());
+            route.get_or_connect().await.unwrap_err();
+            route.advance();
+        }
+        assert_eq!(timeouts, [5, 10, 20, 40, 40]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::TURN;
 use crate::recorded::{self, passing};
-use crate::support::user::{Foreground, User, describe_output};
+use crate::support::user::{Foreground, TOO_SLOW, User, describe_output};
 use crate::support::verdict::assert_fails_for;
 
 /// Nodes have one thread on a small machine, and several from six cores on. The recorded runs have one.
@@ -108,7 +108,7 @@ fn start_busy_loops(user: &User) -> Vec<Foreground> {
 
 fn assert_passes_or_blames_machine(user: &User, words: &[&str]) {
     let (code, envelope) = user.json(&[&["scenario"], words].concat());
-    let blames_machine = code == 7 && envelope.to_string().contains("the machine was too slow");
+    let blames_machine = code == 7 && envelope.to_string().contains(TOO_SLOW);
     assert!(code == 0 || blames_machine, "{words:?}: {envelope:#}");
 }
 

@@ -17,7 +17,7 @@ use chronik_model::Bug;
 use chronik_scenarios::Invariant;
 use serde_json::Value;
 
-use crate::support::user::User;
+use crate::support::user::{TOO_SLOW, User};
 
 /// A bug, the scenario that must detect it, the violated invariant and the seed.
 struct Row(&'static str, &'static str, Invariant, u64);
@@ -101,8 +101,6 @@ const THROUGH_ALL: [&str; 2] = ["group-offset-rewinds", "fetch-past-high-waterma
 const WITHIN: Duration = Duration::from_mins(1);
 /// Number of scenarios that run at the same time.
 const SIDE_BY_SIDE: usize = 2;
-/// A part of the reason why a scenario has no verdict on a busy machine.
-const TOO_SLOW: &str = "the machine was too slow to judge";
 
 /// Only one test of this file runs at a time, because scenarios miss their time limits on a busy
 /// machine.

@@ -20,6 +20,9 @@ use sysinfo::{ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, Upda
 pub(crate) const SINK: &str =
     "$BIN consume a --group g --from-beginning --follow --format '{key}' >> ids";
 
+/// A part of the reason why a scenario has no verdict on a busy machine.
+pub(crate) const TOO_SLOW: &str = "the machine was too slow to judge";
+
 pub(crate) struct User {
     home: tempfile::TempDir,
 }
@@ -29,6 +32,13 @@ pub(crate) struct Foreground {
     pub(crate) child: Child,
     pub(crate) stdout: Lines<BufReader<ChildStdout>>,
     pub(crate) stderr: Lines<BufReader<ChildStderr>>,
+}
+
+/// The exit code and the envelope of a command with `--json`.
+fn envelope_of(output: &Output) -> (i32, Value) {
+    let envelope = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {}", describe_output(output)));
+    (output.status.code().unwrap(), envelope)
 }
 
 impl User {
@@ -86,9 +96,20 @@ impl User {
         self.command(words).stdin(file).output().unwrap()
     }
 
+    /// A scenario that has no verdict because the machine was too slow gets two more tries. A wrong verdict gets none.
+    fn run_until_judged(&self, words: &[&str]) -> Output {
+        let has_verdict = |output: &Output| {
+            output.status.code() != Some(7) || !describe_output(output).contains(TOO_SLOW)
+        };
+        (0..2)
+            .map(|_| self.run(words))
+            .find(has_verdict)
+            .unwrap_or_else(|| self.run(words))
+    }
+
     /// Runs a command and returns its stdout. Panics if the command fails.
     pub(crate) fn ok(&self, words: &[&str]) -> String {
-        let output = self.run(words);
+        let output = self.run_until_judged(words);
         assert!(
             output.status.success(),
             "{words:?}: {}",
@@ -99,16 +120,13 @@ impl User {
 
     /// Runs a command with `--json` and returns its exit code and envelope.
     pub(crate) fn json(&self, words: &[&str]) -> (i32, Value) {
-        let output = self.run(&[words, &["--json"]].concat());
-        let envelope = serde_json::from_slice(&output.stdout);
-        let envelope =
-            envelope.unwrap_or_else(|error| panic!("{error}: {}", describe_output(&output)));
-        (output.status.code().unwrap(), envelope)
+        envelope_of(&self.run(&[words, &["--json"]].concat()))
     }
 
     /// Runs a command with `--json` and returns its `data`. Panics if the command fails.
     pub(crate) fn data(&self, words: &[&str]) -> Value {
-        let (code, mut envelope) = self.json(words);
+        let (code, mut envelope) =
+            envelope_of(&self.run_until_judged(&[words, &["--json"]].concat()));
         assert_eq!(code, 0, "{words:?}: {envelope}");
         assert_eq!(envelope["status"], "ok");
         envelope["data"].take()

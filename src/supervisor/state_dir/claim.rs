@@ -8,7 +8,6 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use chronik_model::NodeId;
 use chronik_model::defaults::CHECK_FILES_EVERY;
@@ -19,13 +18,9 @@ use tokio::task::spawn_blocking;
 use super::user_dirs::UserDirs;
 use super::{
     CONTROL, ClusterDir, DirectoryError, FORMED, KEEP_LOGS, MARKER, NODE_LOG, SPEC, create_private,
-    find, io_error, link, read_identity,
+    io_error, link, read_identity,
 };
 use crate::api::{ClusterName, DataLocation};
-
-/// The longest wait for a process that has locked a new directory, and has not marked it yet.
-const MARK_TIMEOUT: Duration = Duration::from_secs(5);
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 pub(crate) enum ClaimResult {
     Taken(ClaimedDir),
@@ -204,7 +199,6 @@ pub(crate) fn claim(
             .is_some_and(|file| file.to_string_lossy().starts_with(&prefix))
     };
     let lost = lost.filter(|path| !is_ephemeral(path));
-    let deadline = Instant::now() + MARK_TIMEOUT;
     loop {
         let path = match (entry.exists(), location) {
             (true, DataLocation::Chosen(chosen)) if !same(&entry, chosen) => {
@@ -225,11 +219,7 @@ pub(crate) fn claim(
                 } else if link::has_other_id(&entry) {
                     link::store_id(&entry)?;
                 }
-                // The caller will connect to the cluster by its name, which works only after `mark`.
-                if find(user_dirs, name).is_some() || Instant::now() > deadline {
-                    return Ok(ClaimResult::Busy(dir));
-                }
-                std::thread::sleep(LOOK_AGAIN);
+                return Ok(ClaimResult::Busy(dir));
             }
             // The directory was removed before we got the lock: try again.
             None => {}

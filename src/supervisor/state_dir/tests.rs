@@ -1,4 +1,3 @@
-use std::sync::Barrier;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -60,26 +59,6 @@ fn a_cluster_directory_cannot_be_locked_again_until_its_lock_is_released() {
     assert!(matches!(second, ClaimResult::Busy(dir) if dir == *first.dir()));
     drop(first);
     taken(claim(&user_dirs, &name(), &DataLocation::Default).unwrap());
-}
-
-#[test]
-fn the_loser_of_two_simultaneous_claims_finds_the_cluster_by_its_name() {
-    for _ in 0..100 {
-        let root = tempfile::tempdir().unwrap();
-        let user_dirs = user_dirs(root.path());
-        let start = Barrier::new(2);
-        let claim_and_find = || {
-            start.wait();
-            let claimed = claim(&user_dirs, &name(), &DataLocation::Default).unwrap();
-            assert!(find(&user_dirs, &name()).is_some());
-            claimed
-        };
-        std::thread::scope(|scope| {
-            let other = scope.spawn(claim_and_find);
-            let _own = claim_and_find();
-            other.join().unwrap();
-        });
-    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use chronik_model::{ClientListener, ClusterSpec};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, check_option_conflicts,
+    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, check_option_conflicts, find,
     load_spec, stuck_groups,
 };
 use tokio::time::{Instant, sleep};
@@ -24,6 +24,8 @@ use crate::cli::output::render::tables;
 /// One of our own nodes that runs and is not ready after this time waits for the end of a network fault.
 /// Without `--timeout`, `up` then gives up.
 const DURING_FAULT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest wait for a supervisor that has locked a new directory, and has not marked it as a cluster yet.
+const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs `up` on a cluster that is already running: starts exited nodes, resumes paused ones, and waits until the
 /// cluster is ready. Fails if `request` conflicts with the cluster's stored configuration, or on a timeout.
@@ -35,7 +37,7 @@ pub(super) async fn attach(
 ) -> CommandResult {
     let began = Instant::now();
     let deadline = began + request.timeout;
-    let handle = ClusterHandle::connect(&user_dirs(), &request.cluster).await?;
+    let handle = connect(request).await?;
     check_option_conflicts(&user_dirs(), request)
         .map_err(|error| with_advice(&error, &request.cluster))?;
     if load_spec(&user_dirs(), &request.cluster).is_ok_and(|spec| !request.features.are_in(&spec)) {
@@ -71,6 +73,15 @@ pub(super) async fn attach(
     let mut ready = ReadyCluster::set_up(status.clone(), project).await?;
     ready.warnings.extend(warnings);
     Ok(ready.announce(printer))
+}
+
+/// Of two simultaneous starts, the second sees the lock of the first before it can find the cluster by its name.
+async fn connect(request: &LaunchRequest) -> Result<ClusterHandle, ControlError> {
+    let deadline = Instant::now() + MARK_TIMEOUT;
+    while find(&user_dirs(), &request.cluster).is_none() && Instant::now() < deadline {
+        sleep(LOOK_AGAIN).await;
+    }
+    ClusterHandle::connect(&user_dirs(), &request.cluster).await
 }
 
 /// After NOT_RUNNING, `up` starts the cluster again. That must not undo a `down` that came after this `up`.

@@ -6,6 +6,7 @@
 //! `topics` reads them; `checks` compares the two without any I/O, and `report` has the words.
 
 mod checks;
+mod command;
 pub mod crash_test;
 pub mod fault;
 pub mod finding;
@@ -13,7 +14,6 @@ mod outcome;
 pub mod report;
 pub mod round;
 pub mod run;
-mod runner;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -29,11 +29,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use topics::TopicReader;
 
+pub use self::command::{CommandSpec, RunnerError};
+pub use self::crash_test::LOG_MARK;
 use self::finding::{Finding, FindingKind, Severity};
 use self::outcome::Topics;
 use self::round::CrashTestResult;
 use self::run::RequestedFault;
-pub use self::runner::{CommandSpec, LOG_MARK, RunnerError};
 pub use self::topics::{CheckError, last_error};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -84,6 +84,17 @@ pub struct StoredRecord {
     pub ids: Vec<Option<String>>,
 }
 
+impl Topics {
+    /// Keeps the ids that a store has at the time `now` of the recording.
+    pub(crate) fn update_listing(&mut self, store: &Side, ids: Vec<String>, now: Duration) {
+        let listing = self.listings.entry(store.clone()).or_default();
+        if listing.ids.len() != ids.len() {
+            listing.changed_at = now;
+        }
+        listing.ids = ids;
+    }
+}
+
 impl StoredBatch {
     /// Returns the base offset plus the number of records. This is the offset after the batch, unless compaction has
     /// removed some of its records.

@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_report::Conclusion;
-use chronik_supervisor::FaultApi;
 use serde::{Deserialize, Serialize};
 
-use crate::fault::ApplicationFault;
+use crate::crash_test::Round;
 use chronik_model::rule::Side;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -20,7 +19,7 @@ pub struct CrashTestResult {
     /// The last lines that the service has printed.
     pub output: Vec<String>,
     /// The rounds that apply, but were not chosen or not reached.
-    pub not_run: Vec<ApplicationFault>,
+    pub not_run: Vec<Round>,
     /// The sides of rules that read a store whose writes no fault was seen to hit.
     pub untested_stores: Vec<Side>,
     /// By the port of a dependency: the times of the service's messages to it.
@@ -29,7 +28,7 @@ pub struct CrashTestResult {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RoundResult {
-    pub round: ApplicationFault,
+    pub round: Round,
     pub status: RoundStatus,
     pub took: Duration,
 }
@@ -102,15 +101,19 @@ impl RoundStatus {
     }
 }
 
+impl RoundResult {
+    pub(crate) fn is_passed_kill_before_produce(&self) -> bool {
+        self.round.is_kill_before_produce() && self.status == RoundStatus::Passed
+    }
+}
+
 impl CrashTestResult {
     /// Marks the crash test round `kill-before-produce` as `Missed` if it had passed. Call this if the application was
     /// seen to commit input offsets before producing the output. A kill between those two steps loses records, so the
     /// round passed only because its kill missed that window.
     pub(crate) fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
-            if result.round == ApplicationFault::KillBefore(FaultApi::Produce)
-                && result.status == RoundStatus::Passed
-            {
+            if result.is_passed_kill_before_produce() {
                 let why = "commits came before their outputs, but no kill fell into such a gap";
                 result.status = RoundStatus::Missed(why.into());
             }

@@ -60,7 +60,7 @@ pub(crate) struct TopicReader {
     pub variables: Vec<(&'static str, String)>,
 }
 
-fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
+pub(crate) fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
     view.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| Partition {
             topic: topic.name.as_str().into(),
@@ -198,30 +198,29 @@ impl TopicReader {
         topics: &mut Topics,
         now: Duration,
     ) -> Result<(), CheckError> {
-        for side in sides {
-            let Side::Command(command) = side else {
-                continue;
-            };
+        for side in sides.filter(|side| matches!(side, Side::Command(_))) {
             // A database may be locked, or lack its table before the first row.
-            let printed = poll_until("the command of a rule succeeds", self.limit, async || {
-                run_command(command, &self.variables)
-                    .await
-                    .map_err(Unmet::observed)
+            let ids = poll_until("the command of a rule succeeds", self.limit, async || {
+                self.list_store(side).await.map_err(Unmet::observed)
             })
             .await?;
-            let ids: Vec<String> = printed
-                .lines()
-                .map(str::trim)
-                .filter(|id| !id.is_empty())
-                .map(str::to_owned)
-                .collect();
-            let listing = topics.listings.entry(side.clone()).or_default();
-            if listing.ids.len() != ids.len() {
-                listing.changed_at = now;
-            }
-            listing.ids = ids;
+            topics.update_listing(side, ids, now);
         }
         Ok(())
+    }
+
+    /// Returns the ids that the command of a rule prints. Fails if the command fails.
+    pub(crate) async fn list_store(&self, store: &Side) -> Result<Vec<String>, CheckError> {
+        let Side::Command(command) = store else {
+            return Ok(Vec::new());
+        };
+        Ok(run_command(command, &self.variables)
+            .await?
+            .lines()
+            .map(str::trim)
+            .filter(|id| !id.is_empty())
+            .map(str::to_owned)
+            .collect())
     }
 
     async fn read_logs(

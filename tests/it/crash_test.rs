@@ -1,9 +1,8 @@
 //! `crash-test` with services that are shell pipelines of chronik-dev. `compat/run mistakes` has real clients.
 
-use std::mem::discriminant;
 use std::time::Duration;
 
-use chronik_application::fault::ApplicationFault;
+use chronik_application::crash_test::Round;
 use serde_json::Value;
 
 use crate::support::user::{SINK, User, gone_within};
@@ -15,7 +14,7 @@ const COMMITS_EARLY: &str = "$BIN consume a --group g --from-beginning --follow 
 const COPIES_ALL: &str = "$BIN consume a --from-beginning --follow | $BIN produce b";
 pub(crate) const SINK_RULE: &str = "--expect=a -> exec:cat ids";
 
-/// A round, and a text that the verdict has only if the round has injected its fault.
+/// A round, and a text that its fault leaves in the verdict. The unit tests of the rounds show that each finds a bug.
 type RoundEvidence = (&'static str, &'static str);
 
 const PRODUCER_ROUNDS: &[RoundEvidence] = &[
@@ -28,7 +27,12 @@ const CONSUMER_ROUNDS: &[RoundEvidence] = &[
     ("sigterm", "app-exit"),
     ("aborted-input", "hold fetch"),
     ("no-offsets", "app-kill"),
+];
+const BAD_INPUT_ROUNDS: &[RoundEvidence] = &[
+    ("repeated-input", "app-bad-input"),
+    ("malformed-input", "app-bad-input"),
     ("tombstone", "app-bad-input"),
+    ("unknown-schema", "app-bad-input"),
 ];
 const REBALANCE_ROUNDS: &[RoundEvidence] = &[
     ("kill-before-join-group", "hold join-group"),
@@ -83,29 +87,43 @@ pub(crate) fn results(envelope: &Value) -> Vec<&str> {
         .collect()
 }
 
-fn assert_passes(script: &str, rule: &str, rounds: &[RoundEvidence]) {
+fn assert_passes(user: &User, script: &str, rule: &str, rounds: &[RoundEvidence]) {
+    let names: Vec<_> = rounds.iter().map(|(round, _)| *round).collect();
+    let options = ["--feed=a", rule, "--only", &names.join(",")];
+    let (code, verdict) = crash_test(user, &options, script);
+    assert_eq!(
+        (code, results(&verdict)),
+        (0, vec!["pass"; 1 + rounds.len()]),
+        "{verdict}"
+    );
+    let faults = verdict["data"]["faults"].to_string();
     for (round, evidence) in rounds {
-        let options = ["--feed=a", rule, "--only", round];
-        let (code, verdict) = crash_test(&User::new(), &options, script);
-        assert_eq!((code, results(&verdict)), (0, vec!["pass"; 2]), "{verdict}");
-        let faults = verdict["data"]["faults"].to_string();
         assert!(faults.contains(evidence), "{round}: {faults}");
     }
 }
 
 #[test]
 fn a_correct_producer_passes_the_rounds_that_hit_its_writes() {
-    assert_passes(COPIES_ALL, COPY_RULE, PRODUCER_ROUNDS);
+    assert_passes(&User::new(), COPIES_ALL, COPY_RULE, PRODUCER_ROUNDS);
 }
 
 #[test]
 fn a_correct_consumer_passes_the_rounds_that_restart_it() {
-    assert_passes(SINK, SINK_RULE, CONSUMER_ROUNDS);
+    assert_passes(&User::new(), SINK, SINK_RULE, CONSUMER_ROUNDS);
 }
 
 #[test]
 fn a_correct_consumer_passes_the_rounds_that_rebalance_its_group() {
-    assert_passes(SINK, SINK_RULE, REBALANCE_ROUNDS);
+    assert_passes(&User::new(), SINK, SINK_RULE, REBALANCE_ROUNDS);
+}
+
+#[test]
+fn a_correct_consumer_passes_the_rounds_with_bad_inputs() {
+    let user = User::new();
+    std::fs::write(user.path("tmp/a.json"), "{}").unwrap();
+    let project = "[schemas.a-value]\nfile = 'a.json'\n";
+    std::fs::write(user.path("tmp/chronik.toml"), project).unwrap();
+    assert_passes(&user, SINK, SINK_RULE, BAD_INPUT_ROUNDS);
 }
 
 #[test]
@@ -113,16 +131,17 @@ fn each_kind_of_round_has_a_test() {
     let rows = [
         PRODUCER_ROUNDS,
         CONSUMER_ROUNDS,
+        BAD_INPUT_ROUNDS,
         REBALANCE_ROUNDS,
         DEPENDENCY_ROUNDS,
     ]
     .concat();
-    let mut tested = ApplicationFault::of_crash_test();
-    tested.retain(|round| rows.iter().any(|(name, _)| *name == round.to_string()));
-    tested.push(ApplicationFault::NoFault);
-    let kinds: Vec<_> = tested.iter().map(discriminant).collect();
-    for round in ApplicationFault::of_crash_test() {
-        assert!(kinds.contains(&discriminant(&round)), "{round}");
+    let names = rows.iter().map(|(name, _)| *name).chain(["no-fault"]);
+    let kinds: Vec<_> = names
+        .map(|name| name.parse::<Round>().unwrap().kind())
+        .collect();
+    for round in Round::all() {
+        assert!(kinds.contains(&round.kind()), "{round}");
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch};
 
 use super::matching::Occurrence;
-use crate::fault::ApplicationFault;
+use crate::fault::RunFault;
 
 pub(crate) enum RuleProblem<'a> {
     Lost {
@@ -132,7 +132,7 @@ pub(crate) enum RunProblem<'a> {
     UnreadConnections(u64),
     RecordingFull(Duration),
     NoTraffic,
-    NoHit(ApplicationFault),
+    NoHit(RunFault),
     CommandFailed { code: i32 },
     CommandInterrupted { code: i32 },
 }

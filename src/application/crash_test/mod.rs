@@ -1,61 +1,57 @@
 //! `crash-test`: runs a service, feeds it, and aims one fault after the other at the steps of its protocol.
 //!
-//! After each fault the service must catch up before the next one begins, so each loss has one cause. The feed and
-//! the checks use the nodes' own ports, so all recorded traffic is the service's.
+//! After each fault the service must catch up before the next one begins, so each loss has one cause.
+//!
+//! ```text
+//! CrashTest ─▶ rounds/ ─▶ Harness ─┬▶ Launcher         starts and signals the service
+//!                                  ├▶ Environment      the cluster, its relays, and the stores of rules
+//!                                  ├▶ DependencyRelay  holds messages to a database
+//!                                  └▶ Feed, Checker    the inputs, and the rules
+//! ```
 
-mod catch_up;
+mod checker;
 mod dependency;
-mod early_commits;
-mod extra_member;
-mod faults;
+mod environment;
+mod error;
 mod feed;
-mod frozen_writes;
-mod inputs;
+mod harness;
 mod instances;
+mod launcher;
+mod profile;
 mod round_choice;
-mod service;
+mod rounds;
 mod setup;
-mod steps;
+#[cfg(test)]
+mod tests;
 mod wait_limits;
-mod writes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::CheckError;
 use chronik_model::ClusterSpec;
-use chronik_supervisor::traffic::Activity;
-use chronik_supervisor::{ClusterHandle, FaultApi, HealScope};
-pub use dependency::{Dependency, DependencyError};
-pub use feed::FeedPlan;
-pub use round_choice::RoundChoice;
+use chronik_supervisor::{ClusterHandle, HealScope};
 use tokio::time::Instant;
-pub use wait_limits::STEP_TIMEOUT;
 
-use self::dependency::DependencyRelay;
-use self::feed::Feed;
-use self::round_choice::remaining;
-use self::service::Service;
-use self::wait_limits::WaitLimits;
-use super::fault::ApplicationFault;
-use super::finding::FindingKind;
-use super::outcome::Topics;
-use super::report::ApplicationReport;
-use super::round::{CrashTestResult, RoundResult, RoundStatus};
-use super::runner::{CommandSpec, ROUND_MARK, Runner, RunnerError};
-use super::topics::TopicReader;
-use super::{Recording, VerdictOptions};
-use chronik_model::rule::{Rule, Side};
+pub use self::dependency::{Dependency, DependencyError};
+use self::dependency::{DependencyRelay, RelayListener};
+pub use self::error::CrashTestError;
+use self::error::{Outcome, RoundEnd, end_with, status_so_far};
+pub use self::feed::FeedPlan;
+use self::harness::{Harness, Testbed};
+pub use self::round_choice::RoundChoice;
+use self::round_choice::{ServiceFacts, remaining};
+pub use self::rounds::Round;
+pub use self::wait_limits::STEP_TIMEOUT;
+use crate::finding::FindingKind;
+use crate::report::ApplicationReport;
+use crate::round::{CrashTestResult, RoundResult, RoundStatus};
+use crate::{CommandSpec, Recording, VerdictOptions};
 
-/// The time between two records of the steady feed, and between two looks at the relays.
-const TICK: Duration = Duration::from_millis(25);
-/// No relay can hold a write to a file, so the kill after a commit must come before that write has ended.
-const SHORT_TICK: Duration = Duration::from_millis(2);
-/// The part of the first round that a service may spend on connections and timers, however fast it is.
-const WARM_UP: Duration = Duration::from_secs(2);
+/// The beginning of our own lines in the log of a service.
+pub const LOG_MARK: &str = "--- chronik-dev";
+pub(crate) const ROUND_MARK: &str = "start of round";
 
 pub struct CrashTestPlan {
-    pub command: CommandSpec,
     /// The topics to create, with their numbers of partitions.
     pub topics: BTreeMap<String, u32>,
     pub feed: FeedPlan,
@@ -68,243 +64,119 @@ pub struct CrashTestPlan {
     pub timeout: Duration,
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum CrashTestError {
-    #[error(transparent)]
-    Runner(#[from] RunnerError),
-    #[error("cannot signal or wait for the service: {0}")]
-    Process(#[from] std::io::Error),
-    #[error("the service ended before it read a record: {0}")]
-    Exited(std::process::ExitStatus),
-    #[error("the service did not connect within {} s", .0.as_secs())]
-    NotConnected(Duration),
-    #[error("the service connected, but fetched no input within {} s", .0.as_secs())]
-    NotFetching(Duration),
-    #[error(
-        "at most one record of each sample has an output, so the service may drop or reject the others as duplicates"
-    )]
-    RepeatedSamples,
-    #[error(
-        "outputs are missing without any fault, and the feed has given each record a new {0}, which the service may reject"
-    )]
-    ChangedSamples(String),
-    #[error("cannot reset the store: {0}")]
-    Reset(CheckError),
-    #[error("cannot feed the service: {0}")]
-    FeedCommand(CheckError),
-    #[error("cannot connect to the dependency at {address}: {source}")]
-    DependencyDown {
-        address: String,
-        source: std::io::Error,
-    },
-    #[error("cannot open the relay on port {port}: {source}")]
-    RelayPort { port: u16, source: std::io::Error },
-    #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
-    OldOutputs(Side),
-    #[error("cannot feed the service: {0}")]
-    Feed(#[from] chronik_registry::client::EncodeError),
-    #[error("cannot write to or read from the cluster: {0}")]
-    Cluster(#[from] chronik_supervisor::wait::Unmet),
-    #[error(transparent)]
-    Control(#[from] chronik_supervisor::ControlError),
-    #[error(transparent)]
-    TimedOut(#[from] chronik_supervisor::wait::TimedOut),
-    #[error(transparent)]
-    Check(#[from] CheckError),
+impl CrashTestPlan {
+    /// Empty for a service that is not fed through Kafka.
+    fn input_topics(&self) -> Vec<&str> {
+        self.options
+            .rules
+            .iter()
+            .filter_map(|rule| rule.input.topic(|name| self.topics.contains_key(name)))
+            .chain(self.feed.topics.keys().map(String::as_str))
+            .collect()
+    }
 }
-
-type Result<T> = std::result::Result<T, CrashTestError>;
 
 /// Each method fails if the service cannot be run, or the cluster cannot be controlled, fed or read.
 pub struct CrashTest<'a> {
-    plan: &'a CrashTestPlan,
-    handle: &'a ClusterHandle,
-    spec: &'a ClusterSpec,
-    reader: TopicReader,
-    feed: Feed<'a>,
-    runner: Runner<'a>,
-    service: Service,
-    /// One for each dependency of the plan.
-    relays: Vec<DependencyRelay>,
-    /// See [`CrashTestResult::untested_stores`].
-    untested_stores: BTreeSet<Side>,
-    topics: Topics,
-    /// When the steady feed writes its next record.
-    next_record: Instant,
-    /// What the relays had seen at the last tick.
-    activity: Activity,
-    first_connected: Instant,
-    /// How long the service took for a record in the first round. The feed and the time limits adapt to it.
-    time_per_record: Duration,
-    /// Zero until the service has committed.
-    commit_interval: Duration,
-    rounds: Vec<RoundResult>,
-    /// The last check.
-    recording: Recording,
+    harness: Harness<'a>,
+    results: Vec<RoundResult>,
+    /// Whether `kill-before-produce` has been given a second turn.
+    has_repeated_round: bool,
+    _listeners: Vec<RelayListener>,
 }
 
 impl<'a> CrashTest<'a> {
-    /// Starts a crash test: creates the topics, starts the user's service, and waits until the service fetches from the
-    /// cluster. Fails if one of these steps fails or times out.
+    /// Creates the topics, starts the service, and waits until it fetches an input.
     ///
-    /// An `--expect` rule can read the service's outputs with a shell command. The start also fails if that command
-    /// finds old outputs, because they could hide lost records.
+    /// Also fails if a store of a rule has old ids, because they could hide lost records.
     pub async fn start(
         plan: &'a CrashTestPlan,
+        command: &'a CommandSpec,
         handle: &'a ClusterHandle,
-        spec: &'a ClusterSpec,
-    ) -> Result<Self> {
-        let reader = TopicReader::new(spec, handle);
-        setup::create_topics(&reader, &plan.topics).await?;
-        setup::reset_store(plan, &reader).await?;
-        let sides = plan.options.rules.iter().flat_map(Rule::sides);
-        let feed = Feed::open(plan, &reader).await?;
-        let mut test = Self {
-            plan,
-            handle,
-            spec,
-            reader,
-            feed,
-            runner: Runner::new(&plan.command, handle),
-            service: Service::default(),
-            relays: setup::start_relays(&plan.dependencies).await?,
-            untested_stores: sides
-                .filter(|side| matches!(side, Side::Command(_)))
-                .cloned()
-                .collect(),
-            topics: Topics::default(),
-            next_record: Instant::now(),
-            activity: Activity::default(),
-            first_connected: Instant::now(),
-            time_per_record: Duration::ZERO,
-            commit_interval: Duration::ZERO,
-            rounds: Vec::new(),
-            recording: Recording::default(),
-        };
-        test.runner.started_ms = handle.traffic().await?.started_ms;
-        test.first_start().await?;
-        Ok(test)
+        spec: &ClusterSpec,
+    ) -> Result<Self, CrashTestError> {
+        let (testbed, listeners) = setup::real_testbed(plan, command, handle, spec).await?;
+        Ok(Self {
+            _listeners: listeners,
+            ..Self::start_on(plan, testbed).await?
+        })
     }
 
-    /// Returns the next round of the crash test to run. Returns `None` after the last round. Also returns `None` once a
-    /// round has failed or was unknown, because its effects would distort later rounds.
-    pub fn next_round(&self) -> Option<ApplicationFault> {
-        self.plan.rounds.next(&self.facts(), &self.rounds)
+    async fn start_on(
+        plan: &'a CrashTestPlan,
+        testbed: Testbed<'a>,
+    ) -> Result<Self, CrashTestError> {
+        let mut harness = Harness::new(plan, testbed).await?;
+        into_status(setup::first_start(&mut harness).await)?;
+        Ok(Self {
+            harness,
+            results: Vec::new(),
+            has_repeated_round: false,
+            _listeners: Vec::new(),
+        })
     }
 
-    /// Runs one round of the crash test: injects a fault, ends it, and waits until the application under test has
-    /// processed its pending input. Skips a round that is not applicable.
-    ///
-    /// Fails if the application cannot be run, or the cluster cannot be controlled, written to or read. A round that
-    /// does not pass still returns `Ok`.
-    pub async fn execute_round(&mut self, round: ApplicationFault) -> Result<RoundResult> {
+    /// Returns `None` after the last round. Also returns `None` once a round has failed or was undecided, because its
+    /// effects would distort later rounds.
+    pub fn next_round(&self) -> Option<Round> {
+        let facts = ServiceFacts::of(&self.harness);
+        self.harness.plan.rounds.next(&facts, &self.results)
+    }
+
+    /// Injects the fault of a round, ends it, and waits until the service has caught up. Skips a round that does not
+    /// apply. A round that does not pass still returns `Ok`.
+    pub async fn execute_round(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
         let began = Instant::now();
-        let status = match self.run_round(round).await? {
-            _ if self.service.has_survived => RoundStatus::Undecided(
-                "the service stayed connected after its command was killed, as in a container"
-                    .into(),
-            ),
-            other => other,
+        let status = match ServiceFacts::of(&self.harness).obstacle(round) {
+            Some(status) => self.harness.plan.rounds.judge(round, status),
+            None => into_status(run_round(&mut self.harness, round).await)?,
         };
         let result = RoundResult {
             round,
             status,
             took: began.elapsed(),
         };
-        self.rounds.push(result.clone());
+        self.results.push(result.clone());
         self.repeat_round_for_early_commits();
         Ok(result)
     }
 
-    async fn run_round(&mut self, round: ApplicationFault) -> Result<RoundStatus> {
-        if let Some(status) = self.facts().obstacle(round) {
-            return Ok(self.plan.rounds.judge(round, status));
-        }
-        self.runner.mark(&format!("{ROUND_MARK} {round}"));
-        let began = Instant::now();
-        let fed_before = self.feed.last;
-        let injected = self.inject(round).await?;
-        if injected.ends_the_test() {
-            return Ok(injected);
-        }
-        self.handle.heal(HealScope::All).await?;
-        self.relays.iter().for_each(DependencyRelay::heal);
-        let mut status = self.catch_up().await?;
-        if status == RoundStatus::Passed && round == ApplicationFault::NoFault {
-            self.time_per_record =
-                began.elapsed().saturating_sub(WARM_UP) / (self.feed.last - fed_before) as u32;
-            self.measure_commit_interval().await?;
-            if !self.has_committed() {
-                // A service that rebalances for ever has fallen behind meanwhile.
-                status = self.catch_up().await?;
-            }
-        } else if status == RoundStatus::Passed && self.has_second_instance() {
-            status = self.redeploy().await?;
-        }
-        Ok(injected.or_worse(status))
-    }
-
-    /// Replaces all instances by a new one, without a kill.
-    async fn redeploy(&mut self) -> Result<RoundStatus> {
-        self.stop().await?;
-        self.spawn().await?;
-        self.wait_until_started().await?;
-        self.catch_up().await
-    }
-
-    fn step_timeout(&self) -> Duration {
-        self.wait_limits().for_step()
-    }
-
-    fn wait_limits(&self) -> WaitLimits {
-        let mut rules = self.plan.options.rules.iter();
-        WaitLimits {
-            timeout: self.plan.timeout,
-            settle: self.plan.options.settle,
-            time_per_record: self.time_per_record,
-            commit_interval: self.has_committed().then_some(self.commit_interval),
-            has_transactions: self.activity.steps.contains(&FaultApi::EndTxn),
-            has_command_input: rules.any(|rule| matches!(rule.input, Side::Command(_))),
+    /// Lets `kill-before-produce` run once more if it has passed, and the traffic has shown an early commit all the same.
+    fn repeat_round_for_early_commits(&mut self) {
+        let passed = self
+            .results
+            .iter()
+            .position(RoundResult::is_passed_kill_before_produce);
+        let goes_on = self.results.iter().all(|done| !done.status.ends_the_test());
+        if let Some(index) = passed
+            && goes_on
+            && self.harness.checker.has_seen_early_commit
+            && !self.has_repeated_round
+        {
+            self.has_repeated_round = true;
+            self.results.remove(index);
         }
     }
 
-    /// Stops the application under test and returns the crash test's report. Fails if the application cannot be
-    /// signaled.
-    ///
-    /// The report uses the data recorded before this stop, so that the stop is not mistaken for an injected fault.
-    pub async fn finish(mut self) -> Result<ApplicationReport> {
-        self.runner.terminate().await?;
-        let facts = self.facts();
-        let traffic = &self.recording.traffic;
-        let messages =
-            self.plan
-                .dependencies
-                .iter()
-                .zip(&self.relays)
-                .map(|(dependency, relay)| {
-                    let times = relay
-                        .message_times()
-                        .into_iter()
-                        .map(|ms| traffic.time_since_start(ms));
-                    (
-                        dependency.port,
-                        times.filter(|at| *at <= traffic.now).collect(),
-                    )
-                });
+    /// Stops the service, and returns the report. That uses the last check, so the stop is not taken for a fault.
+    pub async fn finish(mut self) -> Result<ApplicationReport, CrashTestError> {
+        self.harness.instances.terminate_all().await?;
+        let facts = ServiceFacts::of(&self.harness);
         let mut result = CrashTestResult {
-            not_run: remaining(&self.rounds)
+            not_run: remaining(&self.results)
                 .filter(|round| facts.obstacle(*round).is_none())
                 .collect(),
-            messages: messages.collect(),
-            rounds: self.rounds,
+            messages: message_times(&self.harness),
+            rounds: self.results,
             ..CrashTestResult::default()
         };
+        let checker = self.harness.checker;
         if result.worst().is_none() {
-            result.untested_stores = self.untested_stores.into_iter().collect();
+            result.untested_stores = checker.untested_stores.into_iter().collect();
         }
-        let report = ApplicationReport::new(self.recording);
+        let report = ApplicationReport::new(checker.recording);
         let early = FindingKind::EarlyCommit;
-        if !self.plan.options.allowed.contains(&early) && report.has(early) {
+        if !self.harness.plan.options.allowed.contains(&early) && report.has(early) {
             result.note_early_commit();
         }
         Ok(ApplicationReport::new(Recording {
@@ -312,55 +184,46 @@ impl<'a> CrashTest<'a> {
             ..report.recording
         }))
     }
+}
 
-    /// Lets the feed send for a moment, starts the service again if it has exited, and looks at the relays.
-    async fn tick(&mut self, load: Load) -> Result<()> {
-        if load != Load::Idle && Instant::now() >= self.next_record {
-            self.feed.push(1)?;
-            self.next_record = Instant::now() + TICK.max(2 * self.time_per_record);
-        }
-        let length = if load == Load::Watched {
-            SHORT_TICK
-        } else {
-            TICK
-        };
-        if let Ok(error) = tokio::time::timeout(length, self.feed.send()).await {
-            return Err(error);
-        }
-        self.restart_if_exited().await?;
-        if self.activity.connections == 0 {
-            self.first_connected = Instant::now();
-        }
-        self.activity = self.handle.activity().await?;
-        Ok(())
+/// The service must catch up even after a round whose fault has missed it.
+async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
+    harness.mark(&format!("{ROUND_MARK} {round}"));
+    let status = status_so_far(round.run(harness).await)?;
+    if round.has_fault() {
+        harness.environment.heal(HealScope::All).await?;
+        harness.relays.iter().for_each(DependencyRelay::heal);
+        harness.catch_up().await?;
     }
-
-    /// Returns whether the condition was met in time.
-    async fn wait(
-        &mut self,
-        load: Load,
-        within: Duration,
-        is_met: impl Fn(&Self) -> bool,
-    ) -> Result<bool> {
-        let deadline = Instant::now() + within;
-        while Instant::now() < deadline {
-            self.tick(load).await?;
-            if is_met(self) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+    if harness.instances.has_second() {
+        harness.redeploy().await?;
     }
+    end_with(status)
+}
 
-    async fn pass_time(&mut self, load: Load, time: Duration) -> Result<()> {
-        self.wait(load, time, |_| false).await.map(drop)
+fn into_status(outcome: Outcome) -> Result<RoundStatus, CrashTestError> {
+    match outcome {
+        Ok(()) => Ok(RoundStatus::Passed),
+        Err(RoundEnd::Status(status)) => Ok(status),
+        Err(RoundEnd::Error(error)) => Err(error),
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Load {
-    Idle,
-    Steady,
-    /// Steady, with a look at the relays after each [`SHORT_TICK`].
-    Watched,
+/// See [`CrashTestResult::messages`].
+fn message_times(harness: &Harness<'_>) -> BTreeMap<u16, Vec<Duration>> {
+    let last_check = harness.checker.recording.traffic.now;
+    let times = |relay: &DependencyRelay| {
+        relay
+            .message_times()
+            .into_iter()
+            .map(|at| at - harness.cluster_started)
+            .filter(|at| *at <= last_check)
+            .collect()
+    };
+    let ports = harness
+        .plan
+        .dependencies
+        .iter()
+        .map(|dependency| dependency.port);
+    ports.zip(harness.relays.iter().map(times)).collect()
 }

@@ -4,20 +4,22 @@ use std::collections::BTreeSet;
 
 use chronik_supervisor::FaultApi;
 
-use crate::fault::{ApplicationFault, InputFault};
+use super::dependency::DependencyRelay;
+use super::harness::Harness;
+use super::rounds::{Precondition, Round, Selection};
 use crate::round::{RoundResult, RoundStatus};
 
 /// The rounds that the user has named.
 #[derive(Debug, Clone, Default)]
 pub struct RoundChoice {
     /// They replace the default rounds after the first, unless this is empty.
-    pub only: Vec<ApplicationFault>,
-    pub also: Vec<ApplicationFault>,
+    pub only: Vec<Round>,
+    pub also: Vec<Round>,
 }
 
 /// The observed properties of the service, which decide whether a round applies.
 #[derive(Debug, Default)]
-pub struct ServiceFacts {
+pub(super) struct ServiceFacts {
     /// The APIs that it has used with success.
     pub steps: BTreeSet<FaultApi>,
     pub input: InputKind,
@@ -26,7 +28,7 @@ pub struct ServiceFacts {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub enum InputKind {
+pub(super) enum InputKind {
     #[default]
     Plain,
     WithSchema,
@@ -35,7 +37,7 @@ pub enum InputKind {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub enum DependencyUse {
+pub(super) enum DependencyUse {
     #[default]
     NoneNamed,
     /// No message has passed a relay. The address is that of the first dependency.
@@ -45,7 +47,7 @@ pub enum DependencyUse {
 
 impl RoundChoice {
     /// `None` after the last round, and after one that ends the test.
-    pub fn next(&self, facts: &ServiceFacts, done: &[RoundResult]) -> Option<ApplicationFault> {
+    pub(super) fn next(&self, facts: &ServiceFacts, done: &[RoundResult]) -> Option<Round> {
         if done.iter().any(|result| result.status.ends_the_test()) {
             return None;
         }
@@ -55,14 +57,15 @@ impl RoundChoice {
             .min_by_key(|round| facts.obstacle(*round).is_some())
     }
 
-    fn includes(&self, round: ApplicationFault, facts: &ServiceFacts) -> bool {
-        let is_default = match round {
-            ApplicationFault::NoFault => return true,
-            ApplicationFault::Input(_) => false,
-            ApplicationFault::Write(_) | ApplicationFault::DependencyOutage => {
-                facts.dependencies != DependencyUse::NoneNamed
-            }
-            _ => true,
+    fn includes(&self, round: Round, facts: &ServiceFacts) -> bool {
+        let lacks_option = facts.dependencies == DependencyUse::NoneNamed
+            && round
+                .preconditions()
+                .any(|need| need == Precondition::Dependency);
+        let is_default = match round.selection() {
+            Selection::Always => return true,
+            Selection::Default => !lacks_option,
+            Selection::OnRequest => false,
         };
         (is_default && self.only.is_empty())
             || self.only.contains(&round)
@@ -70,7 +73,7 @@ impl RoundChoice {
     }
 
     /// A round of `--only` must run, or the verdict is unknown.
-    pub(super) fn judge(&self, round: ApplicationFault, status: RoundStatus) -> RoundStatus {
+    pub(super) fn judge(&self, round: Round, status: RoundStatus) -> RoundStatus {
         match status {
             RoundStatus::NotApplicable(why) | RoundStatus::NotTested(why)
                 if self.only.contains(&round) =>
@@ -83,46 +86,66 @@ impl RoundChoice {
 }
 
 /// The rounds without a result, in their order.
-pub(super) fn remaining(done: &[RoundResult]) -> impl Iterator<Item = ApplicationFault> {
-    ApplicationFault::of_crash_test()
+pub(super) fn remaining(done: &[RoundResult]) -> impl Iterator<Item = Round> {
+    Round::all()
         .into_iter()
         .filter(|round| done.iter().all(|result| result.round != *round))
 }
 
 impl ServiceFacts {
-    pub fn has_committed(&self) -> bool {
-        [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
+    pub(super) fn of(harness: &Harness<'_>) -> Self {
+        let inputs = harness.checker.input_ends();
+        let messages: u64 = harness
+            .relays
             .iter()
-            .any(|step| self.steps.contains(step))
+            .map(DependencyRelay::message_count)
+            .sum();
+        Self {
+            steps: harness.activity.steps.clone(),
+            has_one_partition: !inputs.is_empty()
+                && inputs.keys().all(|partition| partition.index == 0),
+            input: match harness.plan.feed.command {
+                Some(_) => InputKind::Command,
+                None if harness.feed.has_schema() => InputKind::WithSchema,
+                None => InputKind::Plain,
+            },
+            dependencies: match harness.plan.dependencies.first() {
+                None => DependencyUse::NoneNamed,
+                Some(_) if messages > 0 => DependencyUse::Relayed,
+                Some(first) => DependencyUse::Bypassed(first.address()),
+            },
+        }
     }
 
     /// The status of a round that cannot run; `None` if it can.
-    pub fn obstacle(&self, round: ApplicationFault) -> Option<RoundStatus> {
-        use ApplicationFault::{
-            AbortedInput, DependencyOutage, Input, NoOffsets, SecondInstance, Write,
-        };
+    pub(super) fn obstacle(&self, round: Round) -> Option<RoundStatus> {
+        round
+            .preconditions()
+            .find_map(|need| self.status_unless_met(need))
+    }
+
+    fn status_unless_met(&self, need: Precondition) -> Option<RoundStatus> {
         use RoundStatus::{Missed, NotApplicable, NotTested};
-        let step = round.required_api();
-        let lacks_commit =
-            (round == NoOffsets || step == Some(FaultApi::OffsetCommit)) && !self.has_committed();
-        if lacks_commit && self.steps.contains(&FaultApi::JoinGroup) {
-            return Some(NotTested("the service joined a group and committed nothing; if it commits rarely, raise --timeout".into()));
-        }
-        if let Some(step) = step.filter(|step| !self.steps.contains(step)) {
-            return Some(NotApplicable(format!("the service has no {step} step")));
-        }
-        Some(match round {
-            NoOffsets if lacks_commit => NotApplicable("the service commits no offsets".into()),
-            AbortedInput | Input(_) if self.input == InputKind::Command => {
+        let has = |step| self.steps.contains(&step);
+        let has_committed = has(FaultApi::OffsetCommit) || has(FaultApi::TxnOffsetCommit);
+        Some(match need {
+            Precondition::Commits | Precondition::Step(FaultApi::OffsetCommit)
+                if !has_committed && has(FaultApi::JoinGroup) =>
+            {
+                NotTested("the service joined a group and committed nothing; if it commits rarely, raise --timeout".into())
+            }
+            Precondition::Step(step) if !has(step) => NotApplicable(format!("the service has no {step} step")),
+            Precondition::Commits if !has_committed => NotApplicable("the service commits no offsets".into()),
+            Precondition::OwnFeed if self.input == InputKind::Command => {
                 NotTested("only --feed writes such records".into())
             }
-            Input(InputFault::UnknownSchema) if self.input == InputKind::Plain => {
+            Precondition::InputSchema if self.input == InputKind::Plain => {
                 NotApplicable("the input has no schema".into())
             }
-            SecondInstance if self.has_one_partition => {
+            Precondition::SeveralPartitions if self.has_one_partition => {
                 NotTested("the input has one partition; give it more with --topic NAME:3".into())
             }
-            Write(_) | DependencyOutage => match &self.dependencies {
+            Precondition::Dependency => match &self.dependencies {
                 DependencyUse::NoneNamed => NotTested("it needs --dependency".into()),
                 DependencyUse::Bypassed(address) => Missed(format!(
                     "nothing passed the relay to {address}: does the service use the variable or the first port of --dependency?"
@@ -182,9 +205,7 @@ mod tests {
     fn bad_inputs_run_only_on_request() {
         let mut choice = RoundChoice::default();
         assert!(!results(&choice, &sink()).contains_key("tombstone"));
-        choice
-            .also
-            .push(ApplicationFault::Input(InputFault::Tombstone));
+        choice.also.push("tombstone".parse().unwrap());
         let results = results(&choice, &sink());
         assert_eq!([results["tombstone"], results["sigterm"]], ["pass"; 2]);
     }
@@ -212,7 +233,7 @@ mod tests {
     #[test]
     fn a_round_of_only_that_cannot_run_is_unknown() {
         let choice = RoundChoice {
-            only: vec![ApplicationFault::Retry(FaultApi::Produce)],
+            only: vec!["retry-produce".parse().unwrap()],
             also: Vec::new(),
         };
         assert_eq!(
@@ -224,7 +245,7 @@ mod tests {
     #[test]
     fn no_round_follows_a_failed_one() {
         let failed = RoundResult {
-            round: ApplicationFault::NoFault,
+            round: "no-fault".parse().unwrap(),
             status: RoundStatus::Failed(String::new()),
             took: Duration::ZERO,
         };

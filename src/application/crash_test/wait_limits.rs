@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
-use super::faults::{AUTO_COMMIT, MOMENT};
 use crate::finding::FindingKind;
 
+/// The default of `auto.commit.interval.ms`.
+pub(super) const AUTO_COMMIT: Duration = Duration::from_secs(5);
+/// Long enough for a client to react, or to send its next requests.
+pub(super) const MOMENT: Duration = Duration::from_millis(400);
+/// A service that exits this often without a new output does not recover.
+pub(super) const MAX_EXITS: u32 = 5;
 /// The default of `--timeout`: above the 60 s between the commits of Kafka Connect.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(75);
 /// The messages of a record are each held for a commit interval, as long as that adds up to less than this.

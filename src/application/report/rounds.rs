@@ -4,10 +4,9 @@ use indexmap::IndexMap;
 
 use super::format::format_count;
 use super::{Section, THIS_RUN};
-use crate::fault::{ApplicationFault, WriteFault};
+use crate::crash_test::{ROUND_MARK, Round};
 use crate::finding::{Finding, FindingKind};
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
-use crate::runner::ROUND_MARK;
 use crate::{LOG_MARK, last_error};
 use chronik_model::rule::Side;
 
@@ -44,10 +43,8 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
             ),
         })
         .collect();
-    let (optional, others): (Vec<&ApplicationFault>, _) = test
-        .not_run
-        .iter()
-        .partition(|round| matches!(round, ApplicationFault::Input(_)));
+    let (optional, others): (Vec<&Round>, _) =
+        test.not_run.iter().partition(|round| round.is_optional());
     if !others.is_empty() {
         facts.push(("not run", format_count(others.len() as u64, "other round")));
     }
@@ -63,10 +60,7 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
 
 pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
-    let remedy = if test
-        .not_run
-        .contains(&ApplicationFault::Write(WriteFault::KillAfter))
-    {
+    let remedy = if test.not_run.iter().any(|round| round.is_kill_after_write()) {
         "add kill-after-write to --only"
     } else {
         "if the service reaches them over TCP, name that port with --dependency"
@@ -93,13 +87,6 @@ pub(super) fn unused_output(side: &Side) -> Finding {
 
 /// The last error that the service has printed in the last round.
 pub(super) fn last_logged_error(test: &CrashTestResult) -> Option<String> {
-    if matches!(
-        test.rounds.last()?.round,
-        ApplicationFault::SecondInstance | ApplicationFault::FrozenInstance
-    ) {
-        // It would often be that of a second instance that could not start.
-        return None;
-    }
     let begins_round = |line: &String| line.starts_with(LOG_MARK) && line.contains(ROUND_MARK);
     let lines = test
         .output

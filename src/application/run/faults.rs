@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{CommandRun, RequestedFault, add_injections};
-use crate::fault::{ApplicationFault, KAFKA_OUTAGE, lost_response, retriable_error};
+use crate::fault::{KAFKA_OUTAGE, RunFault, lost_response, retriable_error};
 use crate::topics::TopicReader;
 
 /// How long a killed leader stays down after the election.
@@ -54,7 +54,7 @@ impl FaultDriver<'_> {
 
     async fn repeat(&self) -> Result<Vec<RequestedFault>, ControlError> {
         // The fault of a request takes no time, so it comes first and without a pause. Even a short run has it then.
-        let takes_time = |fault: &ApplicationFault| !fault.is_of_request();
+        let takes_time = |fault: &RunFault| !fault.is_of_request();
         let mut order = self.run.faults.to_vec();
         order.sort_by_key(takes_time);
         let mut requested: Vec<_> = order.iter().copied().map(RequestedFault::new).collect();
@@ -66,16 +66,14 @@ impl FaultDriver<'_> {
                 break;
             };
             let ids = match fault {
-                ApplicationFault::AppKill => {
+                RunFault::AppKill => {
                     if self.hold(life).await {
                         self.kill_application.notify_one();
                     }
                     life *= 2;
                     Vec::new()
                 }
-                ApplicationFault::Chaos => {
-                    self.inject(self.random_fault(&mut random), leader).await?
-                }
+                RunFault::Chaos => self.inject(self.random_fault(&mut random), leader).await?,
                 other => self.inject(*other, leader).await?,
             };
             add_injections(&mut requested, *fault, &ids);
@@ -88,18 +86,18 @@ impl FaultDriver<'_> {
         Ok(requested)
     }
 
-    fn random_fault(&self, random: &mut StdRng) -> ApplicationFault {
+    fn random_fault(&self, random: &mut StdRng) -> RunFault {
         let mut choices = vec![
-            ApplicationFault::LeaderKill,
-            ApplicationFault::LeaderPause,
-            ApplicationFault::RollingRestart,
-            ApplicationFault::LostResponse(FaultApi::Produce),
+            RunFault::LeaderKill,
+            RunFault::LeaderPause,
+            RunFault::RollingRestart,
+            RunFault::LostResponse(FaultApi::Produce),
         ];
         if self.run.spec.engine.has(Capability::Storage) {
-            choices.push(ApplicationFault::DiskFull);
+            choices.push(RunFault::DiskFull);
         }
         if !self.run.spec.direct {
-            choices.push(ApplicationFault::NetworkPartition);
+            choices.push(RunFault::NetworkPartition);
         }
         *choices.choose(random).expect("the list is not empty")
     }
@@ -124,7 +122,7 @@ impl FaultDriver<'_> {
     /// topic of `leader` at any moment; the fault then hits the metadata leader.
     async fn inject(
         &self,
-        fault: ApplicationFault,
+        fault: RunFault,
         leader: Selector,
     ) -> Result<Vec<FaultId>, ControlError> {
         match self.inject_at(fault, leader).await {
@@ -139,7 +137,7 @@ impl FaultDriver<'_> {
     /// `None` if no node reports the leader.
     async fn inject_at(
         &self,
-        fault: ApplicationFault,
+        fault: RunFault,
         leader: Selector,
     ) -> Result<Option<Vec<FaultId>>, ControlError> {
         let Some(node) = leader_for(&leader, &self.run.handle.status().await?, self.run.spec).await
@@ -147,56 +145,44 @@ impl FaultDriver<'_> {
             return Ok(None);
         };
         let ids = match fault {
-            ApplicationFault::LeaderKill => self.fail_leader(NodeAction::Kill, leader, DOWN).await,
-            ApplicationFault::LeaderPause => {
-                self.fail_leader(NodeAction::Pause, leader, BROKEN).await
-            }
-            ApplicationFault::LongOutage => {
+            RunFault::LeaderKill => self.fail_leader(NodeAction::Kill, leader, DOWN).await,
+            RunFault::LeaderPause => self.fail_leader(NodeAction::Pause, leader, BROKEN).await,
+            RunFault::LongOutage => {
                 self.act(NodeAction::Kill, Selector::Majority, LONG_OUTAGE)
                     .await
             }
-            ApplicationFault::RollingRestart => self.restart_each_node().await,
-            ApplicationFault::DiskFull => {
+            RunFault::RollingRestart => self.restart_each_node().await,
+            RunFault::DiskFull => {
                 self.inject_for(Fault::Disk(node, DiskFault::Full), BROKEN)
                     .await
             }
-            ApplicationFault::NetworkPartition => {
+            RunFault::NetworkPartition => {
                 let others = self.run.spec.node_ids().filter(|other| *other != node);
                 let sides = vec![BTreeSet::from([node]), others.collect()];
                 let fault = Fault::Link(LinkFault::Partition(sides));
                 self.inject_for(fault, self.election_time() + BROKEN).await
             }
             // It hits many requests, because only some pairs of transactions show a difference.
-            ApplicationFault::LateEndTxn => {
+            RunFault::LateEndTxn => {
                 self.inject_for(
                     Fault::Client(ClientFault::deliver_end_txn_late(None)),
                     REQUEST_WINDOW,
                 )
                 .await
             }
-            ApplicationFault::LostResponse(step) => {
+            RunFault::LostResponse(step) => {
                 let output = self.output_topic().await;
                 self.hit_request(lost_response(step, output.as_deref()))
                     .await
             }
-            ApplicationFault::Retry(step) => {
+            RunFault::Retry(step) => {
                 let output = self.output_topic().await;
                 self.hit_request(retriable_error(step, output.as_deref()))
                     .await
             }
-            ApplicationFault::NoFault
-            | ApplicationFault::KillBefore(_)
-            | ApplicationFault::KillAfter(_)
-            | ApplicationFault::Write(_)
-            | ApplicationFault::DependencyOutage
-            | ApplicationFault::Input(_)
-            | ApplicationFault::Sigterm
-            | ApplicationFault::AbortedInput
-            | ApplicationFault::SecondInstance
-            | ApplicationFault::FrozenInstance
-            | ApplicationFault::NoOffsets
-            | ApplicationFault::Chaos
-            | ApplicationFault::AppKill => unreachable!("{fault} is not a fault of the cluster"),
+            RunFault::Chaos | RunFault::AppKill => {
+                unreachable!("{fault} is not a fault of the cluster")
+            }
         };
         ids.map(Some)
     }

@@ -5,7 +5,7 @@ mod faults;
 use std::os::unix::process::ExitStatusExt;
 
 use chronik_model::ClusterSpec;
-use chronik_supervisor::{ClusterHandle, ControlError, FaultId, ProcessGroup};
+use chronik_supervisor::{ClusterHandle, ControlError, Fault, FaultId, ProcessGroup, ServiceFault};
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::faults::FaultDriver;
-use crate::fault::ApplicationFault;
-use crate::runner::{CommandSpec, Runner, RunnerError};
+use crate::command::{CommandSpec, RunnerError};
+use crate::fault::RunFault;
 use chronik_model::rule::Rule;
 
 /// The exit codes of a command that SIGINT or SIGTERM has ended.
@@ -24,12 +24,12 @@ pub struct CommandRun<'a> {
     pub command: &'a CommandSpec,
     pub handle: &'a ClusterHandle,
     pub spec: &'a ClusterSpec,
-    /// Some of [`ApplicationFault::of_run`]. They need a cluster with client links.
-    pub faults: &'a [ApplicationFault],
-    /// Determines the choices of [`ApplicationFault::Chaos`].
+    /// They need a cluster with client links.
+    pub faults: &'a [RunFault],
+    /// Determines the choices of [`RunFault::Chaos`].
     pub seed: u64,
     pub rules: &'a [Rule],
-    /// Called after each [`ApplicationFault::AppKill`], before the command starts again.
+    /// Called after each [`RunFault::AppKill`], before the command starts again.
     pub on_kill: &'a dyn Fn(),
 }
 
@@ -50,12 +50,12 @@ pub struct CommandExit {
 /// A fault that the user asked for. A PASS needs one of its injections to have hit the application.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RequestedFault {
-    pub fault: ApplicationFault,
+    pub fault: RunFault,
     pub injections: Vec<FaultId>,
 }
 
 impl RequestedFault {
-    fn new(fault: ApplicationFault) -> Self {
+    fn new(fault: RunFault) -> Self {
         Self {
             fault,
             injections: Vec::new(),
@@ -64,7 +64,7 @@ impl RequestedFault {
 }
 
 /// The user may have named a fault several times.
-fn add_injections(requested: &mut [RequestedFault], fault: ApplicationFault, ids: &[FaultId]) {
+fn add_injections(requested: &mut [RequestedFault], fault: RunFault, ids: &[FaultId]) {
     for entry in requested.iter_mut().filter(|entry| entry.fault == fault) {
         entry.injections.extend(ids);
     }
@@ -87,7 +87,7 @@ impl CommandRun<'_> {
         let mut kills = Vec::new();
         let (exit, mut faults) = tokio::join!(self.supervise(&driver, &mut kills), injecting);
         if let Ok(requested) = &mut faults {
-            add_injections(requested, ApplicationFault::AppKill, &kills);
+            add_injections(requested, RunFault::AppKill, &kills);
         }
         Ok(FinishedRun {
             exit: exit?,
@@ -106,8 +106,7 @@ impl CommandRun<'_> {
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut terminations = signal(SignalKind::terminate())?;
         let mut was_signaled = false;
-        let mut runner = Runner::new(self.command, self.handle);
-        runner.spawn(&[]).await?;
+        let mut command = self.command.spawn(&[]).await?;
         let status = loop {
             tokio::select! {
                 // Signals come first, because the command may have exited from the same signal.
@@ -118,19 +117,22 @@ impl CommandRun<'_> {
                     driver.ended.cancel();
                     if self.command.group == ProcessGroup::New {
                         let signal = if is_second { Signal::SIGKILL } else { Signal::SIGINT };
-                        runner.signal(signal).await?;
+                        command.signal_all(signal).await?;
                     }
                 }
                 _ = terminations.recv() => {
                     was_signaled = true;
                     driver.ended.cancel();
-                    runner.signal(Signal::SIGTERM).await?;
+                    command.signal_all(Signal::SIGTERM).await?;
                 }
-                status = runner.instances[0].command.wait() => break status?,
+                status = command.wait() => break status?,
                 () = driver.kill_application.notified(), if !driver.ended.is_cancelled() => {
-                    kills.push(runner.kill().await?);
+                    command.signal_all(Signal::SIGKILL).await?;
+                    command.wait().await?;
+                    let kill = Fault::Application(ServiceFault::Kill);
+                    kills.push(self.handle.inject(kill, None).await?.id);
                     (self.on_kill)();
-                    runner.spawn(&[]).await?;
+                    command = self.command.spawn(&[]).await?;
                 }
             }
         };

@@ -13,7 +13,7 @@ use chronik_supervisor::{Fault, FaultId, ProcessFault, ServiceFault};
 use super::finding::FindingKind::*;
 use super::outcome::{BatchState, Listing, PartitionLog};
 use super::*;
-use crate::fault::ApplicationFault;
+use crate::fault::RunFault;
 use crate::report::application_html;
 
 const APP_KILL: Fault = Fault::Application(ServiceFault::Kill);
@@ -202,7 +202,7 @@ impl Run {
     }
 
     /// Requests a fault, whose injections are those of [`Self::fault`].
-    fn requests(mut self, fault: ApplicationFault) -> Self {
+    fn requests(mut self, fault: RunFault) -> Self {
         let injections = vec![FaultId(1)];
         self.options
             .faults
@@ -332,7 +332,7 @@ fn the_strict_and_allow_options_change_which_findings_fail_a_run() {
 fn the_verdict_is_unknown_if_no_traffic_or_no_requested_fault_was_observed() {
     assert_eq!(run().finds(&[NoTraffic]).conclusion(), Conclusion::Unknown);
     run().acked("a").expect("in -> out").finds(&[Undecided]);
-    let unharmed = run().acked("a").requests(ApplicationFault::LeaderKill);
+    let unharmed = run().acked("a").requests(RunFault::LeaderKill);
     assert_eq!(unharmed.finds(&[NoFault]).conclusion(), Conclusion::Unknown);
 }
 
@@ -342,10 +342,7 @@ fn a_fault_that_the_application_injects_itself_is_no_evidence_for_a_requested_on
         chronik_model::NodeId(1),
         chronik_supervisor::ProcessFault::Kill,
     );
-    let hit = run()
-        .requests(ApplicationFault::LeaderKill)
-        .fault(kill)
-        .acked("a");
+    let hit = run().requests(RunFault::LeaderKill).fault(kill).acked("a");
     hit.clone().finds(&[]);
     hit.with(|run| run.traffic.faults[0].id = FaultId(2))
         .finds(&[NoFault]);

@@ -186,12 +186,7 @@ fn the_per_key_order_check_passes_if_an_application_produces_an_earlier_record_a
 
 #[test]
 fn the_checker_reports_an_application_kill_as_ineffective_if_no_connection_closes() {
-    let killed = || {
-        run()
-            .acked("a")
-            .fault(APP_KILL)
-            .requests(ApplicationFault::AppKill)
-    };
+    let killed = || run().acked("a").fault(APP_KILL).requests(RunFault::AppKill);
     killed().finds(&[NoFault]);
     killed()
         .after(5)

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::ffi::OsString;
 
-use chronik_application::fault::ApplicationFault;
+use chronik_application::fault::RunFault;
 use chronik_application::run::{CommandRun, FinishedRun, INTERRUPTED_EXIT_CODES};
 use chronik_application::{CommandSpec, RunnerError, VerdictOptions};
 use chronik_model::{Capability, ClusterSpec, Engine, defaults};
@@ -67,7 +67,7 @@ Examples:
 pub(crate) struct Args {
     /// Inject these faults in turn while CMD produces or consumes, such as leader-kill; --help lists them
     #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = fault_of_run)]
-    faults: Vec<ApplicationFault>,
+    faults: Vec<RunFault>,
     /// Seed of the fault chaos [default: random]
     #[arg(long, value_name = "S", requires = "faults")]
     seed: Option<u64>,
@@ -170,7 +170,7 @@ impl Args {
     }
 
     fn command_spec(&self, printer: &Printer, spec: &ClusterSpec) -> CommandSpec {
-        let is_killed = self.faults.contains(&ApplicationFault::AppKill);
+        let is_killed = self.faults.contains(&RunFault::AppKill);
         CommandSpec {
             words: self.command.clone(),
             variables: variables(spec),
@@ -188,14 +188,14 @@ impl Args {
 
     fn check_faults(&self, engine: &Engine, nodes: u16) -> Result<(), Failure> {
         let has = |fault| self.faults.contains(&fault);
-        let cuts = has(ApplicationFault::NetworkPartition);
+        let cuts = has(RunFault::NetworkPartition);
         let most = defaults::MAX_RELAYED_NODES;
-        if (cuts || has(ApplicationFault::Chaos)) && !(2..=most).contains(&nodes.into()) {
+        if (cuts || has(RunFault::Chaos)) && !(2..=most).contains(&nodes.into()) {
             return Err(Failure::usage(format!(
                 "network-partition and chaos need 2 to {most} nodes"
             )));
         }
-        if has(ApplicationFault::DiskFull) && !engine.has(Capability::Storage) {
+        if has(RunFault::DiskFull) && !engine.has(Capability::Storage) {
             return Err(Failure::usage(format!(
                 "disk-full is not available with engine {}",
                 engine.name()
@@ -229,7 +229,7 @@ async fn within_cluster(
         rules: &options.rules,
         on_kill: &on_kill,
     };
-    if args.faults.contains(&ApplicationFault::Chaos) {
+    if args.faults.contains(&RunFault::Chaos) {
         printer.print_progress(format!(
             "--seed {} repeats the order of the faults",
             run.seed

@@ -1,27 +1,36 @@
 //! Parses the names in `run --faults` and `crash-test --only`.
 
-use chronik_application::fault::ApplicationFault;
+use std::fmt::Display;
 
-pub(crate) fn fault_of_run(name: &str) -> Result<ApplicationFault, String> {
-    parse(name, &ApplicationFault::of_run())
+use chronik_application::crash_test::Round;
+use chronik_application::fault::RunFault;
+
+pub(crate) fn fault_of_run(name: &str) -> Result<RunFault, String> {
+    parse(name, &RunFault::all())
 }
 
-pub(crate) fn round_of_crash_test(name: &str) -> Result<ApplicationFault, String> {
-    parse(name, &ApplicationFault::of_crash_test())
+pub(crate) fn round_of_crash_test(name: &str) -> Result<Round, String> {
+    parse(name, &Round::all())
 }
 
-fn parse(name: &str, offered: &[ApplicationFault]) -> Result<ApplicationFault, String> {
-    let is_named = |fault: &ApplicationFault| fault.to_string() == name;
-    if let Some(fault) = offered.iter().copied().find(is_named) {
+fn parse<T: Copy + Display>(name: &str, offered: &[T]) -> Result<T, String> {
+    if let Some(fault) = find(name, offered) {
         return Ok(fault);
     }
-    if ApplicationFault::of_run().iter().any(is_named) {
+    if find(name, &RunFault::all()).is_some() {
         return Err("only `chronik-dev run --faults` injects this fault".into());
     }
-    if ApplicationFault::of_crash_test().iter().any(is_named) {
+    if find(name, &Round::all()).is_some() {
         return Err("only `chronik-dev crash-test` injects this fault".into());
     }
     let names: Vec<_> = offered.iter().map(ToString::to_string).collect();
     // The nearest name would often be that of a different fault.
     Err(format!("expected one of {}", names.join(", ")))
+}
+
+fn find<T: Copy + Display>(name: &str, faults: &[T]) -> Option<T> {
+    faults
+        .iter()
+        .copied()
+        .find(|fault| fault.to_string() == name)
 }

@@ -1,13 +1,15 @@
 //! A TCP server that the service needs, such as a database, and how the service is pointed at its relay.
 
 mod idle_messages;
+mod listener;
 mod relay;
 
 use std::ops::Range;
 use std::sync::LazyLock;
 
+pub(super) use listener::RelayListener;
 use regex::Regex;
-pub(super) use relay::{DependencyRelay, HeldMessage, HoldScope};
+pub(super) use relay::{DependencyRelay, HeldMessage, HeldResponse, HoldScope};
 
 const LOCALHOST: &str = "localhost";
 const LOOPBACK: &str = "127.0.0.1";

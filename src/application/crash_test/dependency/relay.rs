@@ -9,38 +9,28 @@
 //! ```
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use chronik_client::producer::now_ms;
-use chronik_ports::accept;
-use chronik_supervisor::RelayRuntime;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Dependency;
 use super::idle_messages::IdleMessages;
 
 const BUFFER_BYTES: usize = 16 << 10;
-const MAX_CONNECTIONS: usize = 1024;
 /// The timeline shows this many messages.
 const MAX_MESSAGE_TIMES: usize = 1 << 20;
 /// Bytes that follow within this time belong together, such as the head and the body of an HTTP request, or a statement
 /// and its COMMIT.
 const MAX_MESSAGE_GAP: Duration = Duration::from_millis(50);
 
+/// Clones control the same relay.
+#[derive(Clone, Default)]
 pub(crate) struct DependencyRelay {
-    /// The port on which the relay listens.
-    pub port: u16,
-    shared: Arc<SharedState>,
-    _tasks: JoinSet<()>,
-    /// The last field, because the tasks run on it.
-    _runtime: RelayRuntime,
+    is_paused: watch::Sender<bool>,
+    state: Arc<Mutex<RelayState>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,21 +46,15 @@ pub(crate) struct HeldResponse {
     _reset_on_drop: oneshot::Sender<()>,
 }
 
-struct SharedState {
-    upstream: String,
-    is_paused: watch::Sender<bool>,
-    state: Mutex<RelayState>,
-}
-
 #[derive(Default)]
 struct RelayState {
     mode: RelayMode,
-    idle: IdleMessages,
+    /// `None` until the idle service has been watched.
+    idle: Option<IdleMessages>,
     /// Resets the present connections.
     reset: CancellationToken,
     message_count: u64,
-    /// Unix times in ms.
-    message_times: Vec<i64>,
+    message_times: Vec<Instant>,
 }
 
 #[derive(Default)]
@@ -106,52 +90,23 @@ fn is_recent(time: Option<Instant>) -> bool {
 }
 
 impl DependencyRelay {
-    /// Listens on loopback. Fails if the port is taken.
-    pub(crate) fn start(dependency: &Dependency) -> io::Result<Self> {
-        let runtime = RelayRuntime::open("dependency-relay")?;
-        let first = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, dependency.relay_port()))?;
-        let port = first.local_addr()?.port();
-        // Some clients try only `::1` for localhost, and some hosts have no IPv6.
-        let second = match std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
-            other => other.ok(),
-        };
-        let listeners = second
-            .into_iter()
-            .chain([first])
-            .map(|listener| {
-                let _entered = runtime.handle().enter();
-                listener.set_nonblocking(true)?;
-                TcpListener::from_std(listener)
-            })
-            .collect::<io::Result<_>>()?;
-        let shared = Arc::new(SharedState {
-            upstream: dependency.address(),
-            is_paused: watch::Sender::new(false),
-            state: Mutex::default(),
-        });
-        let mut tasks = JoinSet::new();
-        tasks.spawn_on(serve(listeners, Arc::clone(&shared)), runtime.handle());
-        Ok(Self {
-            port,
-            shared,
-            _tasks: tasks,
-            _runtime: runtime,
-        })
-    }
-
     pub(crate) fn message_count(&self) -> u64 {
-        lock(&self.shared.state).message_count
+        lock(&self.state).message_count
     }
 
-    /// The Unix times in ms of the messages so far.
-    pub(crate) fn message_times(&self) -> Vec<i64> {
-        lock(&self.shared.state).message_times.clone()
+    pub(crate) fn message_times(&self) -> Vec<Instant> {
+        lock(&self.state).message_times.clone()
     }
 
     /// Until [`Self::heal`], takes each message for one that the service sends without any input.
     pub(crate) fn learn_idle_messages(&self) {
-        lock(&self.shared.state).mode = RelayMode::LearnIdle;
+        let mut state = lock(&self.state);
+        state.mode = RelayMode::LearnIdle;
+        state.idle.get_or_insert_default();
+    }
+
+    pub(crate) fn knows_idle_messages(&self) -> bool {
+        lock(&self.state).idle.is_some()
     }
 
     /// Holds the message with this number, counted from 1 and from now on, without those of an idle service.
@@ -161,7 +116,7 @@ impl DependencyRelay {
         scope: HoldScope,
     ) -> oneshot::Receiver<HeldMessage> {
         let (reply, held) = oneshot::channel();
-        lock(&self.shared.state).mode = RelayMode::Count {
+        lock(&self.state).mode = RelayMode::Count {
             left: number,
             scope,
             reply,
@@ -171,19 +126,19 @@ impl DependencyRelay {
 
     /// Delays all messages until [`Self::heal`].
     pub(crate) fn pause(&self) {
-        self.shared.is_paused.send_replace(true);
+        self.is_paused.send_replace(true);
     }
 
     /// Resets all connections, and new ones until [`Self::heal`]. Delayed messages never arrive.
     pub(crate) fn cut_off(&self) {
-        let mut state = lock(&self.shared.state);
+        let mut state = lock(&self.state);
         state.mode = RelayMode::Down;
         std::mem::take(&mut state.reset).cancel();
     }
 
     pub(crate) fn heal(&self) {
-        lock(&self.shared.state).mode = RelayMode::Forward;
-        self.shared.is_paused.send_replace(false);
+        lock(&self.state).mode = RelayMode::Forward;
+        self.is_paused.send_replace(false);
     }
 }
 
@@ -194,55 +149,55 @@ impl HeldMessage {
         drop(self.0.send(reply));
         response
     }
-}
 
-async fn serve(listeners: Vec<TcpListener>, shared: Arc<SharedState>) {
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            (client, _) = accept(&listeners), if connections.len() < MAX_CONNECTIONS => {
-                connections.spawn(Arc::clone(&shared).relay(client));
-            }
-            Some(_ended) = connections.join_next() => {}
-        }
+    /// Delivers the message and its response.
+    pub(crate) fn release(self) {
+        drop(self.forward());
+    }
+
+    pub(crate) fn reset_connection(self) {
+        drop(self);
     }
 }
 
-impl SharedState {
-    async fn relay(self: Arc<Self>, mut client: TcpStream) {
+impl HeldResponse {
+    pub(crate) fn reset_connection(self) {
+        drop(self);
+    }
+}
+
+impl DependencyRelay {
+    /// Relays one connection of the service. `connect` opens the connection to the dependency. Fails if the caller must
+    /// reset the service's connection.
+    pub(crate) async fn relay<S: AsyncRead + AsyncWrite>(
+        &self,
+        client: impl AsyncRead + AsyncWrite,
+        connect: impl Future<Output = io::Result<S>>,
+    ) -> io::Result<()> {
         let reset = lock(&self.state).reset.clone();
-        let has_ended_normally = tokio::select! {
-            biased;
-            () = reset.cancelled() => false,
-            ended = self.exchange(&mut client) => ended.is_ok(),
-        };
-        if !has_ended_normally {
-            // This fails only if the connection has ended already.
-            drop(client.set_zero_linger());
-        }
-    }
-
-    async fn exchange(&self, client: &mut TcpStream) -> io::Result<()> {
         if matches!(lock(&self.state).mode, RelayMode::Down) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        let mut server = TcpStream::connect(&self.upstream).await?;
-        client.set_nodelay(true)?;
-        server.set_nodelay(true)?;
-        let (from_client, to_client) = client.split();
-        let (from_server, to_server) = server.split();
-        let connection = Mutex::default();
-        tokio::try_join!(
-            self.forward_messages(from_client, to_server, &connection),
-            forward_responses(from_server, to_client, &connection),
-        )?;
-        Ok(())
+        let exchange = async {
+            let (from_server, to_server) = tokio::io::split(connect.await?);
+            let (from_client, to_client) = tokio::io::split(client);
+            let connection = Mutex::default();
+            tokio::try_join!(
+                self.forward_messages(from_client, to_server, &connection),
+                forward_responses(from_server, to_client, &connection),
+            )
+        };
+        tokio::select! {
+            biased;
+            () = reset.cancelled() => Err(io::ErrorKind::ConnectionReset.into()),
+            ended = exchange => ended.map(drop),
+        }
     }
 
     async fn forward_messages(
         &self,
-        mut client: ReadHalf<'_>,
-        mut server: WriteHalf<'_>,
+        mut client: impl AsyncRead + Unpin,
+        mut server: impl AsyncWrite + Unpin,
         connection: &Mutex<ConnectionState>,
     ) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(BUFFER_BYTES);
@@ -273,12 +228,15 @@ impl SharedState {
         let mut state = lock(&self.state);
         state.message_count += 1;
         if state.message_times.len() < MAX_MESSAGE_TIMES {
-            state.message_times.push(now_ms());
+            state.message_times.push(Instant::now());
         }
         if matches!(state.mode, RelayMode::LearnIdle) {
-            state.idle.insert(message);
+            state.idle.get_or_insert_default().insert(message);
         }
-        connection.is_working = !state.idle.contains(message);
+        connection.is_working = state
+            .idle
+            .as_ref()
+            .is_none_or(|idle| !idle.contains(message));
         if !connection.is_working && !is_recent(connection.worked_at) {
             return None;
         }
@@ -325,8 +283,8 @@ impl ConnectionState {
 }
 
 async fn forward_responses(
-    mut server: ReadHalf<'_>,
-    mut client: WriteHalf<'_>,
+    mut server: impl AsyncRead + Unpin,
+    mut client: impl AsyncWrite + Unpin,
     connection: &Mutex<ConnectionState>,
 ) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(BUFFER_BYTES);
@@ -349,73 +307,4 @@ async fn forward_responses(
     // This fails only if the service has closed the connection.
     drop(client.shutdown().await);
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct Ends {
-        client: TcpStream,
-        server: TcpStream,
-    }
-
-    impl Ends {
-        async fn round_trip(&mut self, byte: u8) {
-            self.client.write_u8(byte).await.unwrap();
-            assert_eq!(self.server.read_u8().await.unwrap(), byte);
-            self.server.write_u8(byte).await.unwrap();
-            assert_eq!(self.client.read_u8().await.unwrap(), byte);
-        }
-    }
-
-    async fn connected() -> (DependencyRelay, Ends) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let dependency = Dependency::parse("URL", |_| Some(address.clone())).unwrap();
-        let relay = DependencyRelay::start(&dependency).unwrap();
-        let client = TcpStream::connect(("127.0.0.1", relay.port)).await.unwrap();
-        let (server, _) = listener.accept().await.unwrap();
-        (relay, Ends { client, server })
-    }
-
-    #[tokio::test]
-    async fn pings_do_not_count_and_a_dropped_message_never_arrives() {
-        let (relay, mut ends) = connected().await;
-        relay.learn_idle_messages();
-        ends.round_trip(b'p').await;
-        let held = relay.hold_message(2, HoldScope::AllConnections);
-        for byte in *b"pp1" {
-            ends.round_trip(byte).await;
-        }
-        ends.client.write_u8(b'2').await.unwrap();
-        drop(held.await.unwrap());
-        assert!(ends.server.read_u8().await.is_err());
-        assert_eq!(
-            ends.client.read_u8().await.unwrap_err().kind(),
-            io::ErrorKind::ConnectionReset
-        );
-    }
-
-    #[tokio::test]
-    async fn a_forwarded_message_arrives_and_its_response_does_not() {
-        let (relay, mut ends) = connected().await;
-        let held = relay.hold_message(1, HoldScope::AllConnections);
-        ends.client.write_u8(1).await.unwrap();
-        let response = held.await.unwrap().forward();
-        assert_eq!(ends.server.read_u8().await.unwrap(), 1);
-        ends.server.write_u8(2).await.unwrap();
-        drop(response.await.unwrap());
-        assert!(ends.client.read_u8().await.is_err());
-    }
-
-    #[tokio::test]
-    async fn a_response_that_ends_with_its_connection_arrives_whole() {
-        let (_relay, mut ends) = connected().await;
-        ends.server.write_all(b"done").await.unwrap();
-        drop(ends.server);
-        let mut response = String::new();
-        ends.client.read_to_string(&mut response).await.unwrap();
-        assert_eq!(response, "done");
-    }
 }

@@ -12,7 +12,7 @@ use crate::topics::run_command;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-pub(super) struct FeedCommand<'a> {
+pub(crate) struct FeedCommand<'a> {
     text: &'a str,
     variables: Vec<(&'static str, String)>,
     /// The last number of the runs that have ended.
@@ -29,7 +29,7 @@ struct FeedRun<'a> {
 }
 
 impl<'a> FeedCommand<'a> {
-    pub(super) fn new(text: &'a str, variables: Vec<(&'static str, String)>) -> Self {
+    pub(crate) fn new(text: &'a str, variables: Vec<(&'static str, String)>) -> Self {
         Self {
             text,
             variables,

@@ -1,20 +1,19 @@
-//! Writes numbered records to the inputs of the service, or lets the user's command do so.
+//! Builds numbered records for the inputs of the service, or lets the user's command write them.
 
 mod command;
 mod sample;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
 
+use chronik_client::json_record::InputRecord;
+use chronik_registry::client::{EncodeError, Encoder};
+use chronik_supervisor::traffic::Partition;
+
+pub(super) use self::command::FeedCommand;
+use self::topic::FedTopic;
+use super::CrashTestPlan;
 use crate::CheckError;
-use futures::future::try_join_all;
-
-use self::command::FeedCommand;
-use self::topic::{FedTopic, TransactionSize};
-use super::{CrashTestError, CrashTestPlan, Result};
-use crate::fault::InputFault;
-use crate::topics::TopicReader;
 
 /// Enough records at once for several batches, and for several records of each key.
 const BURST: u64 = 24;
@@ -27,71 +26,120 @@ pub struct FeedPlan {
     pub command: Option<String>,
 }
 
+/// The records that each input topic gets. All topics get the same numbers, so that a join finds matching records.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Input {
+    Records(u64),
+    /// One record of the sample with this index.
+    Sample(u64),
+    /// Some batches, with at least one record for each partition.
+    Burst,
+    /// One record for each partition, or a few if the topics differ in their partitions.
+    OnePerPartition,
+    /// One bad record for each partition.
+    Bad(BadInput),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BadInput {
+    /// A copy of the last [`Input::OnePerPartition`].
+    Repeated,
+    Malformed,
+    Tombstone,
+    UnknownSchema,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct FedRecord {
+    pub partition: Partition,
+    pub record: InputRecord,
+}
+
+/// What the records of an input topic must fit.
+pub(super) struct TopicFormat {
+    pub partitions: u32,
+    pub encoder: Encoder,
+}
+
 pub(super) struct Feed<'a> {
     topics: Vec<FedTopic<'a>>,
     command: Option<FeedCommand<'a>>,
-    next_transaction: TransactionSize,
     /// The last number that was given to a record.
     pub last: u64,
+    /// The numbers of the last [`Input::OnePerPartition`].
+    last_per_partition: Vec<u64>,
 }
 
-/// Each method fails if the cluster does not take the records.
 impl<'a> Feed<'a> {
-    /// Creates the source of input records for a crash test, with one producer per input topic. Fails if a producer
-    /// cannot be opened.
-    pub(super) async fn open(plan: &'a CrashTestPlan, reader: &TopicReader) -> Result<Self> {
-        let mut topics = Vec::new();
-        for name in plan.feed.topics.keys() {
-            topics.push(FedTopic::open(name, plan, reader).await?);
-        }
-        let command = plan
-            .feed
-            .command
-            .as_deref()
-            .map(|text| FeedCommand::new(text, reader.variables.clone()));
-        Ok(Self {
-            topics,
+    /// `formats` has an entry for each topic of the plan's feed.
+    pub(super) fn new(
+        plan: &'a CrashTestPlan,
+        formats: Vec<(&'a str, TopicFormat)>,
+        command: Option<FeedCommand<'a>>,
+    ) -> Self {
+        Self {
+            topics: formats
+                .into_iter()
+                .map(|(name, format)| FedTopic::new(name, plan, format))
+                .collect(),
             command,
-            next_transaction: TransactionSize::AboveOneFetch,
             last: 0,
-        })
-    }
-
-    /// The error of the user's command, if its last run has failed.
-    pub(super) fn take_failure(&mut self) -> Option<CheckError> {
-        self.command.as_mut()?.failure.take()
-    }
-
-    /// Whether the values of an input topic have a schema in the registry.
-    pub(super) fn has_schema(&self) -> bool {
-        self.topics.iter().any(FedTopic::has_schema)
-    }
-
-    /// Whether all input records queued so far for the application under test have been written.
-    pub(super) fn is_idle(&self) -> bool {
-        self.topics.iter().all(|topic| !topic.producer.is_busy())
-            && self
-                .command
-                .as_ref()
-                .is_none_or(|command| command.has_written(self.last))
-    }
-
-    /// Queues `count` numbered records for each input topic. All topics get the same record numbers, so that an
-    /// application that joins the topics finds matching records. Fails if a producer's buffer is full.
-    pub(super) fn push(&mut self, count: u64) -> Result<()> {
-        for _ in 0..count {
-            self.last += 1;
-            for topic in &mut self.topics {
-                topic.push(self.last)?;
-            }
+            last_per_partition: Vec::new(),
         }
-        Ok(())
     }
 
-    /// Queues input records for the application under test, enough to send each of the user's sample values at least
-    /// once. Fails if a producer's buffer is full.
-    pub(super) fn push_each_sample(&mut self) -> Result<()> {
-        self.push(self.sample_count())
+    /// Takes the next numbers, and returns their records. With a feed command, the list is empty, and
+    /// [`Self::run_command`] writes the records. Fails if a sample does not fit the schema of its topic.
+    pub(super) fn next_records(&mut self, input: Input) -> Result<Vec<FedRecord>, EncodeError> {
+        let numbers = self.take_numbers(input);
+        let record = |topic: &FedTopic<'_>, number| match input {
+            Input::Bad(kind) => topic.bad_record(number, kind),
+            _ => topic.record(number),
+        };
+        numbers
+            .into_iter()
+            .flat_map(|number| self.topics.iter().map(move |topic| record(topic, number)))
+            .collect()
+    }
+
+    /// The numbers between the returned ones are never used.
+    fn take_numbers(&mut self, input: Input) -> Vec<u64> {
+        let last = self.last;
+        let numbers: Vec<u64> = match input {
+            Input::Records(count) => (last + 1..=last + count).collect(),
+            Input::Sample(index) => vec![last.next_multiple_of(self.sample_period()) + index + 1],
+            Input::Burst => {
+                let end = self.next_number_of_each_partition().into_iter();
+                (last + 1..=end.fold(last + BURST, u64::max)).collect()
+            }
+            Input::Bad(BadInput::Repeated) => return self.last_per_partition.clone(),
+            Input::Bad(_) => self.next_number_of_each_partition(),
+            Input::OnePerPartition => {
+                self.last_per_partition = self.next_number_of_each_partition();
+                self.last_per_partition.clone()
+            }
+        };
+        self.last = numbers.last().copied().unwrap_or(last);
+        numbers
+    }
+
+    fn next_number_of_each_partition(&self) -> Vec<u64> {
+        let numbers: BTreeSet<u64> = self
+            .topics
+            .iter()
+            .flat_map(|topic| topic.next_number_of_each_partition(self.last))
+            .collect();
+        numbers.into_iter().collect()
+    }
+
+    /// Each topic takes its samples in turn, so all begin again at a common multiple.
+    fn sample_period(&self) -> u64 {
+        let counts: BTreeSet<_> = self
+            .topics
+            .iter()
+            .map(|topic| topic.samples.len().max(1) as u64)
+            .collect();
+        counts.into_iter().product()
     }
 
     /// The number of samples of the topic that has the most; 1 without any.
@@ -102,6 +150,11 @@ impl<'a> Feed<'a> {
             .fold(1, u64::max)
     }
 
+    /// Whether the values of an input topic have a schema in the registry.
+    pub(super) fn has_schema(&self) -> bool {
+        self.topics.iter().any(FedTopic::has_schema)
+    }
+
     /// A field of a sample that the feed takes for the id of the event.
     pub(super) fn event_id_path(&self) -> Option<String> {
         self.topics
@@ -110,97 +163,21 @@ impl<'a> Feed<'a> {
             .find_map(|sample| sample.event_id_paths().pop())
     }
 
-    /// Queues one record of the sample with this index. Fails if a producer's buffer is full.
-    pub(super) fn push_sample(&mut self, index: u64) -> Result<()> {
-        // Each topic takes its samples in turn, so all begin again at a common multiple.
-        let counts: BTreeSet<_> = self
-            .topics
-            .iter()
-            .map(|topic| topic.samples.len().max(1) as u64)
-            .collect();
-        self.last = self.last.next_multiple_of(counts.into_iter().product()) + index;
-        self.push(1)
-    }
-
-    /// Queues enough records that every partition of every input topic gets at least one. Fails if a producer's buffer
-    /// is full.
-    pub(super) fn push_to_each_partition(&mut self) -> Result<()> {
-        self.push(
-            self.topics
-                .iter()
-                .flat_map(|topic| topic.next_number_of_each_partition(self.last))
-                .map(|number| number - self.last)
-                .fold(BURST, u64::max),
-        )
-    }
-
-    /// Queues one record for each partition, or a few if the topics differ in their partitions, and returns their numbers.
-    /// Fails if a producer's buffer is full.
-    pub(super) fn push_one_to_each_partition(&mut self) -> Result<BTreeSet<u64>> {
-        let numbers = self.take_number_for_each_partition();
-        for topic in &mut self.topics {
-            numbers.iter().try_for_each(|number| topic.push(*number))?;
-        }
-        Ok(numbers)
-    }
-
-    /// Queues a bad record for each partition. [`InputFault::Repeated`] repeats the records with the numbers `earlier`.
-    pub(super) fn push_bad_records(
-        &mut self,
-        fault: InputFault,
-        earlier: BTreeSet<u64>,
-    ) -> Result<()> {
-        let numbers = match fault {
-            InputFault::Repeated => earlier,
-            _ => self.take_number_for_each_partition(),
-        };
-        for topic in &mut self.topics {
-            numbers
-                .iter()
-                .try_for_each(|number| topic.push_bad(*number, fault))?;
-        }
-        Ok(())
-    }
-
-    /// The numbers between the returned ones are never used.
-    fn take_number_for_each_partition(&mut self) -> BTreeSet<u64> {
-        let numbers: BTreeSet<u64> = self
-            .topics
-            .iter()
-            .flat_map(|topic| topic.next_number_of_each_partition(self.last))
-            .collect();
-        self.last = numbers.last().copied().unwrap_or(self.last);
-        numbers
-    }
-
-    /// Sends the queued input records to the application under test. Meant to run in a `select!` beside other work, so
-    /// it returns only if sending fails, and stays pending after success. It is cancel safe.
-    pub(super) async fn send(&mut self) -> CrashTestError {
-        let sent = match &mut self.command {
-            Some(command) => {
-                command.run_up_to(&mut self.last).await;
-                Ok(())
-            }
-            None => try_join_all(self.topics.iter_mut().map(FedTopic::send))
-                .await
-                .map(drop),
-        };
-        match sent {
-            Ok(()) => pending().await,
-            Err(error) => error,
+    /// Runs the user's command once, if there is one and it has records to write. Cancel safe.
+    pub(super) async fn run_command(&mut self) {
+        if let Some(command) = &mut self.command {
+            command.run_up_to(&mut self.last).await;
         }
     }
 
-    /// Writes a record to each input partition, each in a transaction that is then aborted. `reader`
-    /// supplies the broker addresses and the timeout. Returns when the abort markers are in the logs, so that they leave
-    /// a gap before the next records. Fails if that takes longer than the timeout.
-    pub(super) async fn write_aborted(&mut self, reader: &TopicReader) -> Result<()> {
-        for number in self.take_number_for_each_partition() {
-            let size = std::mem::replace(&mut self.next_transaction, TransactionSize::OneRecord);
-            for topic in &self.topics {
-                topic.abort_transaction(number, size, reader).await?;
-            }
-        }
-        Ok(())
+    pub(super) fn is_command_behind(&self) -> bool {
+        self.command
+            .as_ref()
+            .is_some_and(|command| !command.has_written(self.last))
+    }
+
+    /// The error of the user's command, if its last run has failed.
+    pub(super) fn take_failure(&mut self) -> Option<CheckError> {
+        self.command.as_mut()?.failure.take()
     }
 }

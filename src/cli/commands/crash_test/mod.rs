@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use chronik_application::CommandSpec;
 use chronik_application::crash_test::{
-    CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, RoundChoice, STEP_TIMEOUT,
+    CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, Round, RoundChoice,
+    STEP_TIMEOUT,
 };
-use chronik_application::fault::ApplicationFault;
 use chronik_application::report::ApplicationReport;
 use chronik_application::round::{RoundResult, RoundStatus};
 use chronik_model::rule::Rule;
@@ -77,10 +77,10 @@ pub(crate) struct Args {
     topic: Vec<(String, u32)>,
     /// Run only these rounds after the first
     #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
-    only: Vec<ApplicationFault>,
+    only: Vec<Round>,
     /// Also run these rounds: repeated-input, malformed-input, tombstone, unknown-schema
     #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
-    also: Vec<ApplicationFault>,
+    also: Vec<Round>,
     /// Inject faults between the service and a database or another TCP server: the variable that has its
     /// address, such as DATABASE_URL, or 5433:5432 for a relay on port 5433
     #[arg(long, value_name = "VARIABLE|PORT:[HOST:]PORT")]
@@ -164,13 +164,13 @@ async fn test(
     };
     let log = ServiceLog::create(args.directory()).map_err(no_log)?;
     let options = args.verdict.options();
+    let command = CommandSpec {
+        words: args.command.clone(),
+        variables: run::variables(&spec),
+        stdout: StdoutTarget::File(log.file.try_clone().map_err(no_log)?),
+        group: ProcessGroup::New,
+    };
     let plan = CrashTestPlan {
-        command: CommandSpec {
-            words: args.command.clone(),
-            variables: run::variables(&spec),
-            stdout: StdoutTarget::File(log.file.try_clone().map_err(no_log)?),
-            group: ProcessGroup::New,
-        },
         topics: args.topics(&feed, &options.rules),
         feed,
         options,
@@ -183,7 +183,7 @@ async fn test(
         timeout: args.timeout.unwrap_or(STEP_TIMEOUT),
     };
     printer.print_progress("starting the service");
-    let report = match CrashTest::start(&plan, &handle, &spec).await {
+    let report = match CrashTest::start(&plan, &command, &handle, &spec).await {
         Ok(test) => run_rounds(printer, test).await,
         Err(error) => Err(error),
     };
@@ -384,7 +384,7 @@ fn progress_line(result: &RoundResult, style: Style) -> String {
 }
 
 /// This command, for one round.
-fn repeat(round: Option<ApplicationFault>) -> String {
+fn repeat(round: Option<Round>) -> String {
     let mut words: Vec<String> = std::env::args_os()
         .skip(1)
         .map(|word| without_passwords(&word.to_string_lossy()))

@@ -1,5 +1,4 @@
-//! A member of the service's group that takes partitions and reads nothing. It causes the rebalances for a service that
-//! cannot run twice.
+//! The requests of an [`ExtraMember`].
 //!
 //! The service stays the leader of the group, so its own assignor runs, whichever that is.
 
@@ -17,38 +16,23 @@ use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::{
     DescribeGroupsRequest, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest,
 };
-use tokio::sync::watch;
 use tokio::time::interval;
+
+use super::ExtraMember;
 
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The default of Apache Kafka's clients.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
 
-pub(super) struct ExtraMember {
-    pub coordinator: BrokerAddress,
-    pub group: String,
-    pub topic: String,
-    /// The longest wait for a rebalance.
-    pub timeout: Duration,
-    pub state: watch::Sender<ExtraMemberState>,
-}
-
-#[derive(Default)]
-pub(super) struct ExtraMemberState {
-    pub id: String,
-    /// Whether the service has had to give up partitions.
-    pub has_revoked: bool,
-}
-
 impl ExtraMember {
     /// Stays in the group until it is dropped; the caller then removes the member. Fails if the group rejects it.
-    pub(super) async fn run(self) -> Result<Infallible, Unmet> {
-        let coordinator = Admin::connect(&self.coordinator, self.timeout).await?;
+    pub(super) async fn run(self, address: &BrokerAddress) -> Result<Infallible, Unmet> {
+        let coordinator = Admin::connect(address, self.timeout).await?;
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&self.group)]);
         let described = coordinator.call(request).await?.groups.pop();
         match described.and_then(|group| self.join_request(group)) {
             Some(request) => self.run_classic(&coordinator, request).await,
-            None => self.run_server_assigned().await,
+            None => self.run_server_assigned(address).await,
         }
     }
 
@@ -131,7 +115,7 @@ impl ExtraMember {
     }
 
     /// KIP-848.
-    async fn run_server_assigned(&self) -> Result<Infallible, Unmet> {
+    async fn run_server_assigned(&self, address: &BrokerAddress) -> Result<Infallible, Unmet> {
         let membership = Membership::new(MemberKind::ServerAssigned { owned: [].into() });
         let timeouts = MemberTimeouts {
             session: SESSION_TIMEOUT,
@@ -139,8 +123,7 @@ impl ExtraMember {
             join: self.timeout,
             answer: self.timeout,
         };
-        let mut member =
-            Member::connect(&self.coordinator, &self.group, membership, timeouts).await?;
+        let mut member = Member::connect(address, &self.group, membership, timeouts).await?;
         let mut heartbeats = interval(HEARTBEAT_EVERY);
         loop {
             heartbeats.tick().await;

@@ -1,0 +1,45 @@
+//! The user's command, for both `run` and `crash-test`.
+
+use std::ffi::OsString;
+use std::io;
+
+use chronik_supervisor::{ControlError, ProcessGroup, StdoutTarget, UserCommand};
+
+/// How to start the user's command.
+pub struct CommandSpec {
+    /// The program and its arguments.
+    pub words: Vec<OsString>,
+    /// Additional environment variables. They must include `CHRONIK_CLUSTER`.
+    pub variables: Vec<(&'static str, String)>,
+    pub stdout: StdoutTarget,
+    pub group: ProcessGroup,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RunnerError {
+    #[error("cannot run {}: {source}", .program.display())]
+    Spawn {
+        program: OsString,
+        source: io::Error,
+    },
+    #[error("cannot signal or wait for the command: {0}")]
+    Process(#[from] io::Error),
+    #[error(transparent)]
+    Control(#[from] ControlError),
+}
+
+impl CommandSpec {
+    /// Starts the command, with `more_variables` in addition to its own.
+    pub(crate) async fn spawn(
+        &self,
+        more_variables: &[(&str, String)],
+    ) -> Result<UserCommand, RunnerError> {
+        let variables = [&self.variables[..], more_variables].concat();
+        UserCommand::spawn(&self.words, &variables, &self.stdout, self.group)
+            .await
+            .map_err(|source| RunnerError::Spawn {
+                program: self.words[0].clone(),
+                source,
+            })
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads the topics and the stores, judges them by the rules, and keeps the last result.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_model::rule::{Rule, Side};
+use chronik_supervisor::traffic::Partition;
+
+use super::environment::Environment;
+use super::error::CrashTestError;
+use crate::finding::FindingKind;
+use crate::outcome::Topics;
+use crate::report::ApplicationReport;
+use crate::{Recording, VerdictOptions};
+
+pub(super) struct Checker<'a> {
+    options: &'a VerdictOptions,
+    /// What has been read so far.
+    pub topics: Topics,
+    /// The input of the last complete check.
+    pub recording: Recording,
+    /// Whether an input was ever committed before its output was acknowledged, unless the user allows that.
+    pub has_seen_early_commit: bool,
+    /// The stores of rules whose writes no fault has been seen to hit.
+    pub untested_stores: BTreeSet<Side>,
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(options: &'a VerdictOptions) -> Self {
+        let sides = options.rules.iter().flat_map(Rule::sides);
+        Self {
+            options,
+            topics: Topics::default(),
+            recording: Recording::default(),
+            has_seen_early_commit: false,
+            untested_stores: sides
+                .filter(|side| matches!(side, Side::Command(_)))
+                .cloned()
+                .collect(),
+        }
+    }
+
+    /// Judges the present state. Cancel safe.
+    pub(super) async fn check(
+        &mut self,
+        environment: &dyn Environment,
+    ) -> Result<ApplicationReport, CrashTestError> {
+        let mut traffic = environment.traffic().await?;
+        let mut options = self.options.clone();
+        if !options.strict {
+            // The rounds show whether these lose anything.
+            options
+                .allowed
+                .extend([FindingKind::EarlyCommit, FindingKind::Unacked]);
+        }
+        environment
+            .read(&mut self.topics, &mut traffic, &options.rules)
+            .await?;
+        let report = ApplicationReport::new(Recording {
+            broker: environment.properties().description.clone(),
+            traffic,
+            topics: self.topics.clone(),
+            options,
+            crash_test: None,
+        });
+        let early = FindingKind::EarlyCommit;
+        self.has_seen_early_commit |= report.has(early) && !self.options.allowed.contains(&early);
+        Ok(report)
+    }
+
+    /// The end offset of each input partition, as far as it has been read.
+    pub(super) fn input_ends(&self) -> BTreeMap<Partition, i64> {
+        self.topics
+            .logs
+            .iter()
+            .filter(|(partition, _)| self.recording.is_input(partition))
+            .map(|(partition, log)| (partition.clone(), log.end))
+            .collect()
+    }
+
+    /// The number of batches that the service has sent to each output topic of the rules.
+    pub(super) fn output_batches(&self) -> BTreeMap<&str, usize> {
+        let mut batches = BTreeMap::<&str, usize>::new();
+        for batch in &self.recording.traffic.batches {
+            if self.recording.is_output(&batch.partition) {
+                *batches.entry(&batch.partition.topic).or_default() += 1;
+            }
+        }
+        batches
+    }
+
+    /// The output topic with the most batches; `None` if the service has written to none.
+    pub(super) fn main_output(&self) -> Option<&str> {
+        let batches = self.output_batches();
+        batches.keys().copied().max_by_key(|topic| batches[topic])
+    }
+}

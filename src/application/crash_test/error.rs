@@ -1,0 +1,102 @@
+//! Why a test cannot run, and why a round ends early.
+
+use std::time::Duration;
+
+use chronik_model::rule::Side;
+
+use crate::round::RoundStatus;
+use crate::{CheckError, RunnerError};
+
+/// The result of a part of a round. `?` leaves the round as soon as its status is not a pass.
+pub(super) type Outcome<T = ()> = Result<T, RoundEnd>;
+
+#[derive(Debug)]
+pub(super) enum RoundEnd {
+    Status(RoundStatus),
+    Error(CrashTestError),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum CrashTestError {
+    #[error(transparent)]
+    Runner(#[from] RunnerError),
+    #[error("cannot signal or wait for the service: {0}")]
+    Process(#[from] std::io::Error),
+    #[error("the service ended before it read a record: {0}")]
+    Exited(std::process::ExitStatus),
+    #[error("the service did not connect within {} s", .0.as_secs())]
+    NotConnected(Duration),
+    #[error("the service connected, but fetched no input within {} s", .0.as_secs())]
+    NotFetching(Duration),
+    #[error(
+        "at most one record of each sample has an output, so the service may drop or reject the others as duplicates"
+    )]
+    RepeatedSamples,
+    #[error(
+        "outputs are missing without any fault, and the feed has given each record a new {0}, which the service may reject"
+    )]
+    ChangedSamples(String),
+    #[error("cannot reset the store: {0}")]
+    Reset(CheckError),
+    #[error("cannot feed the service: {0}")]
+    FeedCommand(CheckError),
+    #[error("cannot connect to the dependency at {address}: {source}")]
+    DependencyDown {
+        address: String,
+        source: std::io::Error,
+    },
+    #[error("cannot open the relay on port {port}: {source}")]
+    RelayPort { port: u16, source: std::io::Error },
+    #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
+    OldOutputs(Side),
+    #[error("cannot feed the service: {0}")]
+    Feed(#[from] chronik_registry::client::EncodeError),
+    #[error("cannot write to or read from the cluster: {0}")]
+    Cluster(#[from] chronik_supervisor::wait::Unmet),
+    #[error(transparent)]
+    Control(#[from] chronik_supervisor::ControlError),
+    #[error(transparent)]
+    TimedOut(#[from] chronik_supervisor::wait::TimedOut),
+    #[error(transparent)]
+    Check(#[from] CheckError),
+}
+
+impl RoundEnd {
+    /// See [`RoundStatus::Missed`].
+    pub(super) fn missed(why: impl Into<String>) -> Self {
+        Self::Status(RoundStatus::Missed(why.into()))
+    }
+
+    /// See [`RoundStatus::NotTested`].
+    pub(super) fn not_tested(why: impl Into<String>) -> Self {
+        Self::Status(RoundStatus::NotTested(why.into()))
+    }
+
+    /// See [`RoundStatus::Undecided`].
+    pub(super) fn undecided(why: impl Into<String>) -> Self {
+        Self::Status(RoundStatus::Undecided(why.into()))
+    }
+}
+
+impl<E: Into<CrashTestError>> From<E> for RoundEnd {
+    fn from(error: E) -> Self {
+        Self::Error(error.into())
+    }
+}
+
+/// Returns the status of a part of a round, if the round can go on after that part.
+pub(super) fn status_so_far(outcome: Outcome) -> Outcome<RoundStatus> {
+    match outcome {
+        Ok(()) => Ok(RoundStatus::Passed),
+        Err(RoundEnd::Status(status)) if !status.ends_the_test() => Ok(status),
+        Err(end) => Err(end),
+    }
+}
+
+/// The reverse of [`status_so_far`].
+pub(super) fn end_with(status: RoundStatus) -> Outcome {
+    match status {
+        RoundStatus::Passed => Ok(()),
+        other => Err(RoundEnd::Status(other)),
+    }
+}

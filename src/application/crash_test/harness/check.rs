@@ -1,0 +1,114 @@
+//! Waits until the service has worked off its input, and judges it by the rules.
+
+use std::time::Duration;
+
+use chronik_report::Conclusion;
+use tokio::time::{Instant, interval};
+
+use super::{Harness, Load, TICK};
+use crate::crash_test::error::{Outcome, RoundEnd, end_with};
+use crate::crash_test::feed::Input;
+use crate::crash_test::wait_limits::{MAX_EXITS, WaitLimits};
+use crate::finding::Severity;
+use crate::report::ApplicationReport;
+use crate::round::RoundStatus;
+
+/// The time between two checks of the rules. It grows while a service makes no progress.
+const CHECK_EVERY: Duration = Duration::from_millis(50);
+
+/// The last time that the service wrote a new output.
+struct LastOutput {
+    /// The inputs with an output, over all rules.
+    done: u64,
+    at: Instant,
+    /// The exits of the service until then.
+    exits: u32,
+}
+
+impl Harness<'_> {
+    /// Judges the present state, and does not wait for the service.
+    pub(crate) async fn check(&mut self) -> Outcome<ApplicationReport> {
+        Ok(self.checker.check(&*self.environment).await?)
+    }
+
+    /// Feeds each partition, and waits for the rules. Ends the round unless they hold.
+    pub(crate) async fn catch_up(&mut self) -> Outcome {
+        // A service repeats its work before it reaches newer records, so their outputs follow all duplicates.
+        self.feed(Input::Burst)?;
+        self.wait_for_rules().await
+    }
+
+    /// Waits for the feed, and checks the rules until they hold. Ends the round if no new output has come for long enough
+    /// to decide.
+    pub(crate) async fn wait_for_rules(&mut self) -> Outcome {
+        self.wait_for_rules_or(|| false).await
+    }
+
+    /// Like [`Self::wait_for_rules`], but returns as soon as `is_interrupted` is true. That also cancels a running check,
+    /// whose query may wait for a lock that the service keeps while its message is held.
+    pub(crate) async fn wait_for_rules_or(&mut self, is_interrupted: impl Fn() -> bool) -> Outcome {
+        let is_fed = |harness: &Self| harness.is_fed() || is_interrupted();
+        if !self.wait_for(Load::Idle, is_fed).await? {
+            let failure = self.feed.take_failure();
+            let why = failure.map_or("raise --timeout".into(), |error| error.to_string());
+            return Err(RoundEnd::undecided(format!("the feed did not end: {why}")));
+        }
+        let mut last = self.output_now(0);
+        loop {
+            let report = tokio::select! {
+                biased;
+                () = until(&is_interrupted) => return Ok(()),
+                report = self.check() => report?,
+            };
+            let done = report.rules.iter().map(|rule| rule.done).sum();
+            if done > last.done {
+                last = self.output_now(done);
+            }
+            let exits = self.instances.exits - last.exits;
+            let status = decide(&report, &self.wait_limits(), last.at.elapsed(), exits);
+            self.checker.recording = report.recording;
+            if let Some(status) = status {
+                return end_with(status);
+            }
+            let pause = CHECK_EVERY + last.at.elapsed() / 10;
+            self.wait(Load::Idle, pause, |_| is_interrupted()).await?;
+        }
+    }
+
+    fn output_now(&self, done: u64) -> LastOutput {
+        LastOutput {
+            done,
+            at: Instant::now(),
+            exits: self.instances.exits,
+        }
+    }
+}
+
+async fn until(is_met: impl Fn() -> bool) {
+    let mut ticks = interval(TICK);
+    while !is_met() {
+        ticks.tick().await;
+    }
+}
+
+/// Returns `None` while the service may still do its work. One that commits first writes its outputs later.
+/// `without_output` and `exits` count from the last new output.
+fn decide(
+    report: &ApplicationReport,
+    limits: &WaitLimits,
+    without_output: Duration,
+    exits: u32,
+) -> Option<RoundStatus> {
+    if report.conclusion() == Conclusion::Pass {
+        return Some(RoundStatus::Passed);
+    }
+    let worst = report.findings.first()?;
+    if without_output < limits.for_finding(worst.kind) {
+        let why = format!("the service exited {MAX_EXITS} times without a new output");
+        return (exits >= MAX_EXITS).then_some(RoundStatus::Failed(why));
+    }
+    Some(match worst.severity {
+        Severity::Error => RoundStatus::Failed(worst.message.clone()),
+        _ => RoundStatus::Undecided(worst.message.clone()),
+    })
+}

@@ -1,0 +1,250 @@
+//! The one interface of all rounds.
+//!
+//! | verb | methods |
+//! |---|---|
+//! | feed | [`Harness::feed`], [`Harness::feed_and_wait`] |
+//! | hold | [`Harness::hold`], [`Harness::inject`], [`Harness::release`], [`Harness::release_all`], and [`Harness::relays`] |
+//! | kill, start, signal | [`service`] |
+//! | wait | [`Harness::wait_for`], [`Harness::wait`], [`Harness::pass_time`] |
+//! | check | [`check`] |
+//!
+//! The harness has no task of its own. While a round waits, the harness sends the feed, looks at the relays, and starts
+//! the service again if it has exited.
+
+mod check;
+mod service;
+
+use std::future::pending;
+use std::time::Duration;
+
+use chronik_model::rule::Side;
+use chronik_supervisor::traffic::Activity;
+use chronik_supervisor::wait::unmet;
+use chronik_supervisor::{
+    ClientEffect, ClientFault, Fault, FaultApi, FaultId, HealScope, ServiceFault,
+};
+use tokio::time::{Instant, timeout};
+
+use super::checker::Checker;
+use super::dependency::DependencyRelay;
+use super::environment::Environment;
+use super::error::{CrashTestError, Outcome};
+use super::feed::{Feed, Input};
+use super::instances::Instances;
+use super::launcher::Launcher;
+use super::profile::ServiceProfile;
+use super::wait_limits::WaitLimits;
+use super::{CrashTestPlan, LOG_MARK};
+
+/// The time between two records of the steady feed, and between two looks at the relays.
+const TICK: Duration = Duration::from_millis(25);
+/// No relay can hold a write to a file, so the kill after a commit must come before that write has ended.
+const SHORT_TICK: Duration = Duration::from_millis(2);
+
+/// What the feed does while a round waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    Idle,
+    Steady,
+    /// Steady, with a look at the relays after each [`SHORT_TICK`].
+    Watched,
+}
+
+/// The parts of a harness that differ between a real test and a model.
+pub(super) struct Testbed<'a> {
+    pub environment: Box<dyn Environment + 'a>,
+    pub launcher: Box<dyn Launcher + 'a>,
+    pub feed: Feed<'a>,
+    /// One for each dependency of the plan.
+    pub relays: Vec<DependencyRelay>,
+}
+
+/// Each method fails if the service cannot be run, or the cluster cannot be controlled, fed or read.
+pub(super) struct Harness<'a> {
+    pub plan: &'a CrashTestPlan,
+    pub environment: Box<dyn Environment + 'a>,
+    launcher: Box<dyn Launcher + 'a>,
+    pub feed: Feed<'a>,
+    /// One for each dependency of the plan.
+    pub relays: Vec<DependencyRelay>,
+    pub instances: Instances,
+    pub checker: Checker<'a>,
+    pub profile: ServiceProfile,
+    /// What the Kafka relays had seen at the last tick.
+    pub activity: Activity,
+    /// What the Kafka relays had seen when the newest instance started.
+    pub before_start: Activity,
+    /// The time from which the recorded traffic counts.
+    pub cluster_started: Instant,
+    pub first_connected: Instant,
+    /// When the steady feed writes its next record.
+    next_record: Instant,
+}
+
+impl<'a> Harness<'a> {
+    /// Does not start the service yet.
+    pub(super) async fn new(
+        plan: &'a CrashTestPlan,
+        testbed: Testbed<'a>,
+    ) -> Result<Self, CrashTestError> {
+        let uptime = testbed.environment.traffic().await?.now;
+        let now = Instant::now();
+        Ok(Self {
+            plan,
+            environment: testbed.environment,
+            launcher: testbed.launcher,
+            feed: testbed.feed,
+            relays: testbed.relays,
+            instances: Instances::default(),
+            checker: Checker::new(&plan.options),
+            profile: ServiceProfile::default(),
+            activity: Activity::default(),
+            before_start: Activity::default(),
+            cluster_started: now - uptime,
+            first_connected: now,
+            next_record: now,
+        })
+    }
+
+    /// Queues records. They are sent while the round waits.
+    pub(super) fn feed(&mut self, input: Input) -> Outcome {
+        for record in self.feed.next_records(input)? {
+            self.environment.queue(&record)?;
+        }
+        Ok(())
+    }
+
+    /// Returns when the records are in their topics.
+    pub(super) async fn feed_and_wait(&mut self, input: Input) -> Outcome {
+        self.feed(input)?;
+        if self.plan.feed.command.is_some() {
+            // The user's command may need the service, which is held up or down now.
+            self.wait(Load::Idle, self.plan.options.settle, Self::is_fed)
+                .await?;
+        } else if !self.wait_for(Load::Idle, Self::is_fed).await? {
+            return Err(unmet!("the feed did not end").into());
+        }
+        Ok(())
+    }
+
+    /// Whether all queued records have been written.
+    pub(super) fn is_fed(&self) -> bool {
+        !self.environment.has_queued_records() && !self.feed.is_command_behind()
+    }
+
+    /// Holds or fails Kafka requests of the service, at all nodes, until the fault is released.
+    pub(super) async fn hold(&self, effect: ClientEffect) -> Outcome<FaultId> {
+        self.inject(Fault::Client(ClientFault::for_all(effect)))
+            .await
+    }
+
+    /// Injects any fault of the cluster, and marks it in the log of the service.
+    pub(super) async fn inject(&self, fault: Fault) -> Outcome<FaultId> {
+        self.mark(&fault.to_string());
+        Ok(self.environment.inject(fault).await?)
+    }
+
+    /// Adds something that happened to the service to the recorded traffic, and to the log of the service.
+    pub(super) async fn record(&self, event: ServiceFault) -> Outcome {
+        self.inject(Fault::Application(event)).await.map(drop)
+    }
+
+    pub(super) fn mark(&self, event: &str) {
+        let seconds = self.cluster_started.elapsed().as_secs_f64();
+        self.launcher
+            .log(&format!("{LOG_MARK} {seconds:.2} s: {event}"));
+    }
+
+    pub(super) async fn release(&self, fault: FaultId) -> Outcome {
+        Ok(self.environment.heal(HealScope::One(fault)).await?)
+    }
+
+    /// Ends all faults of requests and of dependencies. Killed nodes stay down.
+    pub(super) async fn release_all(&self) -> Outcome {
+        self.relays.iter().for_each(DependencyRelay::heal);
+        Ok(self.environment.heal(HealScope::Network).await?)
+    }
+
+    /// Waits for a step of the service, for as long as the user allows. Returns whether the condition was met in time.
+    pub(super) async fn wait_for(
+        &mut self,
+        load: Load,
+        is_met: impl Fn(&Self) -> bool,
+    ) -> Outcome<bool> {
+        self.wait(load, self.wait_limits().for_step(), is_met).await
+    }
+
+    /// Returns whether the condition was met in time.
+    pub(super) async fn wait(
+        &mut self,
+        load: Load,
+        within: Duration,
+        is_met: impl Fn(&Self) -> bool,
+    ) -> Outcome<bool> {
+        let deadline = Instant::now() + within;
+        while Instant::now() < deadline {
+            self.tick(load).await?;
+            if is_met(self) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) async fn pass_time(&mut self, load: Load, time: Duration) -> Outcome {
+        self.wait(load, time, |_| false).await.map(drop)
+    }
+
+    /// Lets the feed send for a moment, starts the service again if it has exited, and looks at the relays.
+    pub(super) async fn tick(&mut self, load: Load) -> Outcome {
+        if load != Load::Idle && Instant::now() >= self.next_record {
+            self.feed(Input::Records(1))?;
+            self.next_record = Instant::now() + TICK.max(2 * self.profile.time_per_record);
+        }
+        let length = match load {
+            Load::Idle | Load::Steady => TICK,
+            Load::Watched => SHORT_TICK,
+        };
+        if let Ok(error) = timeout(length, self.send_feed()).await {
+            return Err(error.into());
+        }
+        self.restart_if_exited().await?;
+        if self.activity.connections == 0 {
+            self.first_connected = Instant::now();
+        }
+        self.activity = self.environment.activity().await?;
+        Ok(())
+    }
+
+    /// Returns only if sending fails. Cancel safe.
+    async fn send_feed(&mut self) -> CrashTestError {
+        self.feed.run_command().await;
+        match self.environment.send_queued().await {
+            Ok(()) => pending().await,
+            Err(error) => error,
+        }
+    }
+
+    /// Whether a request of this kind has succeeded.
+    pub(super) fn has_step(&self, step: FaultApi) -> bool {
+        self.activity.steps.contains(&step)
+    }
+
+    pub(super) fn has_committed(&self) -> bool {
+        self.has_step(FaultApi::OffsetCommit) || self.has_step(FaultApi::TxnOffsetCommit)
+    }
+
+    pub(super) fn wait_limits(&self) -> WaitLimits {
+        let rules = &self.plan.options.rules;
+        WaitLimits {
+            timeout: self.plan.timeout,
+            settle: self.plan.options.settle,
+            time_per_record: self.profile.time_per_record,
+            commit_interval: self.has_committed().then_some(self.profile.commit_interval),
+            has_transactions: self.has_step(FaultApi::EndTxn),
+            has_command_input: rules
+                .iter()
+                .any(|rule| matches!(rule.input, Side::Command(_))),
+        }
+    }
+}

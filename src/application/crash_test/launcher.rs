@@ -1,0 +1,99 @@
+//! Starts and signals the service. No other module of `crash-test` knows that an instance is a group of processes.
+
+use std::io::{self, Write};
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::ExitStatus;
+
+use async_trait::async_trait;
+use chronik_supervisor::{StdoutTarget, UserCommand};
+use nix::sys::signal::Signal;
+
+use crate::command::{CommandSpec, RunnerError};
+
+/// The variables from which services usually take their HTTP port. The second is that of Spring Boot.
+const PORT_VARIABLES: [&str; 5] = [
+    "PORT",
+    "SERVER_PORT",
+    "QUARKUS_HTTP_PORT",
+    "MICRONAUT_SERVER_PORT",
+    "ASPNETCORE_HTTP_PORTS",
+];
+
+#[async_trait(?Send)]
+pub(super) trait Launcher {
+    /// Starts an instance of the service. `number` counts the instances that run at the same time, from 1.
+    async fn start(&self, number: u32) -> Result<Box<dyn Process>, RunnerError>;
+
+    /// Adds a line to the log of the service.
+    fn log(&self, line: &str);
+}
+
+/// An instance of the service, with all its child processes.
+#[async_trait(?Send)]
+pub(super) trait Process {
+    async fn signal(&self, signal: Signal) -> io::Result<()>;
+
+    /// Returns `None` at once if the instance still runs.
+    async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>>;
+
+    /// Cancel safe.
+    async fn wait(&mut self) -> io::Result<ExitStatus>;
+}
+
+/// Runs the user's command on this machine.
+pub(super) struct CommandLauncher<'a> {
+    pub command: &'a CommandSpec,
+    /// The variables that point the service at the relays of its dependencies.
+    pub relay_variables: Vec<(&'a str, String)>,
+}
+
+#[async_trait(?Send)]
+impl Launcher for CommandLauncher<'_> {
+    async fn start(&self, number: u32) -> Result<Box<dyn Process>, RunnerError> {
+        let mut variables = instance_variables(number)?;
+        variables.extend(self.relay_variables.iter().cloned());
+        Ok(Box::new(self.command.spawn(&variables).await?))
+    }
+
+    /// It writes at once, so that the line precedes its effects.
+    fn log(&self, line: &str) {
+        if let StdoutTarget::File(log) = &self.command.stdout {
+            let mut log: &std::fs::File = log;
+            // The verdict does not depend on the log.
+            drop(log.write_all(format!("{line}\n").as_bytes()));
+        }
+    }
+}
+
+#[async_trait(?Send)]
+impl Process for UserCommand {
+    async fn signal(&self, signal: Signal) -> io::Result<()> {
+        self.signal_all(signal).await
+    }
+
+    async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
+        UserCommand::try_wait(self).await
+    }
+
+    async fn wait(&mut self) -> io::Result<ExitStatus> {
+        UserCommand::wait(self).await
+    }
+}
+
+/// The first instance keeps its usual port, because a feed command may need it.
+fn instance_variables<'a>(number: u32) -> io::Result<Vec<(&'a str, String)>> {
+    // `portpicker` avoids the ports of outgoing connections, but suggests nothing on hosts without IPv6.
+    let port = match portpicker::pick_unused_port() {
+        Some(port) => port,
+        None => TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
+            .local_addr()?
+            .port(),
+    };
+    let usual = PORT_VARIABLES.into_iter().filter(|_| number > 1);
+    let ports = usual
+        .chain(["CHRONIK_INSTANCE_PORT"])
+        .map(|name| (name, port.to_string()));
+    Ok(ports
+        .chain([("CHRONIK_INSTANCE", number.to_string())])
+        .collect())
+}

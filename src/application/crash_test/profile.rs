@@ -1,0 +1,41 @@
+//! What the test has learned about the service. The feed and the time limits adapt to it.
+
+use std::time::Duration;
+
+#[derive(Debug, Default)]
+pub(super) struct ServiceProfile {
+    /// How long the first start took; `None` until then.
+    pub start_time: Option<Duration>,
+    /// How long the service took for a record in the first round. Zero for a fast service.
+    pub time_per_record: Duration,
+    /// Zero until the service has committed.
+    pub commit_interval: Duration,
+    pub second_instance: SecondInstance,
+}
+
+/// What happens when the service is started twice.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum SecondInstance {
+    #[default]
+    Untried,
+    Runs,
+    Exits,
+    DoesNotJoin,
+    /// It has the transactional id or the group instance id of the first one.
+    SharesIds,
+}
+
+impl SecondInstance {
+    /// Why two instances cannot run, and what would help; `None` unless that is known.
+    pub(super) fn obstacle(self) -> Option<String> {
+        let why = match self {
+            Self::Untried | Self::Runs => return None,
+            Self::Exits => "exits",
+            Self::DoesNotJoin => "does not join the group, or waits for a lock of the first",
+            Self::SharesIds => "has the same transactional.id or group.instance.id",
+        };
+        Some(format!(
+            "a second instance {why}: use $CHRONIK_INSTANCE in its ids and directories, and $CHRONIK_INSTANCE_PORT as its port"
+        ))
+    }
+}

@@ -1,0 +1,22 @@
+//! `kill-after-write`: kills the service when its dependency has executed a message, and the response is held.
+
+use chronik_supervisor::DependencyFault;
+
+use super::shared::messages::{at_each_message, deliver};
+use crate::crash_test::error::Outcome;
+use crate::crash_test::harness::Harness;
+
+pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
+    at_each_message(harness, async |harness, message, position| {
+        let Some(response) = deliver(harness, message, position).await else {
+            return Ok(false);
+        };
+        position
+            .record(harness, DependencyFault::HoldResponse)
+            .await?;
+        harness.kill_and_restart().await?;
+        drop(response);
+        Ok(true)
+    })
+    .await
+}

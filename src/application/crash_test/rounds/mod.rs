@@ -1,0 +1,201 @@
+//! The rounds of `crash-test`. [`table`] lists them, and each has a file with one function over the [`Harness`].
+//!
+//! A round injects its fault and returns. The test then heals what is left, and lets the service catch up. A round with
+//! several parts lets the service catch up between them, or a later part could repair what an earlier one broke.
+
+mod aborted_input;
+mod bad_input;
+mod dependency_outage;
+mod failed_write;
+mod frozen_instance;
+mod kill_after;
+mod kill_after_write;
+mod kill_before;
+mod kill_before_produce;
+mod kill_before_write;
+mod leader_kill;
+mod lost_response;
+mod lost_write_response;
+mod no_fault;
+mod no_offsets;
+mod retry;
+mod second_instance;
+mod shared;
+mod sigterm;
+mod table;
+
+use std::fmt;
+use std::str::FromStr;
+
+use chronik_supervisor::FaultApi;
+use futures::future::LocalBoxFuture;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use self::table::KINDS;
+use super::error::Outcome;
+use super::harness::Harness;
+use crate::fault::STEPS;
+
+/// A row of the table. In its name and its description, `{step}` stands for a Kafka request.
+struct RoundKind {
+    name: &'static str,
+    /// What the round did, for the report of a failure.
+    description: &'static str,
+    needs: &'static [Precondition],
+    selection: Selection,
+    run: RoundFunction,
+}
+
+#[derive(Clone, Copy)]
+enum RoundFunction {
+    Once(for<'h> fn(&'h mut Harness<'_>) -> LocalBoxFuture<'h, Outcome>),
+    /// Gives one round for each of [`STEPS`].
+    AtEachStep(for<'h> fn(&'h mut Harness<'_>, FaultApi) -> LocalBoxFuture<'h, Outcome>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Precondition {
+    /// The service sends this request.
+    Step(FaultApi),
+    Commits,
+    /// The test writes the inputs, and not a command of the user.
+    OwnFeed,
+    InputSchema,
+    SeveralPartitions,
+    /// The service uses a relay of `--dependency`.
+    Dependency,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selection {
+    /// The round without a fault. It runs even with `--only`.
+    Always,
+    Default,
+    /// It needs `--also` or `--only`.
+    OnRequest,
+}
+
+/// One round, such as `sigterm` or `kill-before-produce`. Its text form is its name.
+#[derive(Clone, Copy)]
+pub struct Round {
+    kind: &'static RoundKind,
+    step: Option<FaultApi>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("no round has this name")]
+pub struct UnknownRound;
+
+impl Round {
+    /// All rounds, in the order in which they run. The rounds of one step follow each other.
+    pub fn all() -> Vec<Self> {
+        let has_step = |kind: &RoundKind| matches!(kind.run, RoundFunction::AtEachStep(_));
+        let mut all = Vec::new();
+        for kinds in KINDS.chunk_by(|first, next| has_step(first) && has_step(next)) {
+            let steps: &[_] = if has_step(&kinds[0]) {
+                &STEPS.map(Some)
+            } else {
+                &[None]
+            };
+            for &step in steps {
+                all.extend(kinds.iter().map(|kind| Self { kind, step }));
+            }
+        }
+        all
+    }
+
+    /// The name of the round's row in the table, such as `kill-before-{step}`.
+    pub fn kind(self) -> &'static str {
+        self.kind.name
+    }
+
+    /// What the round did, as one or two sentences.
+    pub fn description(self) -> String {
+        self.with_step(self.kind.description)
+    }
+
+    /// Whether the round runs only with `--also` or `--only`.
+    pub fn is_optional(self) -> bool {
+        self.selection() == Selection::OnRequest
+    }
+
+    pub(crate) fn is_kill_before_produce(self) -> bool {
+        self.kind.name == table::KILL_BEFORE && self.step == Some(FaultApi::Produce)
+    }
+
+    pub(crate) fn is_kill_after_write(self) -> bool {
+        self.kind.name == table::KILL_AFTER_WRITE
+    }
+
+    pub(super) fn selection(self) -> Selection {
+        self.kind.selection
+    }
+
+    pub(super) fn has_fault(self) -> bool {
+        self.selection() != Selection::Always
+    }
+
+    pub(super) fn preconditions(self) -> impl Iterator<Item = Precondition> {
+        let step = self.step.map(Precondition::Step);
+        step.into_iter().chain(self.kind.needs.iter().copied())
+    }
+
+    pub(super) async fn run(self, harness: &mut Harness<'_>) -> Outcome {
+        match self.kind.run {
+            RoundFunction::Once(run) => run(harness).await,
+            RoundFunction::AtEachStep(run) => {
+                run(harness, self.step.expect("`all` has given it a step")).await
+            }
+        }
+    }
+
+    fn with_step(self, text: &str) -> String {
+        let step = self.step.map(|step| step.to_string());
+        text.replace("{step}", &step.unwrap_or_default())
+    }
+}
+
+impl PartialEq for Round {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self.kind, other.kind) && self.step == other.step
+    }
+}
+
+impl Eq for Round {}
+
+impl fmt::Display for Round {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.with_step(self.kind.name))
+    }
+}
+
+impl fmt::Debug for Round {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl FromStr for Round {
+    type Err = UnknownRound;
+
+    fn from_str(name: &str) -> Result<Self, UnknownRound> {
+        Self::all()
+            .into_iter()
+            .find(|round| round.to_string() == name)
+            .ok_or(UnknownRound)
+    }
+}
+
+impl Serialize for Round {
+    fn serialize<S: Serializer>(&self, output: S) -> Result<S::Ok, S::Error> {
+        output.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Round {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        String::deserialize(input)?
+            .parse()
+            .map_err(de::Error::custom)
+    }
+}

@@ -1,0 +1,252 @@
+//! Aims faults at the messages between the service and its dependencies.
+//!
+//! The idle service gets one record, and the fault hits the first message that this causes. The next record gets it at
+//! the second message, and so on, until a record is done with fewer. Each sample has its turn, because the service may
+//! handle each in another way. A last attempt hits a batch of records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::rule::Side;
+use chronik_supervisor::{DependencyFault, ServiceFault};
+use tokio::time::timeout;
+
+use crate::crash_test::dependency::{DependencyRelay, HeldMessage, HeldResponse, HoldScope};
+use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
+use crate::crash_test::feed::Input;
+use crate::crash_test::harness::{Harness, Load};
+use crate::crash_test::wait_limits::MOMENT;
+use crate::round::RoundStatus;
+
+/// Enough for two new connections with TLS and a password, and a transaction on each.
+pub(crate) const MAX_MESSAGES: u32 = 32;
+/// Each message of each sample costs two restarts.
+pub(crate) const MAX_SAMPLES: u64 = 8;
+/// Pings that are rarer than this seldom fall among the messages of a record.
+const IDLE_WATCH: Duration = Duration::from_millis(1200);
+/// A message may have no response, or wait for a lock of a connection that is held.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Which message is held.
+#[derive(Clone, Copy)]
+pub(crate) struct MessagePosition {
+    /// The index of the dependency in the plan.
+    pub dependency: usize,
+    /// Counts the messages since the record was fed, from 1.
+    pub number: u32,
+    /// The load while the message is held. Without any, all connections are held.
+    pub load: Load,
+}
+
+impl MessagePosition {
+    /// Adds a fault at this message to the recorded traffic.
+    pub(crate) async fn record(
+        self,
+        harness: &Harness<'_>,
+        fault: fn(u32) -> DependencyFault,
+    ) -> Outcome {
+        record_fault(harness, self.dependency, fault(self.number)).await
+    }
+}
+
+/// Calls `inject` with each message that a record causes. It returns whether its fault has applied to that message.
+pub(crate) async fn at_each_message(
+    harness: &mut Harness<'_>,
+    inject: impl AsyncFn(&mut Harness<'_>, HeldMessage, MessagePosition) -> Outcome<bool>,
+) -> Outcome {
+    learn_idle_messages(harness).await?;
+    for_each_dependency(harness, async |harness, dependency| {
+        if dependency > 0 {
+            harness.catch_up().await?;
+        }
+        hit_messages_to(harness, dependency, &inject).await
+    })
+    .await
+}
+
+/// Goes on to the next dependency even if the fault has missed one.
+pub(crate) async fn for_each_dependency(
+    harness: &mut Harness<'_>,
+    test: impl AsyncFn(&mut Harness<'_>, usize) -> Outcome,
+) -> Outcome {
+    let mut worst = RoundStatus::Passed;
+    for dependency in 0..harness.relays.len() {
+        worst = worst.or_worse(status_so_far(test(harness, dependency).await)?);
+    }
+    end_with(worst)
+}
+
+async fn hit_messages_to(
+    harness: &mut Harness<'_>,
+    dependency: usize,
+    inject: &impl AsyncFn(&mut Harness<'_>, HeldMessage, MessagePosition) -> Outcome<bool>,
+) -> Outcome {
+    let samples = harness.feed.sample_count();
+    let mut is_complete = samples <= MAX_SAMPLES;
+    let mut has_hit = false;
+    let mut position = MessagePosition {
+        dependency,
+        number: 1,
+        load: Load::Idle,
+    };
+    for sample in 0..samples.min(MAX_SAMPLES) {
+        for number in 1..=MAX_MESSAGES {
+            position.number = number;
+            let Some(message) = hold_message_of(harness, sample, position).await? else {
+                break;
+            };
+            harness.relays.iter().for_each(DependencyRelay::pause);
+            has_hit |= inject(harness, message, position).await?;
+            harness.release_all().await?;
+            harness.catch_up().await?;
+            is_complete &= number < MAX_MESSAGES;
+        }
+    }
+    // No single record has reached this message.
+    position.number += 1;
+    position.load = Load::Steady;
+    let Some(message) = hold_message_of_batch(harness, position).await? else {
+        return Err(missed_dependency(harness, dependency));
+    };
+    has_hit |= inject(harness, message, position).await?;
+    harness.release_all().await?;
+    if !has_hit {
+        return Err(missed_dependency(harness, dependency));
+    }
+    if !is_complete {
+        return Err(RoundEnd::not_tested(format!(
+            "faults hit only the first {MAX_MESSAGES} messages of the first {MAX_SAMPLES} samples; give --feed one small sample of each kind"
+        )));
+    }
+    Ok(())
+}
+
+/// Watches the service without any input, once for each test, so that its pings are not counted as messages.
+pub(crate) async fn learn_idle_messages(harness: &mut Harness<'_>) -> Outcome {
+    if harness
+        .relays
+        .iter()
+        .all(DependencyRelay::knows_idle_messages)
+    {
+        return Ok(());
+    }
+    harness.wait_for_rules().await?;
+    harness.pass_time(Load::Idle, MOMENT).await?;
+    for relay in &harness.relays {
+        relay.learn_idle_messages();
+    }
+    harness.pass_time(Load::Idle, IDLE_WATCH).await?;
+    harness.release_all().await
+}
+
+/// Feeds one record of a sample, and holds one of its messages. Returns `None` if the record causes fewer messages.
+pub(crate) async fn hold_message_of(
+    harness: &mut Harness<'_>,
+    sample: u64,
+    position: MessagePosition,
+) -> Outcome<Option<HeldMessage>> {
+    let relay = &harness.relays[position.dependency];
+    let mut held = relay.hold_message(position.number, HoldScope::AllConnections);
+    harness.feed(Input::Sample(sample))?;
+    harness
+        .wait(Load::Idle, MOMENT, |_| !held.is_empty())
+        .await?;
+    harness.wait_for_rules_or(|| !held.is_empty()).await?;
+    // Messages can follow the output, such as the one that marks it as sent.
+    harness
+        .wait(Load::Idle, MOMENT, |_| !held.is_empty())
+        .await?;
+    held.close();
+    let message = held.try_recv().ok();
+    if message.is_none() {
+        harness.release_all().await?;
+    }
+    Ok(message)
+}
+
+/// Holds a message in the middle of many records. Returns `None` if too few messages come.
+async fn hold_message_of_batch(
+    harness: &mut Harness<'_>,
+    position: MessagePosition,
+) -> Outcome<Option<HeldMessage>> {
+    let relay = &harness.relays[position.dependency];
+    let mut held = relay.hold_message(position.number, HoldScope::OneConnection);
+    harness.feed(Input::Burst)?;
+    let single_record_has_messages = position.number > 2;
+    let within = if single_record_has_messages {
+        harness.wait_limits().for_step()
+    } else {
+        (3 * harness.profile.commit_interval).max(harness.plan.options.settle)
+    };
+    harness
+        .wait(Load::Steady, within, |_| !held.is_empty())
+        .await?;
+    held.close();
+    Ok(held.try_recv().ok())
+}
+
+/// Delivers a message, and holds its response. Returns `None` if no response comes.
+///
+/// A store counts as tested if it grows meanwhile. The service waits, so only this message can have changed it.
+pub(crate) async fn deliver(
+    harness: &mut Harness<'_>,
+    message: HeldMessage,
+    position: MessagePosition,
+) -> Option<HeldResponse> {
+    let before = count_untested_ids(harness, position).await;
+    let response = timeout(RESPONSE_TIMEOUT, message.forward())
+        .await
+        .ok()?
+        .ok()?;
+    let after = count_untested_ids(harness, position).await;
+    harness.checker.untested_stores.retain(|store| {
+        before
+            .get(store)
+            .is_none_or(|ids| Some(ids) >= after.get(store))
+    });
+    Some(response)
+}
+
+/// The number of ids in each untested store that answers in time. Empty if other connections may write meanwhile.
+async fn count_untested_ids(
+    harness: &Harness<'_>,
+    position: MessagePosition,
+) -> BTreeMap<Side, usize> {
+    let mut counts = BTreeMap::new();
+    if position.load != Load::Idle {
+        return counts;
+    }
+    let limit = harness.plan.options.settle.max(RESPONSE_TIMEOUT);
+    for store in &harness.checker.untested_stores {
+        if let Ok(Ok(ids)) = timeout(limit, harness.environment.list(store)).await {
+            counts.insert(store.clone(), ids.len());
+        }
+    }
+    counts
+}
+
+pub(crate) fn missed_dependency(harness: &Harness<'_>, dependency: usize) -> RoundEnd {
+    let address = harness.plan.dependencies[dependency].address();
+    RoundEnd::missed(format!(
+        "the records caused no message to {address} in time: check --dependency, or raise --timeout"
+    ))
+}
+
+/// Delays the messages to all dependencies until they are released, so that the service has unfinished work.
+pub(crate) async fn hold_all_messages(harness: &Harness<'_>) -> Outcome {
+    for (dependency, relay) in harness.relays.iter().enumerate() {
+        relay.pause();
+        record_fault(harness, dependency, DependencyFault::HoldAll).await?;
+    }
+    Ok(())
+}
+
+/// Adds a fault of the dependency with this index to the recorded traffic.
+pub(crate) async fn record_fault(
+    harness: &Harness<'_>,
+    dependency: usize,
+    fault: DependencyFault,
+) -> Outcome {
+    let port = harness.plan.dependencies[dependency].port;
+    harness.record(ServiceFault::Dependency(port, fault)).await
+}

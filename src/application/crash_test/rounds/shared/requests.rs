@@ -1,0 +1,114 @@
+//! Aims faults at the Kafka requests of the service. A relay holds the request or its response, so no round has to race
+//! for the gap between two steps.
+
+use chronik_model::NodeId;
+use chronik_supervisor::{ClientEffect, FaultApi, FaultId};
+
+use crate::crash_test::error::{Outcome, RoundEnd};
+use crate::crash_test::feed::Input;
+use crate::crash_test::harness::{Harness, Load};
+use crate::crash_test::wait_limits::MOMENT;
+
+/// No relay can hold the writes of a service without an output topic. These records keep a fast one busy until a signal
+/// arrives.
+const SINK_BACKLOG: u64 = 72;
+
+pub(crate) fn missed(step: FaultApi) -> RoundEnd {
+    RoundEnd::missed(format!(
+        "the service sent no {step} request in time; if it does so rarely, raise --timeout"
+    ))
+}
+
+/// Injects a fault, and returns when it has hit a request of `step`. Ends the round if no such request comes.
+pub(crate) async fn hit_request(
+    harness: &mut Harness<'_>,
+    step: FaultApi,
+    effect: ClientEffect,
+) -> Outcome<FaultId> {
+    // A service joins its group when it starts.
+    let needs_start = step == FaultApi::JoinGroup;
+    if needs_start {
+        harness.kill().await?;
+    }
+    let load = if effect == ClientEffect::HoldResponses(FaultApi::OffsetCommit) {
+        Load::Watched
+    } else {
+        Load::Steady
+    };
+    let fault = harness.hold(effect).await?;
+    if needs_start {
+        harness.spawn().await?;
+    }
+    if !feed_until_hit(harness, fault, load).await? {
+        return Err(missed(step));
+    }
+    Ok(fault)
+}
+
+/// Returns whether the fault has hit a request in time.
+pub(crate) async fn feed_until_hit(
+    harness: &mut Harness<'_>,
+    fault: FaultId,
+    load: Load,
+) -> Outcome<bool> {
+    harness.feed(Input::Burst)?;
+    harness
+        .wait_for(load, |harness| harness.activity.last_hit == Some(fault))
+        .await
+}
+
+/// Waits until a fault for a single produce request has hit it.
+pub(crate) async fn wait_until_used(harness: &mut Harness<'_>, fault: FaultId) -> Outcome {
+    let is_used = |harness: &Harness<'_>| harness.activity.used_faults.contains(&fault);
+    if !harness.wait_for(Load::Steady, is_used).await? {
+        return Err(missed(FaultApi::Produce));
+    }
+    Ok(())
+}
+
+/// Returns when the service has just fetched new records.
+pub(crate) async fn feed_until_fetched(harness: &mut Harness<'_>) -> Outcome {
+    harness.pass_time(Load::Steady, MOMENT).await?;
+    let before = harness.activity.fetched;
+    harness.feed(Input::Burst)?;
+    if harness.checker.main_output().is_none() && harness.profile.time_per_record.is_zero() {
+        harness.feed(Input::Records(SINK_BACKLOG))?;
+    }
+    // The first record may be the last one of the steady feed.
+    let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before + 1;
+    if !harness.wait_for(Load::Watched, has_fetched).await? {
+        return Err(missed(FaultApi::Fetch));
+    }
+    Ok(())
+}
+
+/// Holds the fetches, and feeds each partition. The service gets the records at once when the hold is released.
+pub(crate) async fn build_backlog(harness: &mut Harness<'_>) -> Outcome<FaultId> {
+    let hold = harness
+        .hold(ClientEffect::HoldRequests(FaultApi::Fetch))
+        .await?;
+    // The first records end the fetches that are under way.
+    harness.feed_and_wait(Input::Burst).await?;
+    harness.feed_and_wait(Input::Burst).await?;
+    Ok(hold)
+}
+
+/// The leaders of the main output's partitions, the last written first. Without an output topic, those of the inputs.
+pub(crate) async fn used_leaders(harness: &Harness<'_>) -> Outcome<Vec<NodeId>> {
+    let checker = &harness.checker;
+    let used: Vec<_> = match checker.main_output() {
+        Some(output) => {
+            let batches = checker.recording.traffic.batches.iter().rev();
+            batches
+                .map(|batch| batch.partition.clone())
+                .filter(|partition| *partition.topic == *output)
+                .collect()
+        }
+        None => checker.input_ends().into_keys().collect(),
+    };
+    let leaders = harness.environment.leaders().await?;
+    Ok(used
+        .iter()
+        .filter_map(|partition| leaders.get(partition).copied())
+        .collect())
+}

@@ -1,0 +1,163 @@
+//! The names, descriptions and preconditions of all rounds, in the order in which they run.
+
+use chronik_supervisor::FaultApi::{Fetch, JoinGroup};
+
+use super::Precondition::{Commits, Dependency, InputSchema, OwnFeed, SeveralPartitions, Step};
+use super::RoundFunction::{AtEachStep, Once};
+use super::{
+    RoundKind, Selection, aborted_input, bad_input, dependency_outage, failed_write,
+    frozen_instance, kill_after, kill_after_write, kill_before, kill_before_write, leader_kill,
+    lost_response, lost_write_response, no_fault, no_offsets, retry, second_instance, sigterm,
+};
+use crate::crash_test::feed::BadInput;
+
+pub(super) const KILL_AFTER_WRITE: &str = "kill-after-write";
+pub(super) const KILL_BEFORE: &str = "kill-before-{step}";
+
+pub(super) static KINDS: &[RoundKind] = &[
+    RoundKind {
+        name: "no-fault",
+        description: "None, so the rule or the service is wrong.",
+        needs: &[],
+        selection: Selection::Always,
+        run: Once(|harness| Box::pin(no_fault::run(harness))),
+    },
+    RoundKind {
+        name: "kill-before-write",
+        description: "The service was killed while a message to its dependency was on its way.",
+        needs: &[Dependency],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(kill_before_write::run(harness))),
+    },
+    RoundKind {
+        name: KILL_AFTER_WRITE,
+        description: "The service was killed right after its dependency had executed a message.",
+        needs: &[Dependency],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(kill_after_write::run(harness))),
+    },
+    RoundKind {
+        name: "failed-write",
+        description: "A connection to the dependency was reset before a message arrived.",
+        needs: &[Dependency],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(failed_write::run(harness))),
+    },
+    RoundKind {
+        name: "lost-write-response",
+        description: "The dependency executed a message, and its response was lost.",
+        needs: &[Dependency],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(lost_write_response::run(harness))),
+    },
+    RoundKind {
+        name: "dependency-outage",
+        description: "The dependency was unreachable for some seconds.",
+        needs: &[Dependency],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(dependency_outage::run(harness))),
+    },
+    RoundKind {
+        name: KILL_BEFORE,
+        description: "The service was killed while its {step} request was on its way.",
+        needs: &[],
+        selection: Selection::Default,
+        run: AtEachStep(|harness, step| Box::pin(kill_before::run(harness, step))),
+    },
+    RoundKind {
+        name: "kill-after-{step}",
+        description: "The service was killed right after its {step} request had succeeded.",
+        needs: &[],
+        selection: Selection::Default,
+        run: AtEachStep(|harness, step| Box::pin(kill_after::run(harness, step))),
+    },
+    RoundKind {
+        name: "lost-{step}-response",
+        description: "The broker executed one {step} request, and its response was lost.",
+        needs: &[],
+        selection: Selection::Default,
+        run: AtEachStep(|harness, step| Box::pin(lost_response::run(harness, step))),
+    },
+    RoundKind {
+        name: "retry-{step}",
+        description: "One {step} request got a retriable error, and later ones succeeded.",
+        needs: &[],
+        selection: Selection::Default,
+        run: AtEachStep(|harness, step| Box::pin(retry::run(harness, step))),
+    },
+    RoundKind {
+        name: "sigterm",
+        description: "The service got SIGTERM while it was processing records.",
+        needs: &[],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(sigterm::run(harness))),
+    },
+    RoundKind {
+        name: "aborted-input",
+        description: "The input had records of an aborted transaction.",
+        needs: &[Step(Fetch), OwnFeed],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(aborted_input::run(harness))),
+    },
+    RoundKind {
+        name: "second-instance",
+        description: "A second member of the group took over partitions, and gave them back.",
+        needs: &[Step(JoinGroup), SeveralPartitions],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(second_instance::run(harness))),
+    },
+    RoundKind {
+        name: "frozen-instance",
+        description: "An instance was paused, and went on after its partitions had moved.",
+        needs: &[Step(JoinGroup)],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(frozen_instance::run(harness))),
+    },
+    RoundKind {
+        name: "leader-kill",
+        description: "A leader was killed, and its partitions had none for as long as in Kafka.",
+        needs: &[],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(leader_kill::run(harness))),
+    },
+    RoundKind {
+        name: "no-offsets",
+        description: "The service was killed before its first commit, and more records arrived.",
+        needs: &[Step(Fetch), Commits],
+        selection: Selection::Default,
+        run: Once(|harness| Box::pin(no_offsets::run(harness))),
+    },
+    // These come last, because the rules accept outputs without an input after a bad record.
+    RoundKind {
+        name: "repeated-input",
+        description: "Each input partition had a copy of a record. \
+            The service must skip it, or send it to a dead-letter topic.",
+        needs: &[Step(Fetch), OwnFeed],
+        selection: Selection::OnRequest,
+        run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::Repeated))),
+    },
+    RoundKind {
+        name: "malformed-input",
+        description: "Each input partition had a record that cannot be parsed. \
+            The service must skip it, or send it to a dead-letter topic.",
+        needs: &[Step(Fetch), OwnFeed],
+        selection: Selection::OnRequest,
+        run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::Malformed))),
+    },
+    RoundKind {
+        name: "tombstone",
+        description: "Each input partition had a record without a value. \
+            The service must skip it, or send it to a dead-letter topic.",
+        needs: &[Step(Fetch), OwnFeed],
+        selection: Selection::OnRequest,
+        run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::Tombstone))),
+    },
+    RoundKind {
+        name: "unknown-schema",
+        description: "Each input partition had a record with an unknown schema id. \
+            The service must skip it, or send it to a dead-letter topic.",
+        needs: &[Step(Fetch), OwnFeed, InputSchema],
+        selection: Selection::OnRequest,
+        run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::UnknownSchema))),
+    },
+];

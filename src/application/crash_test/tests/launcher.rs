@@ -1,0 +1,74 @@
+//! Runs each instance of the model service as a task.
+
+use std::cell::RefCell;
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+
+use async_trait::async_trait;
+use nix::sys::signal::Signal;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::service::{ModelService, ServiceInstance};
+use crate::RunnerError;
+use crate::crash_test::launcher::{Launcher, Process};
+
+struct ModelProcess {
+    task: RefCell<JoinSet<()>>,
+    is_frozen: watch::Sender<bool>,
+    sigterm: CancellationToken,
+}
+
+#[async_trait(?Send)]
+impl Launcher for ModelService {
+    async fn start(&self, number: u32) -> Result<Box<dyn Process>, RunnerError> {
+        let is_frozen = watch::Sender::new(false);
+        let sigterm = CancellationToken::new();
+        let instance = ServiceInstance::new(self.clone(), number, is_frozen.subscribe());
+        let mut task = JoinSet::new();
+        task.spawn(instance.run(sigterm.clone()));
+        Ok(Box::new(ModelProcess {
+            task: RefCell::new(task),
+            is_frozen,
+            sigterm,
+        }))
+    }
+
+    /// The test runner shows these lines if a test fails.
+    fn log(&self, line: &str) {
+        println!("{line}");
+    }
+}
+
+#[async_trait(?Send)]
+impl Process for ModelProcess {
+    async fn signal(&self, signal: Signal) -> io::Result<()> {
+        // Every other signal is followed by SIGCONT.
+        self.is_frozen.send_replace(signal == Signal::SIGSTOP);
+        match signal {
+            Signal::SIGKILL => self.task.borrow_mut().abort_all(),
+            Signal::SIGTERM => self.sigterm.cancel(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
+        Ok(self.task.get_mut().try_join_next().map(exit_status))
+    }
+
+    async fn wait(&mut self) -> io::Result<ExitStatus> {
+        let ended = self.task.get_mut().join_next().await;
+        Ok(ended.map(exit_status).unwrap_or_default())
+    }
+}
+
+fn exit_status(ended: Result<(), tokio::task::JoinError>) -> ExitStatus {
+    match ended {
+        Ok(()) => ExitStatus::default(),
+        Err(error) if error.is_cancelled() => ExitStatus::from_raw(Signal::SIGKILL as i32),
+        Err(panic) => panic!("the model service has panicked: {panic}"),
+    }
+}

@@ -1,0 +1,357 @@
+//! A model of a service: it fetches from `in`, collects a batch, writes it, and commits. After any failure it goes back to
+//! its committed offsets. A [`Mistake`] changes one of these steps.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chronik_protocol::records::Record;
+use chronik_supervisor::FaultApi;
+use chronik_supervisor::traffic::Partition;
+use futures::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::client::{
+    Failure, Fetched, ModelClient, Positions, Unanswered, check_member, store_offsets,
+};
+use super::cluster::{ClusterState, ModelCluster, POLL, partition};
+use super::group::MemberState;
+use super::store::{ModelStore, StoreConnection};
+use crate::outcome::BatchState;
+
+/// How long the service collects a batch.
+const LINGER: Duration = Duration::from_millis(150);
+const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// Where the service writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Output {
+    /// To `out`, at least once.
+    Topic,
+    /// To `out`, in a transaction with its offsets.
+    Transactions,
+    /// To the store, which has a unique key.
+    Store,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mistake {
+    WritesNothing,
+    CommitsOnFetch,
+    IgnoresFailedWrites,
+    /// The store has no unique key.
+    InsertsAgain,
+    /// It marks a record as seen, and writes it with a second request.
+    MarksAsSeenFirst,
+    SelectsThenInserts,
+    DropsBatchOnSigterm,
+    DropsBatchOnRevoke,
+    ReadsAbortedRecords,
+    StartsAtLatestOffset,
+    ExitsAtBadRecord,
+    /// It discards all records once a request has failed in this way. This stands for any mistake in a path for errors.
+    BreaksAfter(Failure),
+    /// It discards all records once a kill has hit at this point. This stands for any mistake in its recovery.
+    BreaksIfKilledAt(Unanswered),
+}
+
+/// The program, and all that its instances share.
+#[derive(Clone)]
+pub(super) struct ModelService {
+    pub output: Output,
+    pub mistake: Option<Mistake>,
+    pub max_instances: u32,
+    pub cluster: ModelCluster,
+    pub store: ModelStore,
+    pub disk: Arc<ServiceDisk>,
+}
+
+/// What survives a kill.
+#[derive(Default)]
+pub(super) struct ServiceDisk {
+    unanswered: Arc<Mutex<Option<Unanswered>>>,
+    is_broken: AtomicBool,
+    /// By the number of the instance, which is its transactional id: the records of its open transaction.
+    transactions: Mutex<BTreeMap<u32, Vec<(Partition, i64)>>>,
+}
+
+pub(super) struct ServiceInstance {
+    service: ModelService,
+    number: u32,
+    client: ModelClient,
+    store: Option<StoreConnection>,
+    member: Option<u64>,
+    /// `None` if the instance must join its group.
+    positions: Option<Positions>,
+    batch: Vec<Fetched>,
+    flushed: Instant,
+}
+
+impl ServiceInstance {
+    pub(super) fn new(
+        service: ModelService,
+        number: u32,
+        is_frozen: watch::Receiver<bool>,
+    ) -> Self {
+        let unanswered = Arc::clone(&service.disk.unanswered);
+        let killed_at = unanswered.lock().unwrap().take();
+        if killed_at.is_some_and(|point| service.mistake == Some(Mistake::BreaksIfKilledAt(point)))
+        {
+            service.disk.is_broken.store(true, Ordering::Relaxed);
+        }
+        Self {
+            client: ModelClient::connect(service.cluster.clone(), is_frozen, unanswered),
+            service,
+            number,
+            store: None,
+            member: None,
+            positions: None,
+            batch: Vec::new(),
+            flushed: Instant::now(),
+        }
+    }
+
+    fn has(&self, mistake: Mistake) -> bool {
+        self.service.mistake == Some(mistake)
+    }
+
+    pub(super) async fn run(mut self, sigterm: CancellationToken) {
+        if self.number > self.service.max_instances {
+            return;
+        }
+        self.abort_transaction();
+        while !sigterm.is_cancelled() {
+            if let Err(failure) = self.poll().await {
+                self.recover_from(failure).await;
+            }
+            let has_bad_record = self
+                .batch
+                .iter()
+                .any(|fetched| id_of(&fetched.record).is_none());
+            if has_bad_record && self.has(Mistake::ExitsAtBadRecord) {
+                return;
+            }
+            sleep(POLL).await;
+        }
+        if self.has(Mistake::DropsBatchOnSigterm) {
+            self.batch.clear();
+        }
+        if self.flush().await.is_err() {
+            self.abort_transaction();
+        }
+        if let Some(member) = self.member {
+            self.client.cluster.lock().group.leave(member);
+        }
+    }
+
+    async fn poll(&mut self) -> Result<(), Failure> {
+        let (Some(member), Some(positions)) = (self.member, &self.positions) else {
+            return self.join().await;
+        };
+        match self.client.heartbeat(member).await {
+            MemberState::Stable => {}
+            MemberState::MustRejoin => return self.revoke().await,
+            MemberState::Removed => return Err(Failure::Other),
+        }
+        if let Ok(fetched) = timeout(FETCH_TIMEOUT, self.client.fetch(positions)).await {
+            self.add_to_batch(fetched?).await?;
+        }
+        if self.flushed.elapsed() >= LINGER {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    async fn join(&mut self) -> Result<(), Failure> {
+        let assigned = self.client.join(&mut self.member).await?;
+        let state = self.client.cluster.lock();
+        let with_offset = |partition: Partition| {
+            let log = &state.logs[&partition];
+            let reset = if self.has(Mistake::StartsAtLatestOffset) {
+                log.summary.end
+            } else {
+                log.start
+            };
+            let offset = state.group.offsets.get(&partition).copied();
+            (partition, offset.unwrap_or(reset))
+        };
+        self.positions = Some(assigned.into_iter().map(with_offset).collect());
+        Ok(())
+    }
+
+    async fn revoke(&mut self) -> Result<(), Failure> {
+        if self.has(Mistake::DropsBatchOnRevoke) {
+            self.batch.clear();
+        }
+        self.flush().await?;
+        self.positions = None;
+        Ok(())
+    }
+
+    async fn recover_from(&mut self, failure: Failure) {
+        if self.has(Mistake::BreaksAfter(failure)) {
+            self.service.disk.is_broken.store(true, Ordering::Relaxed);
+        }
+        self.abort_transaction();
+        self.batch.clear();
+        self.positions = None;
+        sleep(BACKOFF).await;
+    }
+
+    async fn add_to_batch(&mut self, records: Vec<Fetched>) -> Result<(), Failure> {
+        let discards =
+            self.has(Mistake::WritesNothing) || self.service.disk.is_broken.load(Ordering::Relaxed);
+        for fetched in records {
+            let positions = self.positions.get_or_insert_default();
+            positions.insert(fetched.partition.clone(), fetched.record.offset + 1);
+            if !discards && (!fetched.is_aborted || self.has(Mistake::ReadsAbortedRecords)) {
+                self.batch.push(fetched);
+            }
+        }
+        if self.has(Mistake::CommitsOnFetch) {
+            self.commit().await?;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let mut batch = std::mem::take(&mut self.batch);
+        batch.retain(|fetched| id_of(&fetched.record).is_some());
+        let written = match self.service.output {
+            Output::Topic | Output::Transactions => self.produce(&batch).await,
+            Output::Store => self.write_to_store(&batch).await,
+        };
+        if !self.has(Mistake::IgnoresFailedWrites) {
+            written?;
+        }
+        self.flushed = Instant::now();
+        self.commit().await
+    }
+
+    async fn produce(&self, batch: &[Fetched]) -> Result<(), Failure> {
+        let mut by_partition = BTreeMap::<Partition, Vec<&Record>>::new();
+        for fetched in batch {
+            let to = partition("out", fetched.partition.index);
+            by_partition.entry(to).or_default().push(&fetched.record);
+        }
+        let sends = by_partition
+            .iter()
+            .map(|(to, records)| self.send(to, records));
+        join_all(sends).await.into_iter().collect()
+    }
+
+    async fn send(&self, to: &Partition, records: &[&Record]) -> Result<(), Failure> {
+        if self.service.output == Output::Topic {
+            return self.client.produce(to, records, None).await;
+        }
+        let add_to_transaction = |offset| {
+            let mut transactions = self.service.disk.transactions.lock().unwrap();
+            transactions
+                .entry(self.number)
+                .or_default()
+                .push((to.clone(), offset));
+        };
+        self.client
+            .produce(to, records, Some(&add_to_transaction))
+            .await
+    }
+
+    async fn write_to_store(&mut self, batch: &[Fetched]) -> Result<(), Failure> {
+        for id in batch.iter().filter_map(|fetched| id_of(&fetched.record)) {
+            let is_due = match self.service.mistake {
+                Some(Mistake::MarksAsSeenFirst) => self.call_store("mark-seen", &id).await?,
+                Some(Mistake::SelectsThenInserts) => self.call_store("select", &id).await?,
+                _ => true,
+            };
+            let has_key =
+                !self.has(Mistake::InsertsAgain) && !self.has(Mistake::SelectsThenInserts);
+            if is_due {
+                self.call_store(if has_key { "upsert" } else { "insert" }, &id)
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn call_store(&mut self, verb: &str, id: &str) -> Result<bool, Failure> {
+        self.client.run_if_not_frozen().await;
+        let mut connection = self
+            .store
+            .take()
+            .unwrap_or_else(|| self.service.store.connect());
+        let is_new = connection
+            .call(verb, id)
+            .await
+            .map_err(|_| Failure::Other)?;
+        self.store = Some(connection);
+        Ok(is_new)
+    }
+
+    /// Does nothing if the group has these offsets already.
+    async fn commit(&self) -> Result<(), Failure> {
+        let (Some(member), Some(positions)) = (self.member, &self.positions) else {
+            return Ok(());
+        };
+        let committed = self.client.cluster.lock().group.offsets.clone();
+        if positions
+            .iter()
+            .all(|(partition, offset)| committed.get(partition) == Some(offset))
+        {
+            return Ok(());
+        }
+        if self.service.output == Output::Transactions {
+            return self.commit_transaction(member, positions).await;
+        }
+        let commit = |state: &mut ClusterState| {
+            check_member(state, member)?;
+            store_offsets(state, positions, FaultApi::OffsetCommit);
+            Ok(())
+        };
+        self.client.call(FaultApi::OffsetCommit, None, commit).await
+    }
+
+    /// A real coordinator keeps other members waiting for pending offsets. The model checks the member again instead.
+    async fn commit_transaction(&self, member: u64, positions: &Positions) -> Result<(), Failure> {
+        let add_offsets = |state: &mut ClusterState| check_member(state, member);
+        self.client
+            .call(FaultApi::TxnOffsetCommit, None, add_offsets)
+            .await?;
+        let commit = |state: &mut ClusterState| {
+            check_member(state, member)?;
+            store_offsets(state, positions, FaultApi::TxnOffsetCommit);
+            self.end_transaction(state, BatchState::Committed);
+            Ok(())
+        };
+        self.client.call(FaultApi::EndTxn, None, commit).await
+    }
+
+    fn abort_transaction(&self) {
+        self.end_transaction(&mut self.client.cluster.lock(), BatchState::Aborted);
+    }
+
+    fn end_transaction(&self, state: &mut ClusterState, result: BatchState) {
+        let open = self
+            .service
+            .disk
+            .transactions
+            .lock()
+            .unwrap()
+            .remove(&self.number);
+        for (partition, offset) in open.unwrap_or_default() {
+            state.logs.get_mut(&partition).unwrap().summary.batches[offset as usize].state = result;
+        }
+    }
+}
+
+/// `None` for a tombstone, and for a value that the service cannot read.
+fn id_of(record: &Record) -> Option<String> {
+    const KNOWN_SCHEMA: [u8; 5] = [0, 0, 0, 0, 1];
+    let bytes = record.value.as_deref()?;
+    let json = bytes.strip_prefix(&KNOWN_SCHEMA).unwrap_or(bytes);
+    let value: serde_json::Value = serde_json::from_slice(json).ok()?;
+    Some(value.get("id")?.to_string())
+}

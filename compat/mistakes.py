@@ -16,7 +16,9 @@ from registries import INSTALLED, once, run
 
 CATALOG = EXAMPLES / "mistakes"
 ONCE = "orders => invoices"
-QUICK = "commit-first|offsets-outside/bug|repeated-write/bug"
+# `.ci/full` runs all cases. They mostly wait, so several run at a time.
+QUICK = None
+JOBS = 3
 
 
 class Mistake(NamedTuple):

@@ -14,6 +14,7 @@ from pathlib import Path
 
 HERE = Path(__file__).parent
 INSTALLED = HERE / ".installed"
+INSTALLING = threading.RLock()
 PROGRAMS = HERE / "programs"
 ONE_AT_A_TIME = threading.Lock()
 
@@ -39,12 +40,13 @@ def need(program, package):
 
 def once(folder, install):
     """Installs into a temporary folder first, so that an interrupted installation is repeated."""
-    if not folder.exists():
-        unfinished = folder.with_name(folder.name + ".unfinished")
-        shutil.rmtree(unfinished, ignore_errors=True)
-        unfinished.mkdir(parents=True)
-        install(unfinished)
-        unfinished.rename(folder)
+    with INSTALLING:
+        if not folder.exists():
+            unfinished = folder.with_name(folder.name + ".unfinished")
+            shutil.rmtree(unfinished, ignore_errors=True)
+            unfinished.mkdir(parents=True)
+            install(unfinished)
+            unfinished.rename(folder)
 
 
 def debian(program, package):

@@ -22,7 +22,9 @@ FAILING_ROUNDS = {
     "check_then_insert": ("frozen-instance", "repeated-output"),
     "fixed": None,
 }
-QUICK = "two_transactions"
+# `.ci/full` runs all cases. They mostly wait, so several run at a time.
+QUICK = None
+JOBS = 3
 
 
 def server_programs():

@@ -15,6 +15,7 @@ from applications import EXAMPLES, command
 from registries import INSTALLED, once, run
 
 CATALOG = EXAMPLES / "mistakes"
+DEFAULT_RULE = "orders -> invoices"
 ONCE = "orders => invoices"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
@@ -25,7 +26,7 @@ class Mistake(NamedTuple):
     name: str
     round: str
     finding: str = "missing-output"
-    rule: str = "orders -> invoices"
+    rule: str = DEFAULT_RULE
     feed: str = "orders"
 
 
@@ -65,7 +66,9 @@ def service(source, folder):
 def crash_test(binary, mistake, side):
     (source,) = (CATALOG / mistake.name).glob(f"{side}.*")
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
-        words = [binary, "crash-test", "--json", "--feed", mistake.feed, "--expect", mistake.rule, "--"]
+        # The test must guess the default rule and its feed.
+        options = [] if mistake.rule == DEFAULT_RULE else ["--feed", mistake.feed, "--expect", mistake.rule]
+        words = [binary, "crash-test", "--json", *options, "--"]
         result = subprocess.run(
             [*words, *service(source, folder)], cwd=folder, capture_output=True, text=True, timeout=1200
         )

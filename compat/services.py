@@ -20,8 +20,12 @@ FAILING_ROUNDS = {
     "two_transactions": ("kill-before-write", "missing-output"),
     "logs_errors": ("failed-write", "missing-output"),
     "check_then_insert": ("frozen-instance", "repeated-output"),
+    "ignores_deadlock": ("write-error", "missing-output"),
+    "counts_again": ("kill-after-write", "wrong-amount"),
+    "counts_once": None,
     "fixed": None,
 }
+COUNT = "--expect=count(orders) == postgres:totals.orders"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
 JOBS = 3
@@ -30,7 +34,7 @@ JOBS = 3
 def server_programs():
     """The folder of initdb and pg_ctl. Debian keeps them out of PATH."""
     if found := shutil.which("initdb"):
-        return Path(found).parent
+        return Path(found).resolve().parent
     debian = partial(Path("/usr/lib/postgresql").glob, "*/bin/initdb")
     if not any(debian()):
         need("initdb", "postgresql")
@@ -52,29 +56,41 @@ def postgres():
         control("initdb", "-o", "--no-sync --username=app --auth=trust")
         control("start", "-l", "log", "-o", f"-F -h 127.0.0.1 -p {port} -k {folder}")
         try:
-            yield f"postgresql://app@127.0.0.1:{port}/postgres"
+            url = f"postgresql://app@127.0.0.1:{port}/postgres"
+            run(shutil.which("psql") or programs / "psql", url, "-qf", SINKS / "schema.sql")
+            yield url
         finally:
             control("stop", "-m", "immediate")
 
 
-def crash_test(binary, sink):
+def crash_test(binary, url, sink, *options):
+    """Returns the exit code and the verdict."""
     packages = INSTALLED / "examples-postgres"
     install = [sys.executable, "-m", "pip", "install", "-r", SINKS / "requirements.txt", "--target"]
     once(packages, partial(run, *install))
-    with postgres() as url, tempfile.TemporaryDirectory(prefix="compat-") as report:
-        words = [binary, "crash-test", "--json", "--report", report, "--", sys.executable, f"{sink}.py"]
+    with tempfile.TemporaryDirectory(prefix="compat-") as report:
+        words = [binary, "crash-test", "--json", "--report", report, *options, "--", sys.executable, f"{sink}.py"]
         variables = os.environ | {"DATABASE_URL": url, "PYTHONPATH": str(packages)}
         result = subprocess.run(words, cwd=SINKS, env=variables, capture_output=True, text=True, timeout=1200)
     data = json.loads(result.stdout)["data"]
     assert data, result.stdout + result.stderr
+    return result.returncode, data
+
+
+def gets_its_verdict(binary, sink):
+    options = [COUNT] if sink.startswith("counts") else []
+    with postgres() as url:
+        # The second test has the data of the first in its store.
+        assert crash_test(binary, url, sink, "--only=no-fault", *options)[0] == 0
+        code, data = crash_test(binary, url, sink, *options)
     if failing := FAILING_ROUNDS[sink]:
-        found = result.returncode, data["rounds"][-1]["round"], data["findings"][0]["kind"]
+        found = code, data["rounds"][-1]["round"], data["findings"][0]["kind"]
         assert found == (1, *failing), data["text"]
     else:
-        assert result.returncode == 0 and not data["partial"], data["text"]
+        assert code == 0 and not data["partial"], data["text"]
 
 
 def cases(binary):
     for number in range(1, int(os.environ.get("RUNS", 1)) + 1):
         for sink in FAILING_ROUNDS:
-            yield f"postgres/{sink} run {number}", partial(crash_test, binary, sink)
+            yield f"postgres/{sink} run {number}", partial(gets_its_verdict, binary, sink)

@@ -77,6 +77,8 @@ impl FindingKind {
             | Self::MissingOutput
             | Self::RepeatedOutput
             | Self::UnexpectedOutput
+            | Self::WrongAmount
+            | Self::StoppedConsumer
             | Self::OutOfOrder
             | Self::RebalanceLoop
             | Self::StuckGroup
@@ -126,10 +128,14 @@ pub enum FindingKind {
     #[value(skip)]
     UnexpectedOutput,
     #[value(skip)]
+    WrongAmount,
+    #[value(skip)]
     OutOfOrder,
     #[value(skip)]
     RebalanceLoop,
     StuckGroup,
+    #[value(skip)]
+    StoppedConsumer,
     AbortedInput,
     Duplicate,
     ConsumedAgain,

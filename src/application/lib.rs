@@ -11,6 +11,7 @@ pub mod crash_test;
 pub mod fault;
 pub mod finding;
 mod outcome;
+mod postgres;
 pub mod report;
 pub mod round;
 pub mod run;
@@ -33,6 +34,7 @@ pub use self::command::{CommandSpec, RunnerError};
 pub use self::crash_test::LOG_MARK;
 use self::finding::{Finding, FindingKind, Severity};
 use self::outcome::Topics;
+pub use self::postgres::{PostgresError, PostgresSettings};
 use self::round::CrashTestResult;
 use self::run::RequestedFault;
 pub use self::topics::{CheckError, last_error};
@@ -52,6 +54,11 @@ pub struct VerdictOptions {
     pub failed_with: Option<i32>,
     /// The exit code of the application's command, if SIGINT or SIGTERM interrupted it.
     pub interrupted_with: Option<i32>,
+    /// Whether the test keeps the application running. A consumer that has stopped is then the application's mistake.
+    #[serde(default)]
+    pub is_supervised: bool,
+    #[serde(skip)]
+    pub postgres: PostgresSettings,
 }
 
 /// Everything that a verdict depends on.
@@ -144,7 +151,8 @@ pub async fn verdict(
     spec: &ClusterSpec,
     options: &VerdictOptions,
 ) -> Result<ApplicationReport, CheckError> {
-    let reader = TopicReader::new(spec, handle);
+    let mut reader = TopicReader::new(spec, handle);
+    reader.postgres = options.postgres.clone();
     let deadline = Instant::now() + options.settle;
     let mut waits = !options.rules.is_empty();
     let first_ends = reader.high_watermarks(&options.rules).await?;
@@ -170,7 +178,10 @@ pub async fn verdict(
             finding.severity <= Severity::Unknown
                 && matches!(
                     finding.kind,
-                    FindingKind::Unacked | FindingKind::MissingOutput | FindingKind::Pending
+                    FindingKind::Unacked
+                        | FindingKind::MissingOutput
+                        | FindingKind::WrongAmount
+                        | FindingKind::Pending
                 )
         };
         waits = is_connected && Instant::now() < deadline && report.findings.iter().any(is_missing);

@@ -1,7 +1,7 @@
-//! What the application has left behind: records, committed offsets, and the ids that commands list.
+//! What the application has left behind: records, committed offsets, and the ids in stores.
 
-use std::collections::HashMap;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ pub struct Topics {
     pub logs: BTreeMap<Partition, PartitionLog>,
     /// The offsets that the coordinators have, by group.
     pub committed: BTreeMap<String, BTreeMap<Partition, i64>>,
-    /// The output of each side that is a command.
+    /// The contents of each side that is a store.
     pub listings: BTreeMap<Side, Listing>,
     /// Set if the topics did not become quiet: rules ignore the inputs from these offsets on.
     pub input_ends: BTreeMap<Partition, i64>,
@@ -28,13 +28,26 @@ pub struct Topics {
     pub bad_inputs: BTreeMap<Partition, BTreeSet<i64>>,
     /// Whether one of those is unreadable. Its output may have any id, or none.
     pub has_unreadable_input: bool,
+    /// The offsets of inputs that no rule counts, because `crash-test` has deleted them unread, or has used them to guess
+    /// the rule.
+    #[serde(default)]
+    pub ignored_inputs: BTreeMap<Partition, Vec<Range<i64>>>,
+    /// The inputs of rules whose id is that of several events, such as "created" and "paid". Only the last event counts.
+    #[serde(default)]
+    pub shared_ids: BTreeSet<Side>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Listing {
     pub ids: Vec<String>,
-    /// When the list was first seen with this length.
+    /// When the list was first seen with these ids.
     pub changed_at: Duration,
+    /// What the store had before the test. It is no output of any input.
+    #[serde(default)]
+    pub old_ids: Vec<String>,
+    /// The ids that an earlier list had, each with the time at which it was first missing.
+    #[serde(default)]
+    pub vanished: BTreeMap<String, Duration>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -88,10 +101,49 @@ impl Topics {
     /// Keeps the ids that a store has at the time `now` of the recording.
     pub(crate) fn update_listing(&mut self, store: &Side, ids: Vec<String>, now: Duration) {
         let listing = self.listings.entry(store.clone()).or_default();
-        if listing.ids.len() != ids.len() {
+        let present: HashSet<&String> = ids.iter().collect();
+        let gone: Vec<_> = listing
+            .ids
+            .iter()
+            .filter(|id| !present.contains(id))
+            .collect();
+        if listing.ids.len() != ids.len() || !gone.is_empty() {
             listing.changed_at = now;
         }
+        listing.vanished.retain(|id, _| !present.contains(id));
+        listing
+            .vanished
+            .extend(gone.into_iter().map(|id| (id.clone(), now)));
         listing.ids = ids;
+    }
+
+    /// Whether rules count the input at this offset.
+    pub(crate) fn counts(&self, partition: &Partition, offset: i64) -> bool {
+        let is_bad = self
+            .bad_inputs
+            .get(partition)
+            .is_some_and(|bad| bad.contains(&offset));
+        let mut ignored = self.ignored_inputs.get(partition).into_iter().flatten();
+        !is_bad && !ignored.any(|range| range.contains(&offset))
+    }
+}
+
+impl Listing {
+    /// The ids without one copy of each old id, with their line numbers.
+    pub(crate) fn new_ids(&self) -> impl Iterator<Item = (i64, &String)> {
+        let mut old = HashMap::<&String, usize>::new();
+        for id in &self.old_ids {
+            *old.entry(id).or_default() += 1;
+        }
+        (1..)
+            .zip(&self.ids)
+            .filter(move |(_, id)| match old.get_mut(id) {
+                Some(copies) if *copies > 0 => {
+                    *copies -= 1;
+                    false
+                }
+                _ => true,
+            })
     }
 }
 

@@ -22,6 +22,10 @@ pub struct CrashTestResult {
     pub not_run: Vec<Round>,
     /// The sides of rules that read a store whose writes no fault was seen to hit.
     pub untested_stores: Vec<Side>,
+    /// Why a failure may not be the service's mistake. Its verdict is then unknown.
+    pub doubt: Option<String>,
+    /// The lines of `chronik.toml` for the feed and the rules, if the test has guessed the rules.
+    pub guess: Option<Vec<String>>,
     /// By the port of a dependency: the times of the service's messages to it.
     pub messages: BTreeMap<u16, Vec<Duration>>,
 }
@@ -30,6 +34,7 @@ pub struct CrashTestResult {
 pub struct RoundResult {
     pub round: Round,
     pub status: RoundStatus,
+    /// Zero for a round that has not run.
     pub took: Duration,
 }
 

@@ -12,7 +12,7 @@ use chronik_client::{BrokerAddress, ErrorCode, bootstrap};
 use chronik_model::ClusterSpec;
 use chronik_model::rule::{Rule, Side};
 use chronik_model::without_passwords;
-use chronik_protocol::records::{Batches, records};
+use chronik_protocol::records::{Batches, Record, records};
 use chronik_registry::client::{Decoder, RegistryClient};
 use chronik_supervisor::ControlError;
 use chronik_supervisor::traffic::{Partition, Traffic};
@@ -23,10 +23,13 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::outcome::{PartitionLog, Topics};
+use crate::postgres::{PostgresError, PostgresSettings};
 
 /// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
 const QUIET: Duration = Duration::from_millis(500);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// More than a service writes to one partition for the few inputs from which a rule is guessed.
+const LAST_RECORDS: i64 = 500;
 const FETCH: FetchOptions = FetchOptions {
     bytes: 0,
     wait: Duration::ZERO,
@@ -47,6 +50,8 @@ pub enum CheckError {
     /// A command of the user failed.
     #[error("`{command}` failed: {why}")]
     Command { command: String, why: String },
+    #[error("cannot read {store}: {source}")]
+    Postgres { store: Side, source: PostgresError },
 }
 
 pub(crate) struct TopicReader {
@@ -58,6 +63,7 @@ pub(crate) struct TopicReader {
     pub max_transaction_timeout: Duration,
     /// For the commands of rules and feeds.
     pub variables: Vec<(&'static str, String)>,
+    pub postgres: PostgresSettings,
 }
 
 pub(crate) fn partitions(view: &ClusterView) -> impl Iterator<Item = Partition> {
@@ -92,6 +98,7 @@ impl TopicReader {
             .map(|name| (name, spec.ports.bootstrap()));
         Self {
             brokers: brokers.collect(),
+            postgres: PostgresSettings::default(),
             registry: RegistryClient::of(&spec.ports.0),
             max_transaction_timeout: spec.settings.max_transaction_timeout(),
             variables: [
@@ -198,9 +205,9 @@ impl TopicReader {
         topics: &mut Topics,
         now: Duration,
     ) -> Result<(), CheckError> {
-        for side in sides.filter(|side| matches!(side, Side::Command(_))) {
+        for side in sides.filter(|side| side.is_store()) {
             // A database may be locked, or lack its table before the first row.
-            let ids = poll_until("the command of a rule succeeds", self.limit, async || {
+            let ids = poll_until("the store of a rule can be read", self.limit, async || {
                 self.list_store(side).await.map_err(Unmet::observed)
             })
             .await?;
@@ -209,11 +216,21 @@ impl TopicReader {
         Ok(())
     }
 
-    /// Returns the ids that the command of a rule prints. Fails if the command fails.
+    /// Returns the values of a column, or the lines that a command prints. Fails if the query or the command fails.
     pub(crate) async fn list_store(&self, store: &Side) -> Result<Vec<String>, CheckError> {
-        let Side::Command(command) = store else {
-            return Ok(Vec::new());
-        };
+        let command =
+            match store {
+                Side::Topic(_) => return Ok(Vec::new()),
+                Side::Command(command) => command,
+                Side::Column(column) => {
+                    return self.postgres.read(column).await.map_err(|source| {
+                        CheckError::Postgres {
+                            store: store.clone(),
+                            source,
+                        }
+                    });
+                }
+            };
         Ok(run_command(command, &self.variables)
             .await?
             .lines()
@@ -282,18 +299,7 @@ impl TopicReader {
         let mut decoder = Decoder::new(self.registry);
         while log.end < end {
             let offset = log.end;
-            let request = fetch_request(
-                topic,
-                &[Position {
-                    partition: index,
-                    offset,
-                }],
-                FETCH,
-            )
-            .with_isolation_level(0);
-            let data = partition_data(leader.call(request).await?, topic, index)
-                .map_err(|code| Unmet::observed(ErrorCode(code)))?;
-            for batch in Batches::new(data.records.unwrap_or_default()) {
+            for batch in fetch_batches(leader, partition, offset).await? {
                 let batch = batch.map_err(Unmet::observed)?;
                 if self.registry.is_some() {
                     decoder
@@ -309,6 +315,26 @@ impl TopicReader {
             }
         }
         Ok(())
+    }
+
+    /// Returns the decoded records of one fetch near the end of a partition, also those of open transactions.
+    pub(crate) async fn last_records(
+        &self,
+        view: &ClusterView,
+        partition: &Partition,
+    ) -> Result<Vec<Record>, Unmet> {
+        let leader = self.connect_to_leader(view, partition).await?;
+        let offset_of = |spec| leader.list_offset(&partition.topic, partition.index as u32, spec);
+        let start = offset_of(OffsetSpec::Earliest)
+            .await?
+            .max(offset_of(OffsetSpec::Latest).await? - LAST_RECORDS);
+        let mut found = Vec::new();
+        for batch in fetch_batches(&leader, partition, start).await? {
+            found.extend(records(&batch.map_err(Unmet::observed)?).map_err(Unmet::observed)?);
+        }
+        let mut decoder = Decoder::new(self.registry);
+        decoder.prepare(&found).await.map_err(Unmet::observed)?;
+        Ok(found.iter().map(|record| decoder.decode(record)).collect())
     }
 
     /// Fetches metadata from all nodes and keeps, for each partition, the entry with the highest leader epoch. Fails if
@@ -390,6 +416,23 @@ impl TopicReader {
         }
         Ok(ends)
     }
+}
+
+/// Also returns the batches of open and aborted transactions.
+async fn fetch_batches(
+    leader: &Admin,
+    partition: &Partition,
+    offset: i64,
+) -> Result<Batches, Unmet> {
+    let index = partition.index as u32;
+    let position = Position {
+        partition: index,
+        offset,
+    };
+    let request = fetch_request(&partition.topic, &[position], FETCH).with_isolation_level(0);
+    let data = partition_data(leader.call(request).await?, &partition.topic, index)
+        .map_err(|code| Unmet::observed(ErrorCode(code)))?;
+    Ok(Batches::new(data.records.unwrap_or_default()))
 }
 
 async fn is_compacted(broker: &Admin, topic: &str) -> Result<bool, Unmet> {

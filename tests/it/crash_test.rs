@@ -27,6 +27,7 @@ const CONSUMER_ROUNDS: &[RoundEvidence] = &[
     ("sigterm", "app-exit"),
     ("aborted-input", "hold fetch"),
     ("no-offsets", "app-kill"),
+    ("retention", "app-expired-input"),
 ];
 const BAD_INPUT_ROUNDS: &[RoundEvidence] = &[
     ("repeated-input", "app-bad-input"),
@@ -46,6 +47,7 @@ pub(crate) const DEPENDENCY_ROUNDS: &[RoundEvidence] = &[
     ("failed-write", "fail message 1"),
     ("lost-write-response", "lose response 1"),
     ("dependency-outage", "cut off"),
+    ("write-error", "error for message 1"),
 ];
 
 /// Returns the exit code and the JSON envelope.
@@ -204,15 +206,29 @@ fn an_at_least_once_consumer_fails_a_crash_test_that_expects_exactly_once() {
 }
 
 #[test]
-fn the_crash_test_refuses_to_run_if_the_application_output_already_has_records() {
-    let (code, error) = crash_test(
-        &User::new(),
-        &["--feed=a", "--expect=a -> exec:seq 9999"],
-        SINK,
-    );
+fn old_ids_in_the_store_do_not_count_as_outputs() {
+    let (code, verdict) = crash_test(&User::new(), &["--expect=a -> exec:seq 9999"], SINK);
     assert!(
-        code == 5 && error.to_string().contains("could hide a loss"),
-        "{error}"
+        code == 7 && verdict.to_string().contains("--reset"),
+        "{verdict}"
+    );
+}
+
+#[test]
+fn without_options_the_test_guesses_the_rule_and_finds_the_bug() {
+    let (code, verdict) = crash_test(
+        &User::new(),
+        &[],
+        &format!("$BIN topic create a; $BIN topic create b; {COMMITS_EARLY}"),
+    );
+    assert_eq!(
+        (code, results(&verdict)),
+        (1, vec!["pass", "fail"]),
+        "{verdict}"
+    );
+    assert_eq!(
+        verdict["data"]["rules"][0]["rule"], "a -> b.id",
+        "{verdict}"
     );
 }
 

@@ -10,10 +10,14 @@ use serde_json::Value;
 use crate::crash_test::{DEPENDENCY_ROUNDS, SINK_RULE, crash_test, crash_test_with, results};
 use crate::support::user::{SINK, User};
 
-/// Serves lines `FILE ID`: adds the id to the file unless it is there, and answers `new` or `old`.
+/// Serves requests of one line, `PUT /FILE/ID HTTP/1.1`: adds the id to the file unless it is there, and answers `new`
+/// or `old`.
 fn serve_store(mut client: &TcpStream, directory: &Path) -> Option<()> {
     for line in BufReader::new(client).lines().map_while(Result::ok) {
-        let (name, id) = line.split_once(' ')?;
+        let (name, id) = line
+            .strip_prefix("PUT /")?
+            .strip_suffix(" HTTP/1.1")?
+            .split_once('/')?;
         let path = directory.join(name);
         let mut file = File::options().create(true).append(true).open(&path).ok()?;
         let is_new = fs::read_to_string(&path).ok()?.lines().all(|old| old != id);
@@ -33,7 +37,7 @@ fn test_sink(write: &str, rounds: &str) -> (i32, Value) {
     let directory = user.path("tmp");
     let script = format!(
         r#"exec 3<>/dev/tcp/127.0.0.1/$STORE || exit
-        add() {{ echo "$1 $id" >&3 && read answer <&3 || exit; }}
+        add() {{ echo "PUT /$1/$id HTTP/1.1" >&3 && read answer <&3 && [ ${{#answer}} = 3 ] || exit; }}
         while read id; do {write}; done < <($BIN consume a --from-beginning --follow --format '{{key}}')"#
     );
     fs::write(directory.join("sink"), script).unwrap();
@@ -58,7 +62,7 @@ fn test_sink(write: &str, rounds: &str) -> (i32, Value) {
 fn a_correct_sink_passes_the_rounds_that_hit_its_store() {
     let rounds: Vec<_> = DEPENDENCY_ROUNDS.iter().map(|(round, _)| *round).collect();
     let (code, verdict) = test_sink("add ids", &rounds.join(","));
-    assert_eq!((code, results(&verdict)), (0, vec!["pass"; 6]), "{verdict}");
+    assert_eq!((code, results(&verdict)), (0, vec!["pass"; 7]), "{verdict}");
     assert_eq!(verdict["data"]["partial"], false, "{verdict}");
     let faults = verdict["data"]["faults"].to_string();
     for (round, evidence) in DEPENDENCY_ROUNDS {
@@ -86,7 +90,7 @@ fn a_store_whose_writes_no_fault_has_hit_is_no_plain_pass() {
     for words in [
         "PASS, BUT NOT FULLY TESTED",
         "--dependency",
-        "--also repeated-input",
+        "--also retention,repeated-input",
     ] {
         assert!(text.contains(words), "{text}");
     }
@@ -104,7 +108,7 @@ fn a_failed_test_can_be_repeated_and_its_report_survives_a_failed_start() {
         "--reset=rm -f ids",
     ];
     assert_eq!(crash_test(&user, &options, SINK).0, 1);
-    assert_eq!(crash_test(&user, &options[..4], SINK).0, 5);
+    assert_eq!(crash_test(&user, &options, "false").0, 5);
     for name in [
         "report.html",
         "junit.xml",

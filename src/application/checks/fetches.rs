@@ -7,6 +7,7 @@ use chronik_supervisor::traffic::{FetchedRange, Partition, Traffic};
 use super::non_empty;
 use super::offset_set::OffsetSet;
 use super::problem::{ClientProblem, Gap};
+use crate::outcome::Topics;
 
 pub(super) struct Fetches<'a> {
     traffic: &'a Traffic,
@@ -24,7 +25,7 @@ pub(super) struct ClientFetches<'a> {
 impl<'a> Fetches<'a> {
     /// Indexes the fetches in `traffic` by consumer group and partition, and counts each client's new and repeated
     /// records.
-    pub(super) fn new(traffic: &'a Traffic) -> Self {
+    pub(super) fn new(traffic: &'a Traffic, topics: &Topics) -> Self {
         let mut all = Self {
             traffic,
             by_group: BTreeMap::new(),
@@ -48,6 +49,11 @@ impl<'a> Fetches<'a> {
             client.new_records += fetch.records - again;
             client.repeated_records += again;
             client.repeats.extend((again > 0).then_some(fetch));
+        }
+        for ((_, partition), fetched) in &mut all.by_group {
+            for offsets in topics.ignored_inputs.get(*partition).into_iter().flatten() {
+                fetched.insert(offsets);
+            }
         }
         all
     }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::record_times::RecordTimes;
 use crate::Recording;
-use crate::outcome::{BatchState, Topics};
+use crate::outcome::{BatchState, Listing, Topics};
 use chronik_model::rule::{Rule, Side};
 
 /// A finding shows this many characters of an id.
@@ -32,7 +32,7 @@ pub(crate) enum RecordId<'a> {
 }
 
 impl<'a> RecordId<'a> {
-    fn parse(text: &'a str) -> Self {
+    pub(crate) fn parse(text: &'a str) -> Self {
         Uuid::try_parse(text).map_or(Self::Text(text), Self::Uuid)
     }
 }
@@ -41,7 +41,7 @@ impl<'a> RecordId<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Occurrence<'a> {
     pub id: RecordId<'a>,
-    id_text: &'a str,
+    pub id_text: &'a str,
     pub key: Option<&'a str>,
     /// Its ids for all rules.
     ids: &'a [Option<String>],
@@ -75,8 +75,8 @@ impl<'a> Occurrences<'a> {
                 .listings
                 .get(side)
                 .into_iter()
-                .flat_map(|listing| &listing.ids);
-            for (offset, id_text) in (1..).zip(lines) {
+                .flat_map(Listing::new_ids);
+            for (offset, id_text) in lines {
                 let id = RecordId::parse(id_text);
                 all.committed.entry(id).or_default().push(Occurrence {
                     id,
@@ -97,7 +97,6 @@ impl<'a> Occurrences<'a> {
 
     fn add_log(&mut self, side: &Side, partition: &'a Partition, topics: &'a Topics) {
         let log = &topics.logs[partition];
-        let bad = topics.bad_inputs.get(partition);
         let Some(index) = log.sides.iter().position(|own| own == side) else {
             return;
         };
@@ -109,7 +108,7 @@ impl<'a> Occurrences<'a> {
                 BatchState::Aborted => &mut self.aborted,
             };
             for record in &batch.records {
-                if bad.is_some_and(|bad| bad.contains(&record.offset)) {
+                if !topics.counts(partition, record.offset) {
                     continue;
                 }
                 if let Some(Some(id_text)) = record.ids.get(index) {
@@ -137,11 +136,22 @@ impl<'a> Matching<'a> {
         let Recording {
             traffic, topics, ..
         } = recording;
+        let mut inputs = Occurrences::new(std::slice::from_ref(&rule.input), topics);
+        // The numbers in the store of an amount are no ids.
+        let mut outputs = Occurrences::default();
+        if rule.amount.is_none() {
+            outputs = Occurrences::new(&rule.outputs, topics);
+            if topics.shared_ids.contains(&rule.input) {
+                for events in inputs.committed.values_mut() {
+                    events.drain(..events.len() - 1);
+                }
+            }
+        }
         Self {
             recording,
             rule,
-            inputs: Occurrences::new(std::slice::from_ref(&rule.input), topics),
-            outputs: Occurrences::new(&rule.outputs, topics),
+            inputs,
+            outputs,
             times: RecordTimes::new(traffic),
             topics,
         }
@@ -151,9 +161,11 @@ impl<'a> Matching<'a> {
     pub(crate) fn unused_outputs(&self) -> impl Iterator<Item = &Side> {
         self.rule.outputs.iter().filter(|side| {
             let own = Occurrences::new(std::slice::from_ref(side), self.topics);
-            own.committed
-                .keys()
-                .all(|id| !self.inputs.committed.contains_key(id))
+            self.rule.amount.is_none()
+                && own
+                    .committed
+                    .keys()
+                    .all(|id| !self.inputs.committed.contains_key(id))
         })
     }
 

@@ -4,20 +4,19 @@
 //! |---|---|---|
 //! | lost | all groups have committed past it, or the consumer has skipped it | error |
 //! | stuck | a live consumer has its partition, and does not advance: see [`super::stuck`] | error |
+//! | stopped | under `crash-test`, no consumer of the running service advances | error |
 //! | pending | anything else, such as an output in an open transaction | unknown |
 //!
 //! The input of a command has no offset, so it counts as lost.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, HashMap};
 
-use chronik_supervisor::traffic::{IncidentKind, Partition};
-use chronik_supervisor::{DependencyFault, Fault, ServiceFault};
+use chronik_supervisor::traffic::Partition;
 
-use super::lost::FirstBatchBySequence;
-use super::matching::{Matching, Occurrence};
-use super::problem::{Doubt, Repair, RuleProblem};
-use super::{non_empty, stuck};
+use super::matching::{Matching, Occurrence, RecordId};
+use super::problem::{Doubt, RuleProblem};
+use super::repair::repair;
+use super::{non_empty, waiting};
 
 /// Reports the input records for which the application wrote no output. Classifies them as lost, stuck behind a stalled
 /// consumer, still pending, or in an open transaction.
@@ -45,28 +44,38 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
         return vec![RuleProblem::Undecided(doubt)];
     }
     [
-        non_empty(lost).map(|inputs| RuleProblem::Lost {
-            repair: repair(matching, inputs[0]),
-            inputs,
-        }),
-        non_empty(waiting).map(|inputs| match stall(matching, &inputs) {
-            _ if let Some(rebalances) = rebalance_loop(matching, inputs[0]) => {
-                RuleProblem::RebalanceLoop { inputs, rebalances }
-            }
-            Some(_) if inputs.iter().all(|input| is_skipped(matching, *input)) => {
-                RuleProblem::Lost {
-                    repair: repair(matching, inputs[0]),
-                    inputs,
-                }
-            }
-            Some(time) => RuleProblem::Stuck { inputs, time },
-            None => RuleProblem::Pending(inputs),
-        }),
+        non_empty(lost).map(|inputs| loss(matching, inputs)),
+        non_empty(waiting).map(|inputs| waiting::classify(matching, inputs)),
         non_empty(in_transaction).map(RuleProblem::InOpenTransaction),
     ]
     .into_iter()
     .flatten()
     .collect()
+}
+
+/// Tells inputs whose outputs were never written from those whose outputs a store has lost.
+pub(super) fn loss<'a>(matching: &Matching<'a>, inputs: Vec<Occurrence<'a>>) -> RuleProblem<'a> {
+    let vanished: HashMap<_, _> = matching
+        .rule
+        .outputs
+        .iter()
+        .filter_map(|side| matching.topics.listings.get(side))
+        .flat_map(|listing| &listing.vanished)
+        .map(|(id, at)| (RecordId::parse(id), *at))
+        .collect();
+    let (gone, unwritten): (Vec<_>, Vec<_>) = inputs
+        .into_iter()
+        .partition(|input| vanished.contains_key(&input.id));
+    match gone.first() {
+        Some(first) => RuleProblem::Vanished {
+            at: vanished[&first.id],
+            inputs: gone,
+        },
+        None => RuleProblem::Lost {
+            repair: repair(matching, unwritten[0]),
+            inputs: unwritten,
+        },
+    }
 }
 
 /// With `=>`, each input needs an output of its own.
@@ -98,7 +107,7 @@ fn doubt(matching: &Matching<'_>) -> Option<Doubt> {
 
 /// The offset below which no consumer will process a record. Any group may be the one that writes the output, so
 /// the slowest one counts. Without commits, it is the lowest offset that was ever fetched.
-fn passed_offset(matching: &Matching<'_>, partition: &Partition) -> i64 {
+pub(super) fn passed_offset(matching: &Matching<'_>, partition: &Partition) -> i64 {
     let committed = matching
         .topics
         .committed
@@ -114,169 +123,4 @@ fn passed_offset(matching: &Matching<'_>, partition: &Partition) -> i64 {
     committed
         .or_else(|| fetches.map(|fetch| fetch.offsets.start).min())
         .unwrap_or(0)
-}
-
-/// `None` if the traffic does not show a cause.
-fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
-    if matching.pairs().next().is_none() {
-        return Some(Repair::CorrectTheRule);
-    }
-    if input.partition.is_none() {
-        return Some(Repair::Outbox);
-    }
-    let batches = &matching.times.traffic.batches;
-    let sequences = FirstBatchBySequence::new(batches.iter());
-    if batches.iter().any(|batch| sequences.is_reuse(batch)) {
-        // The finding about the producer has the cause.
-        return None;
-    }
-    repair_of_write(matching, input).or_else(|| repair_of_consumer(matching, input))
-}
-
-/// The cause of a loss that follows a bad input, or a fault of a dependency.
-fn repair_of_write(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
-    if !matching.topics.bad_inputs.is_empty() {
-        return Some(Repair::SkipOnlyBadRecord);
-    }
-    let times = &matching.times;
-    let committed = times.first_commit_past(input)?.at;
-    let mut faults = times
-        .traffic
-        .faults
-        .iter()
-        .filter(|period| period.began < committed);
-    let is_restart = |fault: &Fault| {
-        matches!(
-            fault,
-            Fault::Application(ServiceFault::Kill | ServiceFault::Exit)
-        )
-    };
-    let restart = faults
-        .clone()
-        .next_back()
-        .filter(|period| is_restart(&period.fault));
-    let Fault::Application(ServiceFault::Dependency(_, fault)) =
-        faults.rfind(|period| !is_restart(&period.fault))?.fault
-    else {
-        return None;
-    };
-    if let Some(restart) = restart {
-        let fetches = times.fetches(input).next()?.at..times.fetches(input).last()?.at;
-        return fetches
-            .contains(&restart.began)
-            .then_some(Repair::OneTransaction);
-    }
-    let is_hold = matches!(
-        fault,
-        DependencyFault::HoldMessage(_)
-            | DependencyFault::HoldResponse(_)
-            | DependencyFault::HoldAll
-    );
-    (!is_hold).then_some(Repair::RetryWrite)
-}
-
-fn repair_of_consumer(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Repair> {
-    let Some(fetch) = matching.times.fetches(input).last() else {
-        return Some(Repair::StartOffset);
-    };
-    // The instance that has committed the input has never fetched it.
-    let committed = matching
-        .times
-        .first_commit_past(input)
-        .map(|commit| commit.at);
-    let mut faults = matching.times.faults_after(fetch);
-    if faults.any(|period| {
-        period.fault == Fault::Application(ServiceFault::Kill) && Some(period.began) < committed
-    }) {
-        return Some(Repair::StartOffset);
-    }
-    let traffic = matching.times.traffic;
-    let has_error = |until| {
-        traffic.incidents.iter().any(|incident| {
-            matches!(incident.kind, IncidentKind::Error(_))
-                && (fetch.at..until).contains(&incident.at)
-        })
-    };
-    if matching
-        .times
-        .first_commit_past(input)
-        .is_some_and(|commit| commit.transactional && has_error(commit.at))
-    {
-        return Some(Repair::SeekAfterAbort);
-    }
-    // A SIGTERM may have been for another instance.
-    let on_stop = traffic
-        .closed
-        .contains_key(&fetch.connection)
-        .then_some(Repair::FlushOnStop);
-    // A service may still fetch after its SIGTERM.
-    let earlier = traffic
-        .faults
-        .iter()
-        .rfind(|period| period.began < fetch.at);
-    if earlier.is_some_and(|period| period.fault == Fault::Application(ServiceFault::Stop))
-        && matching
-            .times
-            .faults_after(fetch)
-            .next()
-            .is_some_and(|period| period.fault == Fault::Application(ServiceFault::Exit))
-    {
-        return on_stop;
-    }
-    if matching.times.rebalance_after(fetch).is_some() {
-        return Some(Repair::FlushOnRevoke);
-    }
-    Some(match matching.times.faults_after(fetch).next()?.fault {
-        Fault::Application(ServiceFault::Stop) => on_stop?,
-        Fault::Application(ServiceFault::ExtraMember) => Repair::FlushOnRevoke,
-        _ => Repair::CommitLast,
-    })
-}
-
-/// Whether a later input of the partition has its output, and no committed offset waits for this one.
-fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
-    let is_awaited = matching
-        .topics
-        .committed
-        .values()
-        .flat_map(BTreeMap::keys)
-        .any(|partition| Some(partition) == input.partition)
-        && matching.times.fetches(input).next().is_some();
-    !is_awaited
-        && matching
-            .pairs()
-            .any(|(done, _)| done[0].partition == input.partition && done[0].offset > input.offset)
-}
-
-fn rebalance_loop(matching: &Matching<'_>, waiting: Occurrence<'_>) -> Option<usize> {
-    stuck::rebalance_loop(matching.times.traffic, waiting.partition?)
-}
-
-fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration> {
-    let mut firsts = BTreeMap::new();
-    for input in waiting {
-        firsts.entry(input.partition?).or_insert(*input);
-    }
-    let traffic = matching.times.traffic;
-    let last_output = last_output(matching);
-    firsts.into_iter().find_map(|(partition, input)| {
-        let since = stuck::readable_since(traffic, matching.topics, partition, input.offset)?;
-        stuck::longest_stall(traffic, partition, since.max(last_output))
-    })
-}
-
-/// When the last new id reached an output. A service that repeats its work does not advance.
-fn last_output(matching: &Matching<'_>) -> Duration {
-    let acked = matching
-        .outputs
-        .committed
-        .values()
-        .chain(matching.outputs.open.values())
-        .filter_map(|all| Some(matching.times.acked_batch(all[0])?.ended));
-    let listed = matching
-        .rule
-        .outputs
-        .iter()
-        .filter_map(|side| Some(matching.topics.listings.get(side)?.changed_at));
-    acked.chain(listed).max().unwrap_or_default()
 }

@@ -1,5 +1,6 @@
 //! The checks of an application. Each file states one rule, and compares the traffic with the topics without any I/O.
 
+pub(crate) mod amount;
 mod counts;
 mod duplicates;
 mod early_commit;
@@ -13,9 +14,11 @@ mod order;
 pub(crate) mod problem;
 mod producer;
 pub(crate) mod record_times;
+mod repair;
 mod stuck;
 mod torn_transaction;
 mod unacked;
+mod waiting;
 mod weak_settings;
 
 use chronik_model::millis;
@@ -53,7 +56,7 @@ pub(crate) struct CheckedClient<'a> {
 /// Checks each Kafka client in the recorded traffic for problems such as duplicates, skipped offsets and stalls. Yields
 /// one result per client, in the order of `recording.traffic.clients`.
 pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClient<'_>> {
-    let fetches = Fetches::new(&recording.traffic);
+    let fetches = Fetches::new(&recording.traffic, &recording.topics);
     let mut stored = StoredRecords::new(&recording.traffic, &recording.topics);
     let acks = lost::LastAcks::new(&recording.traffic);
     let ends = torn_transaction::RequestedEnds::new(&recording.traffic);
@@ -79,6 +82,9 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
 /// Compares an application's output records with its input records. Returns the problems found, such as missing,
 /// repeated or reordered outputs.
 pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
+    if matching.rule.amount.is_some() {
+        return Vec::from_iter(amount::check(matching));
+    }
     let mut problems = missing_output::check(matching);
     problems.extend(counts::find_duplicates(matching));
     problems.extend(counts::find_orphan_outputs(matching));

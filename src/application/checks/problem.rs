@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch};
 
+use super::amount::Totals;
 use super::matching::Occurrence;
 use crate::fault::RunFault;
 
@@ -13,6 +14,17 @@ pub(crate) enum RuleProblem<'a> {
         inputs: Vec<Occurrence<'a>>,
         repair: Option<Repair>,
     },
+    /// A store has had the outputs of these inputs, and was first seen without one of them at this time.
+    Vanished {
+        inputs: Vec<Occurrence<'a>>,
+        at: Duration,
+    },
+    /// The service runs, but no consumer of it has made progress for this long.
+    Stopped {
+        inputs: Vec<Occurrence<'a>>,
+        time: Duration,
+    },
+    WrongAmount(Totals),
     Stuck {
         inputs: Vec<Occurrence<'a>>,
         time: Duration,
@@ -49,6 +61,9 @@ pub(crate) enum Repair {
     CorrectTheRule,
     StartOffset,
     CommitLast,
+    /// Like `CommitLast`, for librdkafka.
+    CommitExplicitOffsets,
+    NoAutoCommit,
     FlushOnRevoke,
     FlushOnStop,
     SeekAfterAbort,
@@ -72,6 +87,8 @@ pub(crate) enum Doubt {
     RemovedRecords,
     RepeatedIds,
     NoRepeatedKey,
+    /// The store of an amount has a value that is no number.
+    NoNumber,
 }
 
 pub(crate) enum ClientProblem<'a> {

@@ -13,7 +13,6 @@ use super::non_empty;
 use super::problem::{ClientProblem, Stall};
 use crate::Recording;
 use crate::outcome::Topics;
-use chronik_model::rule::Side;
 
 /// A member that joins or leaves causes up to two (KIP-429).
 const MIN_LOOP_REBALANCES: usize = 3;
@@ -57,7 +56,7 @@ pub(super) fn check(recording: &Recording, client: usize) -> Option<ClientProble
         .options
         .rules
         .iter()
-        .any(|rule| matches!(rule.input, Side::Command(_)));
+        .any(|rule| rule.input.is_store());
     non_empty(stalls)
         .map(ClientProblem::Stuck)
         .or((!has_command).then_some(ClientProblem::NotChecked { topic }))
@@ -183,7 +182,7 @@ pub(super) fn rebalance_loop(traffic: &Traffic, partition: &Partition) -> Option
         .then_some(joins.len())
 }
 
-fn median_interval(times: &[Duration]) -> Duration {
+pub(super) fn median_interval(times: &[Duration]) -> Duration {
     let mut intervals: Vec<_> = times
         .windows(2)
         .map(|pair| pair[1].saturating_sub(pair[0]))

@@ -12,8 +12,8 @@ use crate::outcome::Topics;
 use crate::report::ApplicationReport;
 use crate::{Recording, VerdictOptions};
 
-pub(super) struct Checker<'a> {
-    options: &'a VerdictOptions,
+pub(super) struct Checker {
+    options: VerdictOptions,
     /// What has been read so far.
     pub topics: Topics,
     /// The input of the last complete check.
@@ -24,18 +24,18 @@ pub(super) struct Checker<'a> {
     pub untested_stores: BTreeSet<Side>,
 }
 
-impl<'a> Checker<'a> {
-    pub(super) fn new(options: &'a VerdictOptions) -> Self {
+impl Checker {
+    pub(super) fn new(options: &VerdictOptions) -> Self {
         let sides = options.rules.iter().flat_map(Rule::sides);
         Self {
-            options,
+            options: VerdictOptions {
+                is_supervised: true,
+                ..options.clone()
+            },
             topics: Topics::default(),
             recording: Recording::default(),
             has_seen_early_commit: false,
-            untested_stores: sides
-                .filter(|side| matches!(side, Side::Command(_)))
-                .cloned()
-                .collect(),
+            untested_stores: sides.filter(|side| side.is_store()).cloned().collect(),
         }
     }
 
@@ -72,9 +72,37 @@ impl<'a> Checker<'a> {
         self.topics
             .logs
             .iter()
-            .filter(|(partition, _)| self.recording.is_input(partition))
+            .filter(|(_, log)| {
+                self.options
+                    .rules
+                    .iter()
+                    .any(|rule| log.sides.contains(&rule.input))
+            })
             .map(|(partition, log)| (partition.clone(), log.end))
             .collect()
+    }
+
+    /// Whether a store had an id, or an amount other than zero, before the test.
+    pub(super) fn has_old_data(&self) -> bool {
+        let mut old_ids = self
+            .topics
+            .listings
+            .values()
+            .flat_map(|listing| &listing.old_ids);
+        let is_zero = |value: &String| value.parse::<f64>().is_ok_and(|number| number == 0.0);
+        !old_ids.all(is_zero)
+    }
+
+    /// Lets no rule count the inputs from `starts` to the end of what has been read.
+    pub(super) fn ignore_inputs_since(&mut self, starts: &BTreeMap<Partition, i64>) {
+        for (partition, end) in self.input_ends() {
+            let start = starts.get(&partition).copied().unwrap_or(0);
+            self.topics
+                .ignored_inputs
+                .entry(partition)
+                .or_default()
+                .push(start..end);
+        }
     }
 
     /// The number of batches that the service has sent to each output topic of the rules.

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use chronik_model::rule::Side;
-
 use crate::round::RoundStatus;
-use crate::{CheckError, RunnerError};
+use crate::{CheckError, PostgresError, RunnerError};
 
 /// The result of a part of a round. `?` leaves the round as soon as its status is not a pass.
 pub(super) type Outcome<T = ()> = Result<T, RoundEnd>;
@@ -47,8 +45,16 @@ pub enum CrashTestError {
     },
     #[error("cannot open the relay on port {port}: {source}")]
     RelayPort { port: u16, source: std::io::Error },
-    #[error("{0} lists ids before the first record was fed, and they could hide a loss")]
-    OldOutputs(Side),
+    #[error(transparent)]
+    Store(CheckError),
+    #[error("cannot search the database for the outputs: {0}")]
+    Search(PostgresError),
+    #[error("the service connected, but fetched no topic within {} s", .0.as_secs())]
+    NoInputFound(Duration),
+    #[error("the service seems to reject the records that the test has written to {}", .0.join(" and "))]
+    RejectedInput(Vec<String>),
+    #[error("the service has read the records of {}, but their ids came out nowhere that the test can see", .0.join(" and "))]
+    NoOutputFound(Vec<String>),
     #[error("cannot feed the service: {0}")]
     Feed(#[from] chronik_registry::client::EncodeError),
     #[error("cannot write to or read from the cluster: {0}")]

@@ -44,14 +44,18 @@ pub(super) trait Process {
 pub(super) struct CommandLauncher<'a> {
     pub command: &'a CommandSpec,
     /// The variables that point the service at the relays of its dependencies.
-    pub relay_variables: Vec<(&'a str, String)>,
+    pub relay_variables: Vec<(String, String)>,
 }
 
 #[async_trait(?Send)]
 impl Launcher for CommandLauncher<'_> {
     async fn start(&self, number: u32) -> Result<Box<dyn Process>, RunnerError> {
         let mut variables = instance_variables(number)?;
-        variables.extend(self.relay_variables.iter().cloned());
+        variables.extend(
+            self.relay_variables
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.clone())),
+        );
         Ok(Box::new(self.command.spawn(&variables).await?))
     }
 

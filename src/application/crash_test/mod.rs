@@ -11,13 +11,16 @@
 
 mod checker;
 mod dependency;
+mod doubt;
 mod environment;
 mod error;
 mod feed;
+mod guess;
 mod harness;
 mod instances;
 mod launcher;
 mod profile;
+mod progress;
 mod round_choice;
 mod rounds;
 mod setup;
@@ -29,15 +32,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_model::ClusterSpec;
-use chronik_supervisor::{ClusterHandle, HealScope};
+use chronik_model::rule::Rule;
+use chronik_supervisor::{ClusterHandle, FaultApi, HealScope};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use self::dependency::{Dependency, DependencyError};
 use self::dependency::{DependencyRelay, RelayListener};
+use self::doubt::doubt;
 pub use self::error::CrashTestError;
 use self::error::{Outcome, RoundEnd, end_with, status_so_far};
 pub use self::feed::FeedPlan;
 use self::harness::{Harness, Testbed};
+pub use self::progress::Progress;
 pub use self::round_choice::RoundChoice;
 use self::round_choice::{ServiceFacts, remaining};
 pub use self::rounds::Round;
@@ -51,6 +58,10 @@ use crate::{CommandSpec, Recording, VerdictOptions};
 pub const LOG_MARK: &str = "--- chronik-dev";
 pub(crate) const ROUND_MARK: &str = "start of round";
 
+/// The partitions of a topic for which the user has chosen no number.
+pub const PARTITIONS: u32 = 3;
+
+/// If the feed or the rules are empty, the test guesses them.
 pub struct CrashTestPlan {
     /// The topics to create, with their numbers of partitions.
     pub topics: BTreeMap<String, u32>,
@@ -62,15 +73,22 @@ pub struct CrashTestPlan {
     pub reset: Option<String>,
     /// The longest wait for a start or another step of the service.
     pub timeout: Duration,
+    /// False until the test has guessed the rules.
+    pub has_guessed_rules: bool,
 }
 
 impl CrashTestPlan {
+    /// `None` if the input of the rule is a store.
+    fn input_of<'r>(&self, rule: &'r Rule) -> Option<&'r str> {
+        rule.input.topic(|name| self.topics.contains_key(name))
+    }
+
     /// Empty for a service that is not fed through Kafka.
     fn input_topics(&self) -> Vec<&str> {
         self.options
             .rules
             .iter()
-            .filter_map(|rule| rule.input.topic(|name| self.topics.contains_key(name)))
+            .filter_map(|rule| self.input_of(rule))
             .chain(self.feed.topics.keys().map(String::as_str))
             .collect()
     }
@@ -86,34 +104,50 @@ pub struct CrashTest<'a> {
 }
 
 impl<'a> CrashTest<'a> {
-    /// Creates the topics, starts the service, and waits until it fetches an input.
-    ///
-    /// Also fails if a store of a rule has old ids, because they could hide lost records.
-    pub async fn start(
-        plan: &'a CrashTestPlan,
+    /// Runs the command of `--reset`, and opens the relays. [`Self::start`] must follow.
+    pub async fn prepare(
+        plan: CrashTestPlan,
         command: &'a CommandSpec,
         handle: &'a ClusterHandle,
         spec: &ClusterSpec,
     ) -> Result<Self, CrashTestError> {
-        let (testbed, listeners) = setup::real_testbed(plan, command, handle, spec).await?;
+        let (testbed, listeners) = setup::real_testbed(&plan, command, handle, spec).await?;
         Ok(Self {
             _listeners: listeners,
-            ..Self::start_on(plan, testbed).await?
+            ..Self::on_testbed(plan, testbed).await?
         })
     }
 
-    async fn start_on(
-        plan: &'a CrashTestPlan,
-        testbed: Testbed<'a>,
-    ) -> Result<Self, CrashTestError> {
-        let mut harness = Harness::new(plan, testbed).await?;
-        into_status(setup::first_start(&mut harness).await)?;
+    async fn on_testbed(plan: CrashTestPlan, testbed: Testbed<'a>) -> Result<Self, CrashTestError> {
         Ok(Self {
-            harness,
+            harness: Harness::new(plan, testbed).await?,
             results: Vec::new(),
             has_repeated_round: false,
             _listeners: Vec::new(),
         })
+    }
+
+    /// Creates the topics, starts the service, and waits until it fetches an input. Returns the rules if it has guessed
+    /// them.
+    pub async fn start(&mut self) -> Result<Option<&[Rule]>, CrashTestError> {
+        into_status(setup::first_start(&mut self.harness).await)?;
+        let plan = &self.harness.plan;
+        Ok(plan.has_guessed_rules.then_some(&plan.options.rules))
+    }
+
+    /// What the test waits for at each moment, such as `the service to start`.
+    pub fn waiting_for(&self) -> watch::Receiver<String> {
+        self.harness.waiting_for.subscribe()
+    }
+
+    /// `None` until the first round has shown the steps of the service.
+    pub fn progress(&self) -> Option<Progress> {
+        let upcoming = self
+            .harness
+            .plan
+            .rounds
+            .upcoming(&ServiceFacts::of(&self.harness), &self.results);
+        (!self.results.is_empty()).then(|| Progress::estimate(&self.results, &upcoming))
     }
 
     /// Returns `None` after the last round. Also returns `None` once a round has failed or was undecided, because its
@@ -126,19 +160,32 @@ impl<'a> CrashTest<'a> {
     /// Injects the fault of a round, ends it, and waits until the service has caught up. Skips a round that does not
     /// apply. A round that does not pass still returns `Ok`.
     pub async fn execute_round(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
-        let began = Instant::now();
-        let status = match ServiceFacts::of(&self.harness).obstacle(round) {
-            Some(status) => self.harness.plan.rounds.judge(round, status),
-            None => into_status(run_round(&mut self.harness, round).await)?,
-        };
-        let result = RoundResult {
-            round,
-            status,
-            took: began.elapsed(),
+        let result = match ServiceFacts::of(&self.harness).obstacle(round) {
+            Some(status) => RoundResult {
+                round,
+                status: self.harness.plan.rounds.judge(round, status),
+                took: Duration::ZERO,
+            },
+            None => self.run_and_judge(round).await?,
         };
         self.results.push(result.clone());
         self.repeat_round_for_early_commits();
         Ok(result)
+    }
+
+    async fn run_and_judge(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
+        let began = Instant::now();
+        let mut status = into_status(run_round(&mut self.harness, round).await)?;
+        if let RoundStatus::Failed(why) = &status
+            && doubt(&self.harness, round).is_some()
+        {
+            status = RoundStatus::Undecided(why.clone());
+        }
+        Ok(RoundResult {
+            round,
+            status,
+            took: began.elapsed(),
+        })
     }
 
     /// Lets `kill-before-produce` run once more if it has passed, and the traffic has shown an early commit all the same.
@@ -167,6 +214,16 @@ impl<'a> CrashTest<'a> {
                 .filter(|round| facts.obstacle(*round).is_none())
                 .collect(),
             messages: message_times(&self.harness),
+            doubt: self
+                .results
+                .last()
+                .filter(|last| last.status.ends_the_test())
+                .and_then(|last| doubt(&self.harness, last.round)),
+            guess: self
+                .harness
+                .plan
+                .has_guessed_rules
+                .then(|| guess::project_lines(&self.harness.plan)),
             rounds: self.results,
             ..CrashTestResult::default()
         };
@@ -189,11 +246,24 @@ impl<'a> CrashTest<'a> {
 /// The service must catch up even after a round whose fault has missed it.
 async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
     harness.mark(&format!("{ROUND_MARK} {round}"));
+    let steps_before = harness.activity.steps.clone();
     let status = status_so_far(round.run(harness).await)?;
     if round.has_fault() {
         harness.environment.heal(HealScope::All).await?;
         harness.relays.iter().for_each(DependencyRelay::heal);
         harness.catch_up().await?;
+    }
+    for step in [
+        FaultApi::Produce,
+        FaultApi::TxnOffsetCommit,
+        FaultApi::EndTxn,
+    ] {
+        if harness.has_step(step) && !steps_before.contains(&step) {
+            harness
+                .profile
+                .triggers
+                .extend(round.trigger().map(|trigger| (step, trigger)));
+        }
     }
     if harness.instances.has_second() {
         harness.redeploy().await?;

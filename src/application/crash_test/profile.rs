@@ -1,6 +1,11 @@
 //! What the test has learned about the service. The feed and the time limits adapt to it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+use chronik_supervisor::FaultApi;
+
+use super::feed::BadInput;
 
 #[derive(Debug, Default)]
 pub(super) struct ServiceProfile {
@@ -11,6 +16,16 @@ pub(super) struct ServiceProfile {
     /// Zero until the service has committed.
     pub commit_interval: Duration,
     pub second_instance: SecondInstance,
+    /// The steps that the service has taken only under a fault, such as the Produce for a dead letter.
+    pub triggers: BTreeMap<FaultApi, Trigger>,
+}
+
+/// A fault that makes a service take a step which it otherwise does not take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    DependencyOutage,
+    ErrorResponses,
+    BadInput(BadInput),
 }
 
 /// What happens when the service is started twice.

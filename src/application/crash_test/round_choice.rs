@@ -57,6 +57,13 @@ impl RoundChoice {
             .min_by_key(|round| facts.obstacle(*round).is_some())
     }
 
+    /// The rounds that will still run, as far as the steps of the service are known.
+    pub(super) fn upcoming(&self, facts: &ServiceFacts, done: &[RoundResult]) -> Vec<Round> {
+        remaining(done)
+            .filter(|round| self.includes(*round, facts) && facts.obstacle(*round).is_none())
+            .collect()
+    }
+
     fn includes(&self, round: Round, facts: &ServiceFacts) -> bool {
         let lacks_option = facts.dependencies == DependencyUse::NoneNamed
             && round
@@ -64,7 +71,12 @@ impl RoundChoice {
                 .any(|need| need == Precondition::Dependency);
         let is_default = match round.selection() {
             Selection::Always => return true,
-            Selection::Default => !lacks_option,
+            Selection::DefaultWith(name)
+                if self.only.iter().any(|chosen| chosen.kind() == name) =>
+            {
+                return !lacks_option;
+            }
+            Selection::Default | Selection::DefaultWith(_) => !lacks_option,
             Selection::OnRequest => false,
         };
         (is_default && self.only.is_empty())

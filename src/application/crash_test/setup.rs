@@ -1,6 +1,7 @@
 //! Prepares the topics, the store and the relays, and starts the service for the first time.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, UNIX_EPOCH};
 
 use chronik_model::ClusterSpec;
 use chronik_model::rule::{Rule, Side};
@@ -8,38 +9,34 @@ use chronik_supervisor::ClusterHandle;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use super::CrashTestPlan;
+use super::checker::Checker;
 use super::dependency::{Dependency, DependencyRelay, RelayListener};
-use super::environment::RunningCluster;
+use super::environment::{Environment, RunningCluster};
 use super::error::{CrashTestError, Outcome};
-use super::feed::{Feed, FeedCommand};
+use super::feed::FeedCommand;
+use super::feed::numbers::first_unused;
 use super::harness::{Harness, Load, Testbed};
 use super::launcher::CommandLauncher;
-use crate::CommandSpec;
+use super::{CrashTestPlan, guess};
 use crate::topics::run_command;
+use crate::{CheckError, CommandSpec};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the testbed for a real service, and the listeners that must live as long as it does.
 pub(super) async fn real_testbed<'a>(
-    plan: &'a CrashTestPlan,
+    plan: &CrashTestPlan,
     command: &'a CommandSpec,
     handle: &'a ClusterHandle,
     spec: &ClusterSpec,
 ) -> Result<(Testbed<'a>, Vec<RelayListener>), CrashTestError> {
     let mut cluster = RunningCluster::new(handle, spec);
-    for (name, partitions) in &plan.topics {
-        cluster.create_topic(name, *partitions).await?;
-    }
+    cluster.reader.postgres = plan.options.postgres.clone();
     let variables = cluster.reader.variables.clone();
     if let Some(reset) = &plan.reset {
         run_command(reset, &variables)
             .await
             .map_err(CrashTestError::Reset)?;
-    }
-    let mut formats = Vec::new();
-    for name in plan.feed.topics.keys() {
-        formats.push((name.as_str(), cluster.open_input(name).await?));
     }
     let mut relays = Vec::new();
     let mut listeners = Vec::new();
@@ -47,11 +44,15 @@ pub(super) async fn real_testbed<'a>(
     for dependency in &plan.dependencies {
         let relay = DependencyRelay::default();
         let listener = listen(dependency, relay.clone()).await?;
-        relay_variables.extend(dependency.variable(listener.port));
+        relay_variables.extend(
+            dependency
+                .variable(listener.port)
+                .map(|(name, value)| (name.to_owned(), value)),
+        );
         relays.push(relay);
         listeners.push(listener);
     }
-    let feed_command = plan.feed.command.as_deref();
+    let feed_command = plan.feed.command.clone();
     let feed_command = feed_command.map(|text| FeedCommand::new(text, variables));
     let testbed = Testbed {
         environment: Box::new(cluster),
@@ -59,7 +60,7 @@ pub(super) async fn real_testbed<'a>(
             command,
             relay_variables,
         }),
-        feed: Feed::new(plan, formats, feed_command),
+        feed_command,
         relays,
     };
     Ok((testbed, listeners))
@@ -79,13 +80,36 @@ async fn listen(
         .map_err(|source| CrashTestError::RelayPort { port, source })
 }
 
-/// A consumer may empty its store when it starts. Any other service may connect only when it is fed.
+/// Creates the topics, starts the service, and guesses the feed and the rules if the plan lacks them.
 pub(super) async fn first_start(harness: &mut Harness<'_>) -> Outcome {
-    let limit = harness.plan.timeout;
-    let is_consumer = !harness.plan.input_topics().is_empty();
-    if !is_consumer {
-        reject_old_ids(harness).await?;
+    for (name, partitions) in &harness.plan.topics {
+        harness.environment.create_topic(name, *partitions).await?;
     }
+    let reads_topics = !harness.plan.input_topics().is_empty();
+    if harness.plan.feed.command.is_some() && !reads_topics {
+        // Such a service may connect only when it is fed.
+        prepare_feed(harness, 1).await?;
+        return start_service(harness).await;
+    }
+    // A consumer may empty its store when it starts, so the stores are read after that.
+    if reads_topics {
+        start_service(harness).await?;
+    } else {
+        guess::start_and_find_inputs(harness).await?;
+    }
+    if !harness.plan.options.rules.is_empty() {
+        return prepare_feed(harness, 1).await;
+    }
+    let next_number = guess::find_rules(harness).await?;
+    harness.checker = Checker::new(&harness.plan.options);
+    prepare_feed(harness, next_number).await?;
+    harness.check().await?;
+    harness.checker.ignore_inputs_since(&BTreeMap::new());
+    Ok(())
+}
+
+async fn start_service(harness: &mut Harness<'_>) -> Outcome {
+    let limit = harness.plan.timeout;
     let began = Instant::now();
     if !(harness.start().await? && harness.wait(Load::Idle, limit, Harness::is_fed).await?) {
         let error = match harness.feed.take_failure() {
@@ -96,21 +120,67 @@ pub(super) async fn first_start(harness: &mut Harness<'_>) -> Outcome {
         return Err(error.into());
     }
     harness.profile.start_time = Some(began.elapsed());
-    if is_consumer {
-        reject_old_ids(harness).await?;
-    }
     Ok(())
 }
 
-/// The feed begins with the same numbers in each test. A command may fail until the service has written something.
-async fn reject_old_ids(harness: &Harness<'_>) -> Outcome {
-    for side in harness.plan.options.rules.iter().flat_map(Rule::sides) {
-        if matches!(side, Side::Command(_))
-            && let Ok(ids) = harness.environment.list(side).await
-            && !ids.is_empty()
-        {
-            return Err(CrashTestError::OldOutputs(side.clone()).into());
-        }
+/// Notes what the stores have, and lets the feed begin with a number that they have not seen, and at least with `first`.
+async fn prepare_feed(harness: &mut Harness<'_>, mut first: u64) -> Outcome {
+    let plan = &harness.plan;
+    for (name, samples) in &plan.feed.topics {
+        let format = harness.environment.open_input(name).await?;
+        let rules: Vec<_> = plan
+            .options
+            .rules
+            .iter()
+            .filter(|rule| plan.input_of(rule) == Some(name))
+            .collect();
+        harness.feed.add_topic(name, samples, &rules, format);
     }
+    let topics = &mut harness.checker.topics;
+    let inputs = plan.options.rules.iter().map(|rule| &rule.input);
+    topics.shared_ids = inputs
+        .filter(|input| harness.feed.shares_id(input))
+        .cloned()
+        .collect();
+    for store in plan
+        .options
+        .rules
+        .iter()
+        .flat_map(Rule::sides)
+        .filter(|side| side.is_store())
+    {
+        let old_ids = list_old_ids(&*harness.environment, store).await?;
+        topics.listings.entry(store.clone()).or_default().old_ids = old_ids;
+    }
+    if harness.may_have_old_data() {
+        let old_ids = harness
+            .checker
+            .topics
+            .listings
+            .values()
+            .flat_map(|listing| &listing.old_ids);
+        first = first.max(first_unused(
+            UNIX_EPOCH.elapsed().unwrap_or_default(),
+            old_ids,
+        ));
+    }
+    harness.feed.start_at(first);
     Ok(())
+}
+
+/// A command may fail, and a table may be missing, until the service has written something.
+async fn list_old_ids(
+    environment: &dyn Environment,
+    store: &Side,
+) -> Result<Vec<String>, CrashTestError> {
+    match environment.list(store).await {
+        Err(CrashTestError::Check(CheckError::Command { .. })) => Ok(Vec::new()),
+        Err(CrashTestError::Check(CheckError::Postgres { source, .. }))
+            if source.is_missing_table() =>
+        {
+            Ok(Vec::new())
+        }
+        Err(CrashTestError::Check(error)) => Err(CrashTestError::Store(error)),
+        listed => listed,
+    }
 }

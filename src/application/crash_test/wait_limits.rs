@@ -66,6 +66,7 @@ impl WaitLimits {
                 return Duration::ZERO;
             }
             FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT.max(self.for_step()),
+            FindingKind::StoppedConsumer => self.for_step(),
             FindingKind::StuckGroup if self.commit_interval.is_none() => {
                 PENDING_TIMEOUT.max(self.timeout)
             }

@@ -18,6 +18,7 @@ use self::format::{format_count, format_seconds, format_thousands};
 pub use self::html::application_html;
 pub use self::junit::application_junit;
 use super::Recording;
+use super::checks::amount::Totals;
 use super::checks::matching::Matching;
 use super::checks::{CheckedClient, ClientSummary, check_clients, check_rule, check_run};
 use super::finding::{EXAMPLES, Finding, FindingKind, Severity};
@@ -33,7 +34,7 @@ const STUCK_ADVICE: &str = "does the service retry one record for ever, \
 /// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
 pub const NOT_VISIBLE: [&str; 6] = [
     "records that expired in a client's buffer before they were sent; only --expect finds those",
-    "whether the content of an output is right: a rule compares only ids",
+    "whether the content of an output is right: a rule compares only ids or an amount",
     "whether a fetched record was processed: consumed means fetched",
     "whether the application reported a failed send or an aborted transaction to its caller",
     "the loss of a record if another one in its topic has the same key and value",
@@ -72,11 +73,18 @@ pub struct Section<'a> {
 
 impl RuleSummary {
     fn new(matching: &Matching<'_>, findings: &[Finding]) -> Self {
+        let (keys, done) = match matching.rule.amount {
+            Some(_) => Totals::of(matching).map_or((0, 0), |totals| (totals.inputs, totals.done())),
+            None => (
+                matching.inputs.committed.len() as u64,
+                matching.pairs().count() as u64,
+            ),
+        };
         Self {
             rule: matching.rule.to_string(),
-            keys: matching.inputs.committed.len() as u64,
+            keys,
             records: matching.input_record_count(),
-            done: matching.pairs().count() as u64,
+            done,
             holds: findings.iter().all(|finding| {
                 matches!(
                     finding.kind,
@@ -202,6 +210,13 @@ impl ApplicationReport {
         findings.extend(recording.crash_test.iter().flat_map(rounds::untested));
         for finding in &mut findings {
             finding.severity = options.severity(finding);
+            if recording
+                .crash_test
+                .as_ref()
+                .is_some_and(|test| test.doubt.is_some())
+            {
+                finding.severity = finding.severity.max(Severity::Unknown);
+            }
         }
         findings.sort_by_key(|finding| (finding.severity, finding.kind));
         Self {
@@ -293,6 +308,7 @@ impl ApplicationReport {
             {
                 facts.push(("result", worst.status.reason().to_owned()));
             }
+            facts.extend(test.doubt.clone().map(|doubt| ("doubt", doubt)));
             let logged = rounds::last_logged_error(test).filter(|_| worst.status.ends_the_test());
             facts.extend(logged.map(|line| ("its log", line)));
             sections.push(Section {

@@ -52,7 +52,7 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
         let names: Vec<_> = optional.iter().map(ToString::to_string).collect();
         facts.push((
             "not run",
-            format!("bad inputs, which need --also {}", names.join(",")),
+            format!("optional rounds, which need --also {}", names.join(",")),
         ));
     }
     Section::of_facts("rounds", facts)
@@ -76,7 +76,16 @@ pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
         .map(|(status, names)| {
             finding(format!("could not test {}", names.join(", "))).detail(status.reason())
         });
-    stores.chain(rounds).collect()
+    let guess = test.guess.iter().map(|lines| {
+        let guessed = finding(
+            "the rule is a guess, and the service may also write elsewhere".into(),
+        )
+        .detail("if it is right, put these lines into chronik.toml; `=>` also forbids duplicates");
+        lines
+            .iter()
+            .fold(guessed, |guessed, line| guessed.detail(format!("  {line}")))
+    });
+    guess.chain(stores).chain(rounds).collect()
 }
 
 pub(super) fn unused_output(side: &Side) -> Finding {

@@ -1,14 +1,23 @@
 //! The words for the problems of a rule.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chronik_client::ErrorCode;
 use chronik_model::millis;
+use chronik_supervisor::traffic::{IncidentKind, Traffic};
+use chronik_supervisor::{Fault, ServiceFault};
 
 use super::STUCK_ADVICE;
 use super::format::{describe_time, format_count, format_seconds, format_thousands};
+use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
 use crate::checks::problem::{Doubt, Repair, RuleProblem};
 use crate::checks::record_times::RecordTimes;
 use crate::finding::{Finding, FindingKind};
 
+/// An error this long before a consumer's last progress may have stopped it.
+const RECENT: Duration = Duration::from_secs(10);
 const REBALANCE_LOOP_ADVICE: &str = "if a batch takes longer than max.poll.interval.ms, raise that \
     or take fewer records; or does an error restart the consumer?";
 const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output; \
@@ -27,6 +36,9 @@ pub(super) fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Fin
         RuleProblem::Lost { inputs, repair } => {
             lost(matching, &inputs).with_advice(repair.map(advice))
         }
+        RuleProblem::Vanished { inputs, at } => vanished(matching, &inputs, at),
+        RuleProblem::Stopped { inputs, time } => stopped(matching, &inputs, time),
+        RuleProblem::WrongAmount(totals) => wrong_amount(matching, totals),
         RuleProblem::Stuck { inputs, time } => {
             let what = format!(
                 "stuck: no commit and no output for {}",
@@ -95,6 +107,104 @@ fn lost(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> Finding {
         ..about_inputs(matching, FindingKind::MissingOutput, inputs.len(), &what)
             .examples(inputs.iter().map(|input| story(times, *input)))
     }
+}
+
+fn vanished(matching: &Matching<'_>, inputs: &[Occurrence<'_>], at: Duration) -> Finding {
+    let traffic = matching.times.traffic;
+    let what = format!(
+        "lost: they were in {}, and have vanished",
+        matching.rule.output_text()
+    );
+    let has_restarted = traffic.faults.iter().any(|period| {
+        period.began <= at
+            && matches!(
+                period.fault,
+                Fault::Application(ServiceFault::Kill | ServiceFault::Stop | ServiceFault::Exit)
+            )
+    });
+    about_inputs(matching, FindingKind::MissingOutput, inputs.len(), &what)
+        .detail(format!(
+            "{}: first missing {}",
+            inputs[0],
+            describe_time(traffic, at)
+        ))
+        .with_advice(has_restarted.then_some(
+            "the service was restarted before that: does it empty its store when it starts?",
+        ))
+}
+
+fn stopped(matching: &Matching<'_>, inputs: &[Occurrence<'_>], time: Duration) -> Finding {
+    let traffic = matching.times.traffic;
+    let what = format!(
+        "not processed: the service runs, but has not consumed for {}",
+        format_seconds(time)
+    );
+    let finding = about_inputs(matching, FindingKind::StoppedConsumer, inputs.len(), &what)
+        .detail(story(&matching.times, inputs[0]));
+    let mut unread: BTreeSet<_> = inputs.iter().filter_map(|input| input.partition).collect();
+    unread.retain(|partition| {
+        traffic
+            .fetches
+            .iter()
+            .all(|fetch| fetch.partition != **partition)
+    });
+    if let Some(first) = unread.first() {
+        let names: Vec<_> = unread.iter().map(ToString::to_string).collect();
+        let hint = format!(
+            "if it is meant to read one partition, test it with --topic {}:1",
+            first.topic
+        );
+        return finding.detail(format!(
+            "it has never fetched {}; {hint}",
+            names.join(" and ")
+        ));
+    }
+    let refusal = last_refusal(traffic, traffic.now.saturating_sub(time + RECENT));
+    finding
+        .with_advice(refusal.as_deref())
+        .detail("if an error ends the poll loop, exit or poll again; if the service only waits, raise --timeout")
+}
+
+/// The last request that the broker has refused, if that was after `since`.
+fn last_refusal(traffic: &Traffic, since: Duration) -> Option<String> {
+    traffic
+        .incidents
+        .iter()
+        .rev()
+        .find_map(|incident| match incident.kind {
+            IncidentKind::Error(code) if incident.at >= since => Some(format!(
+                "the broker last refused its {} request with {}, at {}",
+                traffic.clients[incident.client].last_refused.as_ref()?,
+                ErrorCode(code).name(),
+                format_seconds(incident.at)
+            )),
+            _ => None,
+        })
+}
+
+fn wrong_amount(matching: &Matching<'_>, totals: Totals) -> Finding {
+    // Sums of fractions have rounding errors in their last digits.
+    let shown = |number: f64| (number * 1e6).round() / 1e6 + 0.0;
+    let message = format!(
+        "{} has changed by {}, but {} of {} should change it by {}",
+        matching.rule.output_text(),
+        shown(totals.found),
+        format_count(totals.inputs, "record"),
+        matching.rule.input,
+        shown(totals.expected),
+    );
+    let advice = if totals.done() == 0 {
+        Some("it has not followed any input: are the store and the sign of the rule right?")
+    } else {
+        let is_too_much = totals.found / totals.expected > 1.0;
+        is_too_much.then_some("a record can come again: change the amount only in the transaction that first stores its id")
+    };
+    Finding::new(
+        FindingKind::WrongAmount,
+        &matching.rule.to_string(),
+        message,
+    )
+    .with_advice(advice)
 }
 
 fn about_inputs(matching: &Matching<'_>, kind: FindingKind, count: usize, what: &str) -> Finding {
@@ -204,6 +314,12 @@ fn advice(repair: Repair) -> &'static str {
         Repair::CommitLast => {
             "commit only after the output is stored: wait for each write, and check its result"
         }
+        Repair::CommitExplicitOffsets => {
+            "commit explicit offsets, after their outputs are stored: in librdkafka, auto commit and a commit without offsets cover each record that a poll has returned"
+        }
+        Repair::NoAutoCommit => {
+            "the commits come from a timer, as with auto commit: set enable.auto.commit=false, and commit after the output is stored"
+        }
         Repair::OffsetsInTransaction => {
             "commit the offsets within the transaction: see sendOffsetsToTransaction"
         }
@@ -252,6 +368,7 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
         Doubt::RepeatedIds => format!(
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"
         ),
+        Doubt::NoNumber => format!("{input} or {output} has a value that is no number"),
         Doubt::NoRepeatedKey => {
             "`in order` needs records with the same key, and a TOPIC.FIELD as their id".into()
         }

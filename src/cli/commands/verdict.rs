@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::millis;
+use crate::cli::context::postgres::postgres_settings;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_of};
 use crate::cli::output::printer::Printer;
@@ -24,6 +25,8 @@ use crate::cli::output::render::Style;
 
 pub(crate) const RECORDING_EXTENSION: &str = "msgpack";
 const RECORDING: &str = "recording.msgpack";
+/// The variable that has the database of a rule, unless the rule or `--dependency` names another.
+pub(crate) const DATABASE_URL: &str = "DATABASE_URL";
 const JUNIT: &str = "junit.xml";
 pub(crate) const PAGE: &str = "report.html";
 
@@ -55,8 +58,14 @@ pub(crate) struct VerdictArgs {
     /// What must hold, such as 'orders -> invoices'
     ///
     /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields;
-    /// 'A -> B|C': in either; 'A.id -> B.id in order'; 'A -> exec:COMMAND': in the lines that it prints
-    #[arg(long, value_name = "RULE", help_heading = "Verdict")]
+    /// 'A -> B|C': in either; 'A.id -> B.id in order'; 'A -> postgres:TABLE.COLUMN': in that column;
+    /// 'A -> exec:COMMAND': in the lines that it prints; 'count(A) == STORE' or 'sum(A.FIELD) == STORE': an amount
+    #[arg(
+        long,
+        value_name = "RULE",
+        allow_hyphen_values = true,
+        help_heading = "Verdict"
+    )]
     pub expect: Vec<Rule>,
     /// Count warnings as errors
     #[arg(long, help_heading = "Verdict")]
@@ -97,6 +106,7 @@ impl VerdictArgs {
             strict: self.strict,
             allowed: self.allow.clone(),
             settle: self.settle.unwrap_or(defaults::SETTLE),
+            postgres: postgres_settings([DATABASE_URL]),
             ..VerdictOptions::default()
         }
     }

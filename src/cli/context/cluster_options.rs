@@ -190,6 +190,11 @@ impl ClusterOptions {
         }
     }
 
+    /// Adds a `key=value` setting that each other source overrides.
+    pub(crate) fn set_default(&mut self, setting: String) {
+        self.file_settings.insert(0, setting);
+    }
+
     /// Merges the settings from the project file, `CHRONIK_SET`, `--set` and `extra_setting`; later sources win.
     /// `extra_setting` is a `key=value` setting that stands for another option, such as `--like`. Fails if the engine
     /// does not accept a key or value.

@@ -354,8 +354,11 @@ impl ProjectFile {
             .parse()
             .map_err(|error| self.mistake(&["crash-test", "expect"], error))?;
         for side in std::iter::once(&mut rule.input).chain(&mut rule.outputs) {
-            if let Side::Command(command) = side {
-                *command = self.command("expect", command)?;
+            match side {
+                Side::Command(command) => *command = self.command("expect", command)?,
+                // The connection would take the user's passwords to the file's URL.
+                Side::Column(_) => self.require_trust(&["crash-test", "expect"])?,
+                Side::Topic(_) => {}
             }
         }
         Ok(rule)

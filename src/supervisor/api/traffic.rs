@@ -60,6 +60,8 @@ pub struct Client {
     pub groups: BTreeSet<String>,
     /// The time of its last fetch or accepted heartbeat.
     pub last_active: Option<Duration>,
+    /// The API of its last request that got an error, such as `OffsetCommit`.
+    pub last_refused: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -208,6 +210,8 @@ pub struct Activity {
     pub open_connections: u64,
     /// By topic: the highest number of a connection that has fetched it.
     pub newest_readers: BTreeMap<Arc<str>, u64>,
+    /// The topics that Metadata requests have named, whether they exist or not.
+    pub requested_topics: BTreeSet<String>,
     /// The commits so far that have changed an offset.
     pub commits: u64,
     /// The APIs that have had a successful response.

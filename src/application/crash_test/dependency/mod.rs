@@ -2,12 +2,15 @@
 
 mod idle_messages;
 mod listener;
+mod postgres;
+mod protocol;
 mod relay;
 
 use std::ops::Range;
 use std::sync::LazyLock;
 
 pub(super) use listener::RelayListener;
+pub(super) use protocol::Protocol;
 use regex::Regex;
 pub(super) use relay::{DependencyRelay, HeldMessage, HeldResponse, HoldScope};
 
@@ -124,6 +127,27 @@ impl Dependency {
         })
     }
 
+    /// The name of the variable that has its address; `None` if the service is configured for the relay's port.
+    pub fn variable_name(&self) -> Option<&str> {
+        match &self.redirect {
+            Redirect::Port(_) => None,
+            Redirect::Variable { name, .. } => Some(name),
+        }
+    }
+
+    /// Points a URL at the server itself if it has the relay's fixed port, as the service's own URL then does.
+    pub fn bypass_relay(&self, url: &str) -> String {
+        match Self::of_variable("", url) {
+            Some(named) if named.port == self.relay_port() => {
+                url.replace(&named.address(), &self.address()).replace(
+                    &format!("port={}", named.port),
+                    &format!("port={}", self.port),
+                )
+            }
+            _ => url.to_owned(),
+        }
+    }
+
     /// `HOST:PORT` of the server itself.
     pub fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
@@ -189,6 +213,19 @@ mod tests {
             assert_eq!(dependency.address(), address);
             assert_eq!(dependency.variable(7), Some(("URL", redirected.into())));
         }
+    }
+
+    #[test]
+    fn a_url_with_the_port_of_the_relay_is_pointed_at_the_server() {
+        let dependency = Dependency::parse("5433:db:5432", |_| None).unwrap();
+        assert_eq!(
+            dependency.bypass_relay("postgres://u@localhost:5433/x"),
+            "postgres://u@db:5432/x"
+        );
+        assert_eq!(
+            dependency.bypass_relay("postgres://other:54330/x"),
+            "postgres://other:54330/x"
+        );
     }
 
     #[test]

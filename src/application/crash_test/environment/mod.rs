@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chronik_model::NodeId;
-use chronik_model::rule::{Rule, Side};
+use chronik_model::rule::{Column, Rule, Side};
+use chronik_protocol::records::Record;
 use chronik_supervisor::traffic::{Activity, Partition, Traffic};
 use chronik_supervisor::wait::Unmet;
 use chronik_supervisor::{Fault, FaultId, HealScope};
@@ -18,7 +19,7 @@ use tokio::sync::watch;
 
 pub(super) use self::running_cluster::RunningCluster;
 use super::error::CrashTestError;
-use super::feed::FedRecord;
+use super::feed::{FedRecord, TopicFormat};
 use crate::outcome::Topics;
 
 type Result<T = ()> = std::result::Result<T, CrashTestError>;
@@ -39,6 +40,12 @@ pub(super) trait Environment {
 
     async fn heal(&self, scope: HealScope) -> Result;
 
+    /// Keeps a topic that exists. Returns whether the topic is new.
+    async fn create_topic(&self, name: &str, partitions: u32) -> Result<bool>;
+
+    /// Prepares [`Self::queue`] for a topic.
+    async fn open_input(&mut self, topic: &str) -> Result<TopicFormat>;
+
     /// Queues an input record. Fails if too many are queued.
     fn queue(&mut self, record: &FedRecord) -> Result;
 
@@ -55,6 +62,13 @@ pub(super) trait Environment {
 
     /// Returns the ids in the store of a rule. Unlike [`Self::read`], it does not try again after a failure.
     async fn list(&self, store: &Side) -> Result<Vec<String>>;
+
+    /// Returns the last records of each partition of a topic, decoded with their schemas.
+    async fn last_records(&self, topic: &str) -> Result<Vec<Record>>;
+
+    /// Returns the columns of the user's PostgreSQL database that hold any of `ids`, each with those ids. Empty if no
+    /// such database is known.
+    async fn find_columns(&self, ids: &[String]) -> Result<Vec<(Column, Vec<String>)>>;
 
     /// Deletes the records before these offsets, as retention would.
     async fn delete_records(&self, before: &BTreeMap<Partition, i64>) -> Result;

@@ -7,8 +7,9 @@ use async_trait::async_trait;
 use chronik_client::admin::{CoordinatorOf, NewTopic};
 use chronik_client::producer::{Producer, ProducerEvent, ProducerSettings};
 use chronik_client::{ErrorCode, bootstrap};
-use chronik_model::rule::{Rule, Side};
+use chronik_model::rule::{Column, Rule, Side};
 use chronik_model::{ClusterSpec, NodeId};
+use chronik_protocol::records::Record;
 use chronik_registry::client::Encoder;
 use chronik_supervisor::traffic::{Activity, Partition, Traffic};
 use chronik_supervisor::wait::{Unmet, poll_until, unmet};
@@ -19,10 +20,11 @@ use futures::future::{BoxFuture, try_join_all};
 use super::{
     ClusterProperties, Environment, ExtraMember, Result, TransactionSize, aborted_transaction,
 };
-use crate::CheckError;
+use crate::crash_test::CrashTestError;
 use crate::crash_test::feed::{FedRecord, TopicFormat};
 use crate::outcome::Topics;
 use crate::topics::{TopicReader, partitions};
+use crate::{CheckError, PostgresError};
 
 pub(crate) struct RunningCluster<'a> {
     handle: &'a ClusterHandle,
@@ -45,45 +47,6 @@ impl<'a> RunningCluster<'a> {
             reader,
             producers: BTreeMap::new(),
         }
-    }
-
-    /// Keeps a topic that exists, because the project file may have declared it.
-    pub(crate) async fn create_topic(
-        &self,
-        name: &str,
-        partitions: u32,
-    ) -> std::result::Result<(), CheckError> {
-        let brokers = &self.reader.brokers;
-        let controller = bootstrap::connect_to_controller(brokers, self.reader.limit).await?;
-        let topic = NewTopic {
-            name: name.to_owned(),
-            partitions: Some(partitions),
-            replication_factor: Some(brokers.len().min(3) as u16),
-            configs: Vec::new(),
-        };
-        match controller.create_topic(topic).await {
-            Err(error) if error.code() == Some(ErrorCode::TOPIC_EXISTS) => return Ok(()),
-            created => created?,
-        };
-        bootstrap::wait_for_topic(brokers, name).await;
-        Ok(())
-    }
-
-    /// Prepares [`Environment::queue`] for a topic.
-    pub(crate) async fn open_input(&mut self, topic: &str) -> Result<TopicFormat> {
-        let settings = ProducerSettings::new(self.reader.brokers.clone(), topic);
-        let producer = Producer::open(settings, self.reader.limit)
-            .await
-            .map_err(Unmet::observed)?;
-        let encoder = Encoder::of_topic(self.reader.registry, topic)
-            .await
-            .map_err(Unmet::observed)?;
-        let partitions = producer.partition_count();
-        self.producers.insert(topic.to_owned(), producer);
-        Ok(TopicFormat {
-            partitions,
-            encoder,
-        })
     }
 }
 
@@ -108,6 +71,41 @@ impl Environment for RunningCluster<'_> {
     async fn heal(&self, scope: HealScope) -> Result {
         self.handle.heal(scope).await?;
         Ok(())
+    }
+
+    async fn create_topic(&self, name: &str, partitions: u32) -> Result<bool> {
+        let brokers = &self.reader.brokers;
+        let controller = bootstrap::connect_to_controller(brokers, self.reader.limit)
+            .await
+            .map_err(CheckError::from)?;
+        let topic = NewTopic {
+            name: name.to_owned(),
+            partitions: Some(partitions),
+            replication_factor: Some(brokers.len().min(3) as u16),
+            configs: Vec::new(),
+        };
+        match controller.create_topic(topic).await {
+            Err(error) if error.code() == Some(ErrorCode::TOPIC_EXISTS) => return Ok(false),
+            created => created.map_err(CheckError::from)?,
+        };
+        bootstrap::wait_for_topic(brokers, name).await;
+        Ok(true)
+    }
+
+    async fn open_input(&mut self, topic: &str) -> Result<TopicFormat> {
+        let settings = ProducerSettings::new(self.reader.brokers.clone(), topic);
+        let producer = Producer::open(settings, self.reader.limit)
+            .await
+            .map_err(Unmet::observed)?;
+        let encoder = Encoder::of_topic(self.reader.registry, topic)
+            .await
+            .map_err(Unmet::observed)?;
+        let partitions = producer.partition_count();
+        self.producers.insert(topic.to_owned(), producer);
+        Ok(TopicFormat {
+            partitions,
+            encoder,
+        })
     }
 
     fn queue(&mut self, FedRecord { partition, record }: &FedRecord) -> Result {
@@ -149,6 +147,26 @@ impl Environment for RunningCluster<'_> {
 
     async fn list(&self, store: &Side) -> Result<Vec<String>> {
         Ok(self.reader.list_store(store).await?)
+    }
+
+    async fn last_records(&self, topic: &str) -> Result<Vec<Record>> {
+        let reader = &self.reader;
+        let read = poll_until("a topic can be read", reader.limit, async || {
+            let view = reader.fetch_metadata().await?;
+            let mut records = Vec::new();
+            for partition in partitions(&view).filter(|partition| *partition.topic == *topic) {
+                records.extend(reader.last_records(&view, &partition).await?);
+            }
+            Ok(records)
+        });
+        Ok(read.await?)
+    }
+
+    async fn find_columns(&self, ids: &[String]) -> Result<Vec<(Column, Vec<String>)>> {
+        match self.reader.postgres.find(ids).await {
+            Err(PostgresError::NoUrl) => Ok(Vec::new()),
+            found => found.map_err(CrashTestError::Search),
+        }
     }
 
     async fn delete_records(&self, before: &BTreeMap<Partition, i64>) -> Result {

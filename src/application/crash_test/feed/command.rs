@@ -12,24 +12,24 @@ use crate::topics::run_command;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-pub(crate) struct FeedCommand<'a> {
-    text: &'a str,
+pub(crate) struct FeedCommand {
+    text: String,
     variables: Vec<(&'static str, String)>,
     /// The last number of the runs that have ended.
     last: u64,
-    running: Option<FeedRun<'a>>,
+    running: Option<FeedRun>,
     not_before: Instant,
     /// The error of the last run.
     pub failure: Option<CheckError>,
 }
 
-struct FeedRun<'a> {
+struct FeedRun {
     count: u64,
-    result: LocalBoxFuture<'a, Result<String, CheckError>>,
+    result: LocalBoxFuture<'static, Result<String, CheckError>>,
 }
 
-impl<'a> FeedCommand<'a> {
-    pub(crate) fn new(text: &'a str, variables: Vec<(&'static str, String)>) -> Self {
+impl FeedCommand {
+    pub(crate) fn new(text: String, variables: Vec<(&'static str, String)>) -> Self {
         Self {
             text,
             variables,
@@ -38,6 +38,11 @@ impl<'a> FeedCommand<'a> {
             not_before: Instant::now(),
             failure: None,
         }
+    }
+
+    /// The next run begins after this number.
+    pub(super) fn skip_to(&mut self, last: u64) {
+        self.last = last;
     }
 
     pub(super) fn has_written(&self, number: u64) -> bool {
@@ -63,14 +68,14 @@ impl<'a> FeedCommand<'a> {
         }
     }
 
-    fn start(&self, count: u64) -> FeedRun<'a> {
-        let text = self.text;
+    fn start(&self, count: u64) -> FeedRun {
+        let text = self.text.clone();
         let mut variables = self.variables.clone();
         variables.extend([
             ("FEED_FIRST", (self.last + 1).to_string()),
             ("FEED_COUNT", count.to_string()),
         ]);
-        let result = async move { run_command(text, &variables).await }.boxed_local();
+        let result = async move { run_command(&text, &variables).await }.boxed_local();
         FeedRun { count, result }
     }
 }

@@ -1,24 +1,26 @@
 //! Builds numbered records for the inputs of the service, or lets the user's command write them.
 
 mod command;
+pub(super) mod numbers;
 mod sample;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::json_record::InputRecord;
+use chronik_model::rule::{Rule, Side};
 use chronik_registry::client::{EncodeError, Encoder};
 use chronik_supervisor::traffic::Partition;
 
 pub(super) use self::command::FeedCommand;
+use self::sample::Sample;
 use self::topic::FedTopic;
-use super::CrashTestPlan;
 use crate::CheckError;
 
 /// Enough records at once for several batches, and for several records of each key.
 const BURST: u64 = 24;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct FeedPlan {
     /// The lines with the samples of each topic. A topic without samples gets `{"id": N}`.
     pub topics: BTreeMap<String, Vec<String>>,
@@ -61,45 +63,61 @@ pub(super) struct TopicFormat {
     pub encoder: Encoder,
 }
 
-pub(super) struct Feed<'a> {
-    topics: Vec<FedTopic<'a>>,
-    command: Option<FeedCommand<'a>>,
+#[derive(Default)]
+pub(super) struct Feed {
+    topics: Vec<FedTopic>,
+    command: Option<FeedCommand>,
     /// The last number that was given to a record.
     pub last: u64,
     /// The numbers of the last [`Input::OnePerPartition`].
     last_per_partition: Vec<u64>,
 }
 
-impl<'a> Feed<'a> {
-    /// `formats` has an entry for each topic of the plan's feed.
-    pub(super) fn new(
-        plan: &'a CrashTestPlan,
-        formats: Vec<(&'a str, TopicFormat)>,
-        command: Option<FeedCommand<'a>>,
-    ) -> Self {
+impl Feed {
+    pub(super) fn of_command(command: FeedCommand) -> Self {
         Self {
-            topics: formats
-                .into_iter()
-                .map(|(name, format)| FedTopic::new(name, plan, format))
-                .collect(),
-            command,
-            last: 0,
-            last_per_partition: Vec::new(),
+            command: Some(command),
+            ..Self::default()
         }
+    }
+
+    /// `lines` has the topic's samples, and `rules` are those whose input is this topic.
+    pub(super) fn add_topic(
+        &mut self,
+        name: &str,
+        lines: &[String],
+        rules: &[&Rule],
+        format: TopicFormat,
+    ) {
+        self.topics.push(FedTopic::new(name, lines, rules, format));
+    }
+
+    /// The next record gets this number, or a slightly higher one with which each topic is at its first sample.
+    pub(super) fn start_at(&mut self, number: u64) {
+        self.last = (number - 1).next_multiple_of(self.sample_period());
+        if let Some(command) = &mut self.command {
+            command.skip_to(self.last);
+        }
+    }
+
+    /// Whether several events have the same id for this input of a rule.
+    pub(super) fn shares_id(&self, input: &Side) -> bool {
+        self.topics.iter().any(|topic| topic.shares_id(input))
     }
 
     /// Takes the next numbers, and returns their records. With a feed command, the list is empty, and
     /// [`Self::run_command`] writes the records. Fails if a sample does not fit the schema of its topic.
     pub(super) fn next_records(&mut self, input: Input) -> Result<Vec<FedRecord>, EncodeError> {
-        let numbers = self.take_numbers(input);
-        let record = |topic: &FedTopic<'_>, number| match input {
-            Input::Bad(kind) => topic.bad_record(number, kind),
-            _ => topic.record(number),
-        };
-        numbers
-            .into_iter()
-            .flat_map(|number| self.topics.iter().map(move |topic| record(topic, number)))
-            .collect()
+        let mut records = Vec::new();
+        for number in self.take_numbers(input) {
+            for topic in &self.topics {
+                records.extend(match input {
+                    Input::Bad(kind) => topic.bad_records(number, kind)?,
+                    _ => topic.records(number)?,
+                });
+            }
+        }
+        Ok(records)
     }
 
     /// The numbers between the returned ones are never used.
@@ -159,7 +177,7 @@ impl<'a> Feed<'a> {
     pub(super) fn event_id_path(&self) -> Option<String> {
         self.topics
             .iter()
-            .flat_map(|topic| &topic.samples)
+            .flat_map(|topic| topic.samples.iter().flatten())
             .find_map(|sample| sample.event_id_paths().pop())
     }
 
@@ -180,4 +198,18 @@ impl<'a> Feed<'a> {
     pub(super) fn take_failure(&mut self) -> Option<CheckError> {
         self.command.as_mut()?.failure.take()
     }
+}
+
+/// The top-level field of the first sample that seems to be its id: `id`, or `orderId` for the topic `orders`.
+pub(super) fn likely_id_field(topic: &str, lines: &[String]) -> Option<String> {
+    let sample = Sample::parse_events(lines.first()?).swap_remove(0);
+    let entities = topic
+        .split(['.', '-', '_'])
+        .map(|word| word.trim_end_matches('s').to_lowercase());
+    let of_entities = entities.flat_map(|entity| [format!("{entity}Id"), format!("{entity}_id")]);
+    ["eventId", "event_id", "id"]
+        .map(String::from)
+        .into_iter()
+        .chain(of_entities)
+        .find(|name| sample.field(name).is_some())
 }

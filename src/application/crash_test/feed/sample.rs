@@ -19,7 +19,32 @@ pub(super) struct Sample {
     object: Option<Value>,
 }
 
+/// The numbers of one record, and the fields that get them. The two differ only if a sample has several events.
+#[derive(Clone, Copy)]
+pub(super) struct Numbering<'a> {
+    /// For the key, and for the fields that name what the events are about, such as an order.
+    pub entity: u64,
+    pub entity_fields: &'a [String],
+    pub event: u64,
+    pub event_fields: &'a [String],
+}
+
 impl Sample {
+    /// A line that is a JSON array of objects has several events of one entity. Any other line has one.
+    pub(super) fn parse_events(line: &str) -> Vec<Self> {
+        match serde_json::from_str::<Vec<&RawValue>>(line) {
+            Ok(events)
+                if events.len() > 1 && events.iter().all(|event| event.get().starts_with('{')) =>
+            {
+                events
+                    .iter()
+                    .map(|event| Self::parse(event.get()))
+                    .collect()
+            }
+            _ => vec![Self::parse(line)],
+        }
+    }
+
     /// A line is a value, unless it is a record with a key or headers as `consume --format json` prints it.
     pub(super) fn parse(line: &str) -> Self {
         let has_key = serde_json::from_str(line).is_ok_and(|json: Value| json.get("key").is_some());
@@ -59,32 +84,44 @@ impl Sample {
         })
     }
 
-    /// The value and the headers, with `number` in these fields and in each header that repeats one of them or the key,
-    /// or that is the id of the event.
-    pub(super) fn record(&self, fields: &[&str], number: u64) -> InputRecord {
-        let key = self.record.key.iter().flat_map(|key| str::from_utf8(key));
+    /// The value and the headers, with a number in the given fields, in the id of the event, and in each header that
+    /// repeats one of these or the key.
+    pub(super) fn record(&self, numbering: Numbering<'_>) -> InputRecord {
+        let event_ids = self.event_id_paths();
+        let is_named = |path: &&String| {
+            numbering.entity_fields.contains(path) || numbering.event_fields.contains(path)
+        };
+        let of_event = event_ids
+            .iter()
+            .filter(|path| !is_named(path))
+            .chain(numbering.event_fields);
+        let fields: Vec<(&str, u64)> = numbering
+            .entity_fields
+            .iter()
+            .map(|path| (path.as_str(), numbering.entity))
+            .chain(of_event.map(|path| (path.as_str(), numbering.event)))
+            .collect();
         let ids: Vec<_> = fields
             .iter()
-            .filter_map(|path| self.text_at(path))
-            .chain(key)
+            .filter_map(|(path, number)| Some((self.text_at(path)?, *number)))
+            .chain(self.key_text().map(|key| (key, numbering.entity)))
             .collect();
         let mut headers = self.record.headers.clone();
         for (name, value) in &mut headers {
-            if let Some(Ok(text)) = value.as_deref().map(str::from_utf8)
-                && (ids.contains(&text) || names_event_id(name))
-            {
+            let Some(Ok(text)) = value.as_deref().map(str::from_utf8) else {
+                continue;
+            };
+            let repeated = ids
+                .iter()
+                .find(|(id, _)| *id == text)
+                .map(|(_, number)| *number);
+            if let Some(number) = repeated.or(names_event_id(name).then_some(numbering.event)) {
                 *value = Some(with_number(text, number).into());
             }
         }
-        let paths = self.event_id_paths();
-        let event_ids = paths
-            .iter()
-            .map(String::as_str)
-            .filter(|path| !fields.contains(path));
-        let fields: Vec<_> = event_ids.chain(fields.iter().copied()).collect();
         let value = self.record.value.clone().map(|value| {
-            fields.iter().fold(value, |json, path| {
-                numbered(&json, path, number).map_or(json, |changed| changed.to_string().into())
+            fields.iter().fold(value, |json, (path, number)| {
+                with_field(json, path, *number)
             })
         });
         InputRecord {
@@ -99,11 +136,36 @@ impl Sample {
         self.object.as_ref().map(event_id_paths).unwrap_or_default()
     }
 
-    fn text_at(&self, path: &str) -> Option<&str> {
-        path.split('.')
-            .try_fold(self.object.as_ref()?, Value::get)?
-            .as_str()
+    /// The top-level fields whose value is the key.
+    pub(super) fn fields_with_key(&self) -> impl Iterator<Item = &String> {
+        let is_key = |field: &Value| {
+            let text = field
+                .as_str()
+                .map_or_else(|| field.to_string(), str::to_owned);
+            self.key_text() == Some(&text)
+        };
+        let fields = self.object.iter().filter_map(Value::as_object).flatten();
+        fields
+            .filter(move |(_, field)| is_key(field))
+            .map(|(name, _)| name)
     }
+
+    pub(super) fn field(&self, path: &str) -> Option<&Value> {
+        path.split('.').try_fold(self.object.as_ref()?, Value::get)
+    }
+
+    fn text_at(&self, path: &str) -> Option<&str> {
+        self.field(path)?.as_str()
+    }
+
+    fn key_text(&self) -> Option<&str> {
+        str::from_utf8(self.record.key.as_ref()?).ok()
+    }
+}
+
+/// Puts a number into a field. A value that is no JSON object stays as it is.
+pub(super) fn with_field(json: Bytes, path: &str, number: u64) -> Bytes {
+    numbered(&json, path, number).map_or(json, |changed| changed.to_string().into())
 }
 
 /// The paths of the fields that identify the event. `id` often names an entity that the service looks up, so it counts
@@ -194,9 +256,19 @@ fn with_number(id: &str, number: u64) -> String {
 mod tests {
     use super::*;
 
+    fn seventh(sample: &Sample, fields: &[&str]) -> InputRecord {
+        let fields: Vec<_> = fields.iter().map(ToString::to_string).collect();
+        sample.record(Numbering {
+            entity: 7,
+            entity_fields: &[],
+            event: 7,
+            event_fields: &fields,
+        })
+    }
+
     #[test]
     fn each_field_of_a_rule_gets_the_number() {
-        let value = |line, fields| Sample::parse(line).record(fields, 7).value.unwrap();
+        let value = |line, fields| seventh(&Sample::parse(line), fields).value.unwrap();
         assert_eq!(
             value(r#"{"a":"x","c":1}"#, &["a", "b.id", "c.id"]),
             r#"{"a":"x7","b":{"id":7},"c":1}"#
@@ -215,7 +287,7 @@ mod tests {
     #[test]
     fn a_long_decimal_is_not_rounded() {
         let line = r#"{"amount":1234567890123456.78,"id":7}"#;
-        assert_eq!(Sample::parse(line).record(&["id"], 7).value.unwrap(), line);
+        assert_eq!(seventh(&Sample::parse(line), &["id"]).value.unwrap(), line);
     }
 
     #[test]
@@ -242,7 +314,7 @@ mod tests {
             r#"{"key":"c-1","value":{"id":"e1"},"headers":{"event":"e1","type":"v1","ce_id":"a1"}}"#,
         );
         assert_eq!(sample.key(Some("id"), 7).unwrap(), "c-7");
-        let record = sample.record(&["id"], 7);
+        let record = seventh(&sample, &["id"]);
         assert_eq!(record.value.unwrap(), r#"{"id":"e7"}"#);
         let headers: Vec<_> = record
             .headers

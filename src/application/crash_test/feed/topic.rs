@@ -4,48 +4,69 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use chronik_client::json_record::InputRecord;
+use chronik_model::rule::{AmountFunction, Rule, Side};
 use chronik_registry::client::{EncodeError, Encoder};
 use chronik_supervisor::traffic::Partition;
 use serde_json::{Value, json};
 
-use super::sample::Sample;
+use super::sample::{Numbering, Sample, with_field};
 use super::{BadInput, FedRecord, TopicFormat};
-use crate::crash_test::CrashTestPlan;
 
 /// No JSON, no Protobuf, and without the magic byte of the Schema Registry.
 const MALFORMED: &[u8] = br#"{"id": "#;
 /// The magic byte, a schema id that no registry reaches, and one byte of data.
 const UNKNOWN_SCHEMA: &[u8] = &[0, 0x7f, 0, 0, 0, 0];
 
-pub(super) struct FedTopic<'a> {
-    name: &'a str,
-    pub samples: Vec<Sample>,
-    /// The paths of the JSON fields that get the record's number.
-    fields: Vec<&'a str>,
-    /// The keys that repeat, one for each partition, if a rule checks the order. Otherwise each record has its own.
+/// The generated amounts go from 1 to this, so that one record is not like the next.
+const MAX_AMOUNT: u64 = 9;
+
+pub(super) struct FedTopic {
+    name: String,
+    /// The events of each sample. Most samples have one.
+    pub samples: Vec<Vec<Sample>>,
+    /// The paths of the JSON fields that are the same in all events of a sample, and get its number.
+    entity_fields: Vec<String>,
+    /// The paths of the other fields that rules name as ids. Each event has its own number there.
+    event_fields: Vec<String>,
+    /// The paths of the fields that rules add up.
+    amount_fields: Vec<String>,
+    /// The keys that repeat, one for each partition, if a rule checks the order. Otherwise each sample has its own.
     keys: Vec<Bytes>,
     partitions: u32,
     encoder: Encoder,
 }
 
-impl<'a> FedTopic<'a> {
-    pub(super) fn new(name: &'a str, plan: &'a CrashTestPlan, format: TopicFormat) -> Self {
-        let rules =
-            plan.options.rules.iter().filter(|rule| {
-                rule.input.topic(|topic| plan.topics.contains_key(topic)) == Some(name)
-            });
-        let fields: Vec<&str> = rules
-            .clone()
-            .filter_map(|rule| rule.input.field(name))
+impl FedTopic {
+    /// `rules` are those whose input is this topic.
+    pub(super) fn new(name: &str, lines: &[String], rules: &[&Rule], format: TopicFormat) -> Self {
+        let samples: Vec<_> = lines
+            .iter()
+            .map(|line| Sample::parse_events(line))
             .collect();
-        let repeats_keys = rules.clone().any(|rule| rule.in_order) && fields.len() == rules.count();
-        let mut topic = Self {
-            name,
-            samples: plan.feed.topics[name]
+        let is_sum = |rule: &Rule| {
+            rule.amount
+                .is_some_and(|amount| amount.function == AmountFunction::Sum)
+        };
+        let (sums, others): (Vec<&Rule>, _) = rules.iter().partition(|rule| is_sum(rule));
+        let fields = |rules: &[&Rule]| -> Vec<String> {
+            rules
                 .iter()
-                .map(|line| Sample::parse(line))
+                .filter_map(|rule| rule.input.field(name))
+                .map(str::to_owned)
+                .collect()
+        };
+        let ids = fields(&others);
+        let repeats_keys = rules.iter().any(|rule| rule.in_order) && ids.len() == others.len();
+        let entity_fields = entity_fields(&samples, &ids);
+        let mut topic = Self {
+            name: name.to_owned(),
+            samples,
+            event_fields: ids
+                .into_iter()
+                .filter(|path| !entity_fields.contains(path))
                 .collect(),
-            fields,
+            entity_fields,
+            amount_fields: fields(&sums),
             keys: Vec::new(),
             partitions: format.partitions,
             encoder: format.encoder,
@@ -64,11 +85,31 @@ impl<'a> FedTopic<'a> {
         self.encoder.value.is_some()
     }
 
+    /// Whether several events have the same id for this input of a rule.
+    pub(super) fn shares_id(&self, input: &Side) -> bool {
+        let is_own = input.topic(|name| name == self.name).is_some();
+        let field = input.field(&self.name);
+        is_own
+            && self.most_events() > 1
+            && field.is_none_or(|path| self.entity_fields.iter().any(|shared| shared == path))
+    }
+
+    fn most_events(&self) -> u64 {
+        self.samples
+            .iter()
+            .map(|events| events.len() as u64)
+            .fold(1, u64::max)
+    }
+
     /// A key that no other number has. A number fits the schemas of both strings and numbers.
     fn own_key(&self, number: u64) -> Bytes {
-        let id_field = self.fields.first().filter(|_| self.encoder.key.is_none());
+        let id_field = self
+            .entity_fields
+            .first()
+            .or(self.event_fields.first())
+            .filter(|_| self.encoder.key.is_none());
         in_turn(&self.samples, number)
-            .and_then(|sample| sample.key(id_field.copied(), number))
+            .and_then(|events| events[0].key(id_field.map(String::as_str), number))
             .unwrap_or_else(|| number.to_string().into())
     }
 
@@ -100,41 +141,135 @@ impl<'a> FedTopic<'a> {
             .collect()
     }
 
-    /// Without samples, the id is a string if the topic's schema allows no number. Fails if the sample does not fit the
-    /// schema.
-    pub(super) fn record(&self, number: u64) -> Result<FedRecord, EncodeError> {
-        let with_id = |id: Value| {
-            let generated = Sample::parse(&json!({ "id": id }).to_string());
-            let sample = in_turn(&self.samples, number).unwrap_or(&generated);
-            self.encoder.encode(InputRecord {
-                key: Some(self.key(number)),
-                ..sample.record(&self.fields, number)
-            })
+    /// The events of one number. Fails if a sample does not fit the schema.
+    pub(super) fn records(&self, number: u64) -> Result<Vec<FedRecord>, EncodeError> {
+        let Some(events) = in_turn(&self.samples, number) else {
+            // The id is a string if the topic's schema allows no number.
+            let with_id = |id: Value| self.record(&self.generate(id, number), number, 0);
+            let record = with_id(number.into())
+                .or_else(|first| with_id(number.to_string().into()).map_err(|_| first));
+            return Ok(vec![record?]);
         };
-        let record = with_id(number.into())
-            .or_else(|first| with_id(number.to_string().into()).map_err(|_| first))?;
+        (0..)
+            .zip(events)
+            .map(|(index, event)| self.record(event, number, index))
+            .collect()
+    }
+
+    fn generate(&self, id: Value, number: u64) -> Sample {
+        let json = Bytes::from(json!({ "id": id }).to_string());
+        let with_amount = |json, path: &String| with_field(json, path, number % MAX_AMOUNT + 1);
+        Sample::parse(&String::from_utf8_lossy(
+            &self.amount_fields.iter().fold(json, with_amount),
+        ))
+    }
+
+    /// `index` is the position of the event in its sample.
+    fn record(&self, event: &Sample, number: u64, index: u64) -> Result<FedRecord, EncodeError> {
+        let numbering = Numbering {
+            entity: number,
+            entity_fields: &self.entity_fields,
+            event: number * self.most_events() + index,
+            event_fields: &self.event_fields,
+        };
+        let record = self.encoder.encode(InputRecord {
+            key: Some(self.key(number)),
+            ..event.record(numbering)
+        })?;
         let partition = Partition {
-            topic: self.name.into(),
+            topic: self.name.as_str().into(),
             index: self.partition(number) as i32,
         };
         Ok(FedRecord { partition, record })
     }
 
-    /// Fails as [`Self::record`] does.
-    pub(super) fn bad_record(&self, number: u64, kind: BadInput) -> Result<FedRecord, EncodeError> {
-        let mut fed = self.record(number)?;
-        fed.record.value = match kind {
-            BadInput::Repeated => return Ok(fed),
+    /// Fails as [`Self::records`] does.
+    pub(super) fn bad_records(
+        &self,
+        number: u64,
+        kind: BadInput,
+    ) -> Result<Vec<FedRecord>, EncodeError> {
+        let mut records = self.records(number)?;
+        records[0].record.value = match kind {
+            BadInput::Repeated => return Ok(records),
             BadInput::Malformed => Some(MALFORMED.into()),
             BadInput::UnknownSchema => Some(UNKNOWN_SCHEMA.into()),
             BadInput::Tombstone => None,
         };
         // A tombstone for a key in use could rightly delete an output.
-        fed.record.key = self.with_encoded_key(self.own_key(number)).key;
-        Ok(fed)
+        records[0].record.key = self.with_encoded_key(self.own_key(number)).key;
+        records.truncate(1);
+        Ok(records)
     }
+}
+
+/// The fields among `ids`, and those that repeat the key, that are the same in all events of each sample. Empty if no
+/// sample has several events.
+fn entity_fields(samples: &[Vec<Sample>], ids: &[String]) -> Vec<String> {
+    let sequences = samples.iter().filter(|events| events.len() > 1);
+    let candidates: BTreeSet<_> = sequences
+        .clone()
+        .flat_map(|events| ids.iter().chain(events[0].fields_with_key()))
+        .collect();
+    let is_shared = |path: &str| {
+        sequences.clone().all(|events| {
+            events
+                .iter()
+                .all(|event| event.field(path) == events[0].field(path))
+        }) && sequences
+            .clone()
+            .any(|events| events[0].field(path).is_some())
+    };
+    candidates
+        .into_iter()
+        .filter(|path| is_shared(path))
+        .cloned()
+        .collect()
 }
 
 fn in_turn<T>(all: &[T], number: u64) -> Option<&T> {
     Some(&all[(number as usize - 1).checked_rem(all.len())?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The key and the value of each record of the number 7.
+    fn seventh(lines: &[&str], rule: &str) -> Vec<String> {
+        let lines: Vec<_> = lines.iter().map(ToString::to_string).collect();
+        let format = TopicFormat {
+            partitions: 3,
+            encoder: Encoder::default(),
+        };
+        let topic = FedTopic::new("in", &lines, &[&rule.parse().unwrap()], format);
+        let text = |bytes: Option<Bytes>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
+        let show = |fed: FedRecord| format!("{} {}", text(fed.record.key), text(fed.record.value));
+        topic.records(7).unwrap().into_iter().map(show).collect()
+    }
+
+    #[test]
+    fn the_events_of_one_sample_share_their_key_and_the_id_of_their_entity() {
+        let line = r#"[{"eventId":"e1","order":"o-1"}, {"eventId":"e2","order":"o-1"}]"#;
+        assert_eq!(
+            seventh(&[line], "in.order -> out"),
+            [
+                r#"o-7 {"eventId":"e14","order":"o-7"}"#,
+                r#"o-7 {"eventId":"e15","order":"o-7"}"#
+            ]
+        );
+        let line =
+            r#"[{"key":"1","value":{"n":1,"order":1}}, {"key":"1","value":{"n":2,"order":1}}]"#;
+        assert_eq!(
+            seventh(&[line], "in.n -> out"),
+            [r#"7 {"n":14,"order":7}"#, r#"7 {"n":15,"order":7}"#]
+        );
+    }
+
+    #[test]
+    fn an_amount_is_that_of_the_sample_or_is_generated() {
+        let rule = "sum(in.price) == exec:total";
+        assert_eq!(seventh(&[r#"{"price":2.5}"#], rule), [r#"7 {"price":2.5}"#]);
+        assert_eq!(seventh(&[], rule), [r#"7 {"id":7,"price":8}"#]);
+    }
 }

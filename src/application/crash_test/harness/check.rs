@@ -5,12 +5,13 @@ use std::time::Duration;
 use chronik_report::Conclusion;
 use tokio::time::{Instant, interval};
 
-use super::{Harness, Load, TICK};
+use super::{Harness, Load, REACTION, TICK};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::feed::Input;
 use crate::crash_test::wait_limits::{MAX_EXITS, WaitLimits};
 use crate::finding::Severity;
 use crate::report::ApplicationReport;
+use crate::report::format::format_count;
 use crate::round::RoundStatus;
 
 /// The time between two checks of the rules. It grows while a service makes no progress.
@@ -48,7 +49,7 @@ impl Harness<'_> {
     /// whose query may wait for a lock that the service keeps while its message is held.
     pub(crate) async fn wait_for_rules_or(&mut self, is_interrupted: impl Fn() -> bool) -> Outcome {
         let is_fed = |harness: &Self| harness.is_fed() || is_interrupted();
-        if !self.wait_for(Load::Idle, is_fed).await? {
+        if !self.wait_for("the feed", Load::Idle, is_fed).await? {
             let failure = self.feed.take_failure();
             let why = failure.map_or("raise --timeout".into(), |error| error.to_string());
             return Err(RoundEnd::undecided(format!("the feed did not end: {why}")));
@@ -66,8 +67,12 @@ impl Harness<'_> {
             }
             let exits = self.instances.exits - last.exits;
             let status = decide(&report, &self.wait_limits(), last.at.elapsed(), exits);
+            let missing = report.rules.iter().map(|rule| rule.keys - rule.done).sum();
+            self.waiting_for
+                .send_replace(format_count(missing, "output"));
             self.checker.recording = report.recording;
             if let Some(status) = status {
+                self.waiting_for.send_replace(REACTION.into());
                 return end_with(status);
             }
             let pause = CHECK_EVERY + last.at.elapsed() / 10;

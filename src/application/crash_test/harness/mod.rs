@@ -17,19 +17,19 @@ mod service;
 use std::future::pending;
 use std::time::Duration;
 
-use chronik_model::rule::Side;
 use chronik_supervisor::traffic::Activity;
 use chronik_supervisor::wait::unmet;
 use chronik_supervisor::{
     ClientEffect, ClientFault, Fault, FaultApi, FaultId, HealScope, ServiceFault,
 };
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::checker::Checker;
 use super::dependency::DependencyRelay;
 use super::environment::Environment;
 use super::error::{CrashTestError, Outcome};
-use super::feed::{Feed, Input};
+use super::feed::{Feed, FeedCommand, Input};
 use super::instances::Instances;
 use super::launcher::Launcher;
 use super::profile::ServiceProfile;
@@ -40,6 +40,9 @@ use super::{CrashTestPlan, LOG_MARK};
 const TICK: Duration = Duration::from_millis(25);
 /// No relay can hold a write to a file, so the kill after a commit must come before that write has ended.
 const SHORT_TICK: Duration = Duration::from_millis(2);
+
+/// What a round waits for while it lets time pass.
+const REACTION: &str = "the service to react";
 
 /// What the feed does while a round waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,21 +57,21 @@ pub(super) enum Load {
 pub(super) struct Testbed<'a> {
     pub environment: Box<dyn Environment + 'a>,
     pub launcher: Box<dyn Launcher + 'a>,
-    pub feed: Feed<'a>,
+    pub feed_command: Option<FeedCommand>,
     /// One for each dependency of the plan.
     pub relays: Vec<DependencyRelay>,
 }
 
 /// Each method fails if the service cannot be run, or the cluster cannot be controlled, fed or read.
 pub(super) struct Harness<'a> {
-    pub plan: &'a CrashTestPlan,
+    pub plan: CrashTestPlan,
     pub environment: Box<dyn Environment + 'a>,
     launcher: Box<dyn Launcher + 'a>,
-    pub feed: Feed<'a>,
+    pub feed: Feed,
     /// One for each dependency of the plan.
     pub relays: Vec<DependencyRelay>,
     pub instances: Instances,
-    pub checker: Checker<'a>,
+    pub checker: Checker,
     pub profile: ServiceProfile,
     /// What the Kafka relays had seen at the last tick.
     pub activity: Activity,
@@ -79,30 +82,36 @@ pub(super) struct Harness<'a> {
     pub first_connected: Instant,
     /// When the steady feed writes its next record.
     next_record: Instant,
+    /// What the round waits for, as a phrase for the user.
+    pub waiting_for: watch::Sender<String>,
 }
 
 impl<'a> Harness<'a> {
     /// Does not start the service yet.
     pub(super) async fn new(
-        plan: &'a CrashTestPlan,
+        plan: CrashTestPlan,
         testbed: Testbed<'a>,
     ) -> Result<Self, CrashTestError> {
         let uptime = testbed.environment.traffic().await?.now;
         let now = Instant::now();
         Ok(Self {
+            checker: Checker::new(&plan.options),
             plan,
             environment: testbed.environment,
             launcher: testbed.launcher,
-            feed: testbed.feed,
+            feed: testbed
+                .feed_command
+                .map(Feed::of_command)
+                .unwrap_or_default(),
             relays: testbed.relays,
             instances: Instances::default(),
-            checker: Checker::new(&plan.options),
             profile: ServiceProfile::default(),
             activity: Activity::default(),
             before_start: Activity::default(),
             cluster_started: now - uptime,
             first_connected: now,
             next_record: now,
+            waiting_for: watch::Sender::new(REACTION.into()),
         })
     }
 
@@ -121,7 +130,7 @@ impl<'a> Harness<'a> {
             // The user's command may need the service, which is held up or down now.
             self.wait(Load::Idle, self.plan.options.settle, Self::is_fed)
                 .await?;
-        } else if !self.wait_for(Load::Idle, Self::is_fed).await? {
+        } else if !self.wait_for("the feed", Load::Idle, Self::is_fed).await? {
             return Err(unmet!("the feed did not end").into());
         }
         Ok(())
@@ -165,13 +174,18 @@ impl<'a> Harness<'a> {
         Ok(self.environment.heal(HealScope::Network).await?)
     }
 
-    /// Waits for a step of the service, for as long as the user allows. Returns whether the condition was met in time.
+    /// Waits for a step of the service, for as long as the user allows, and shows `what` meanwhile. Returns whether the
+    /// condition was met in time.
     pub(super) async fn wait_for(
         &mut self,
+        what: &str,
         load: Load,
         is_met: impl Fn(&Self) -> bool,
     ) -> Outcome<bool> {
-        self.wait(load, self.wait_limits().for_step(), is_met).await
+        self.waiting_for.send_replace(what.into());
+        let result = self.wait(load, self.wait_limits().for_step(), is_met).await;
+        self.waiting_for.send_replace(REACTION.into());
+        result
     }
 
     /// Returns whether the condition was met in time.
@@ -209,7 +223,9 @@ impl<'a> Harness<'a> {
             return Err(error.into());
         }
         self.restart_if_exited().await?;
-        if self.activity.connections == 0 {
+        if self.profile.start_time.is_none()
+            && self.activity.connections <= self.before_start.connections
+        {
             self.first_connected = Instant::now();
         }
         self.activity = self.environment.activity().await?;
@@ -230,6 +246,25 @@ impl<'a> Harness<'a> {
         self.activity.steps.contains(&step)
     }
 
+    /// Whether the service sends such requests for ordinary records, and not only under a fault.
+    pub(super) fn has_regular_step(&self, step: FaultApi) -> bool {
+        self.has_step(step) && !self.profile.triggers.contains_key(&step)
+    }
+
+    /// The topic to which the service writes most of its ordinary outputs; `None` for a sink.
+    pub(super) fn regular_output(&self) -> Option<&str> {
+        self.checker
+            .main_output()
+            .filter(|_| self.has_regular_step(FaultApi::Produce))
+    }
+
+    /// Whether the service may remember ids or offsets of an earlier test. If no rule reads a store, only `--reset` rules
+    /// that out.
+    pub(super) fn may_have_old_data(&self) -> bool {
+        let has_unseen_store = self.checker.topics.listings.is_empty() && !self.relays.is_empty();
+        self.checker.has_old_data() || (has_unseen_store && self.plan.reset.is_none())
+    }
+
     pub(super) fn has_committed(&self) -> bool {
         self.has_step(FaultApi::OffsetCommit) || self.has_step(FaultApi::TxnOffsetCommit)
     }
@@ -242,9 +277,7 @@ impl<'a> Harness<'a> {
             time_per_record: self.profile.time_per_record,
             commit_interval: self.has_committed().then_some(self.profile.commit_interval),
             has_transactions: self.has_step(FaultApi::EndTxn),
-            has_command_input: rules
-                .iter()
-                .any(|rule| matches!(rule.input, Side::Command(_))),
+            has_command_input: rules.iter().any(|rule| rule.input.is_store()),
         }
     }
 }

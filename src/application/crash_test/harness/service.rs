@@ -48,7 +48,8 @@ impl Harness<'_> {
         } else {
             Load::Idle
         };
-        self.wait_for(load, Self::has_started).await
+        self.wait_for("the service to start", load, Self::has_started)
+            .await
     }
 
     /// Kills all instances. Ends the round if the service stays connected.

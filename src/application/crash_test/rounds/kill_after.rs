@@ -14,7 +14,7 @@ pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
         return harness.kill_and_restart().await;
     }
     // A sink may write while its commit is under way, and no relay holds that write.
-    let races = step == FaultApi::OffsetCommit && harness.checker.main_output().is_none();
+    let races = step == FaultApi::OffsetCommit && harness.regular_output().is_none();
     let attempts = if races { ATTEMPTS } else { 1 };
     for _ in 0..attempts {
         hit_request(harness, step, ClientEffect::HoldResponses(step)).await?;

@@ -27,7 +27,10 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     harness.catch_up().await?;
     hold_each_topic(harness).await?;
     hold_each_leader(harness).await?;
-    hold_each_request(harness).await
+    if harness.has_regular_step(FaultApi::Produce) {
+        hold_each_request(harness).await?;
+    }
+    Ok(())
 }
 
 async fn hold_and_kill(harness: &mut Harness<'_>, hold: ClientEffect) -> Outcome {
@@ -57,7 +60,7 @@ async fn hold_each_topic(harness: &mut Harness<'_>) -> Outcome {
 /// Holds the outputs for one leader, so that later outputs overtake them. The service may happen to wait for just that
 /// leader, so each has its turn, unless commits are too rare for that.
 async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
-    let leaders = BTreeSet::from_iter(used_leaders(harness).await?);
+    let leaders = BTreeSet::from_iter(used_leaders(harness, harness.checker.main_output()).await?);
     if leaders.len() < 2 {
         return Ok(());
     }
@@ -74,7 +77,7 @@ async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
             effect: ClientEffect::HoldRequests(FaultApi::Produce),
         };
         let hold = harness.inject(Fault::Client(hold)).await?;
-        feed_until_hit(harness, hold, Load::Steady).await?;
+        feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady).await?;
         harness
             .pass_time(Load::Steady, commit_interval + MOMENT)
             .await?;

@@ -14,7 +14,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for group in harness.checker.topics.committed.keys() {
         coordinators.extend(harness.environment.coordinator(group).await?);
     }
-    let leader = used_leaders(harness)
+    let leader = used_leaders(harness, harness.regular_output())
         .await?
         .into_iter()
         .min_by_key(|node| coordinators.contains(node))

@@ -18,14 +18,17 @@ mod lost_response;
 mod lost_write_response;
 mod no_fault;
 mod no_offsets;
+mod retention;
 mod retry;
 mod second_instance;
 mod shared;
 mod sigterm;
 mod table;
+mod write_error;
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use chronik_supervisor::FaultApi;
 use futures::future::LocalBoxFuture;
@@ -34,6 +37,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use self::table::KINDS;
 use super::error::Outcome;
 use super::harness::Harness;
+use super::profile::Trigger;
 use crate::fault::STEPS;
 
 /// A row of the table. In its name and its description, `{step}` stands for a Kafka request.
@@ -43,6 +47,10 @@ struct RoundKind {
     description: &'static str,
     needs: &'static [Precondition],
     selection: Selection,
+    /// About how long the round takes for a fast service.
+    seconds: u64,
+    /// The fault that causes a step again, if the service first takes that step in this round.
+    trigger: Option<Trigger>,
     run: RoundFunction,
 }
 
@@ -71,6 +79,8 @@ pub(super) enum Selection {
     /// The round without a fault. It runs even with `--only`.
     Always,
     Default,
+    /// A default round that `--only` also runs with the round of this name.
+    DefaultWith(&'static str),
     /// It needs `--also` or `--only`.
     OnRequest,
 }
@@ -129,6 +139,20 @@ impl Round {
 
     pub(super) fn selection(self) -> Selection {
         self.kind.selection
+    }
+
+    pub(super) fn usual_duration(self) -> Duration {
+        // Only the outputs are held until the next commit.
+        let seconds = if self.is_kill_before_produce() {
+            table::KILL_BEFORE_PRODUCE_SECONDS
+        } else {
+            self.kind.seconds
+        };
+        Duration::from_secs(seconds)
+    }
+
+    pub(super) fn trigger(self) -> Option<Trigger> {
+        self.kind.trigger
     }
 
     pub(super) fn has_fault(self) -> bool {

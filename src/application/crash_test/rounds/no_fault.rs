@@ -45,6 +45,7 @@ async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
         return Ok(());
     };
     let waiting = Instant::now();
+    harness.waiting_for.send_replace("a commit".into());
     if !harness
         .wait(Load::Steady, within, Harness::has_committed)
         .await?
@@ -58,7 +59,9 @@ async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
         harness.pass_time(Load::Idle, MOMENT).await?;
         let commits = harness.activity.commits;
         harness
-            .wait_for(Load::Steady, |harness| harness.activity.commits > commits)
+            .wait_for("a commit", Load::Steady, |harness| {
+                harness.activity.commits > commits
+            })
             .await?;
         harness.profile.commit_interval = waiting.elapsed();
     }

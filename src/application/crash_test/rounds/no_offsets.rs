@@ -18,7 +18,10 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     // Some consumers commit their start offsets before they fetch.
     let is_up =
         |harness: &Harness<'_>| harness.has_started() || harness.activity.last_hit == Some(hold);
-    if !harness.wait_for(Load::Idle, is_up).await? {
+    if !harness
+        .wait_for("the service to start", Load::Idle, is_up)
+        .await?
+    {
         return Err(missed(FaultApi::Fetch));
     }
     harness.kill().await?;

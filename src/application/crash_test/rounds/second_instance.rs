@@ -51,7 +51,9 @@ async fn replace_instance(harness: &mut Harness<'_>) -> Outcome {
         harness.activity.connections > harness.before_start.connections
             || harness.instances.has_newest_exited
     };
-    harness.wait_for(Load::Steady, has_connected).await?;
+    harness
+        .wait_for("the second instance", Load::Steady, has_connected)
+        .await?;
     hold_writes_until(harness, has_started_or_exited).await?;
     if !wait_for_second(harness).await? {
         return Err(no_partition_moved());
@@ -73,11 +75,11 @@ async fn hold_writes_until(
     harness: &mut Harness<'_>,
     has_rebalanced: impl Fn(&Harness<'_>) -> bool,
 ) -> Outcome {
-    if harness.has_step(FaultApi::TxnOffsetCommit) {
+    if harness.has_regular_step(FaultApi::TxnOffsetCommit) {
         harness
             .hold(ClientEffect::HoldRequests(FaultApi::TxnOffsetCommit))
             .await?;
-    } else if harness.checker.main_output().is_some() {
+    } else if harness.regular_output().is_some() {
         harness
             .hold(ClientEffect::HoldResponses(FaultApi::Produce))
             .await?;
@@ -118,7 +120,9 @@ async fn join_and_leave(harness: &mut Harness<'_>, writes: Writes) -> Outcome<Re
     if writes == Writes::Held {
         hold_writes_until(harness, has_revoked).await?;
     }
-    harness.wait_for(Load::Steady, has_revoked).await?;
+    harness
+        .wait_for("a rebalance", Load::Steady, has_revoked)
+        .await?;
     harness.pass_time(Load::Steady, 2 * MOMENT).await?;
 
     let refusal = membership.try_join_next().and_then(Result::ok);

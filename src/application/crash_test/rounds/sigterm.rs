@@ -22,7 +22,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
         }
     }
     let produce = FaultApi::Produce;
-    if harness.has_step(produce) {
+    if harness.has_regular_step(produce) {
         hit_request(harness, produce, ClientEffect::HoldRequests(produce)).await?;
         terminate(harness).await?;
     } else if !harness.relays.is_empty() {

@@ -7,12 +7,15 @@ use super::RoundFunction::{AtEachStep, Once};
 use super::{
     RoundKind, Selection, aborted_input, bad_input, dependency_outage, failed_write,
     frozen_instance, kill_after, kill_after_write, kill_before, kill_before_write, leader_kill,
-    lost_response, lost_write_response, no_fault, no_offsets, retry, second_instance, sigterm,
+    lost_response, lost_write_response, no_fault, no_offsets, retention, retry, second_instance,
+    sigterm, write_error,
 };
 use crate::crash_test::feed::BadInput;
+use crate::crash_test::profile::Trigger;
 
 pub(super) const KILL_AFTER_WRITE: &str = "kill-after-write";
 pub(super) const KILL_BEFORE: &str = "kill-before-{step}";
+pub(super) const KILL_BEFORE_PRODUCE_SECONDS: u64 = 12;
 
 pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
@@ -20,6 +23,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "None, so the rule or the service is wrong.",
         needs: &[],
         selection: Selection::Always,
+        seconds: 2,
+        trigger: None,
         run: Once(|harness| Box::pin(no_fault::run(harness))),
     },
     RoundKind {
@@ -27,6 +32,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The service was killed while a message to its dependency was on its way.",
         needs: &[Dependency],
         selection: Selection::Default,
+        seconds: 14,
+        trigger: Some(Trigger::DependencyOutage),
         run: Once(|harness| Box::pin(kill_before_write::run(harness))),
     },
     RoundKind {
@@ -34,6 +41,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The service was killed right after its dependency had executed a message.",
         needs: &[Dependency],
         selection: Selection::Default,
+        seconds: 5,
+        trigger: Some(Trigger::DependencyOutage),
         run: Once(|harness| Box::pin(kill_after_write::run(harness))),
     },
     RoundKind {
@@ -41,6 +50,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "A connection to the dependency was reset before a message arrived.",
         needs: &[Dependency],
         selection: Selection::Default,
+        seconds: 4,
+        trigger: Some(Trigger::DependencyOutage),
         run: Once(|harness| Box::pin(failed_write::run(harness))),
     },
     RoundKind {
@@ -48,6 +59,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The dependency executed a message, and its response was lost.",
         needs: &[Dependency],
         selection: Selection::Default,
+        seconds: 4,
+        trigger: Some(Trigger::DependencyOutage),
         run: Once(|harness| Box::pin(lost_write_response::run(harness))),
     },
     RoundKind {
@@ -55,13 +68,26 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The dependency was unreachable for some seconds.",
         needs: &[Dependency],
         selection: Selection::Default,
+        seconds: 6,
+        trigger: Some(Trigger::DependencyOutage),
         run: Once(|harness| Box::pin(dependency_outage::run(harness))),
+    },
+    RoundKind {
+        name: "write-error",
+        description: "The dependency answered one message with an error: a deadlock, or HTTP status 503.",
+        needs: &[Dependency],
+        selection: Selection::DefaultWith("failed-write"),
+        seconds: 4,
+        trigger: Some(Trigger::ErrorResponses),
+        run: Once(|harness| Box::pin(write_error::run(harness))),
     },
     RoundKind {
         name: KILL_BEFORE,
         description: "The service was killed while its {step} request was on its way.",
         needs: &[],
         selection: Selection::Default,
+        seconds: 1,
+        trigger: None,
         run: AtEachStep(|harness, step| Box::pin(kill_before::run(harness, step))),
     },
     RoundKind {
@@ -69,6 +95,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The service was killed right after its {step} request had succeeded.",
         needs: &[],
         selection: Selection::Default,
+        seconds: 1,
+        trigger: None,
         run: AtEachStep(|harness, step| Box::pin(kill_after::run(harness, step))),
     },
     RoundKind {
@@ -76,6 +104,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The broker executed one {step} request, and its response was lost.",
         needs: &[],
         selection: Selection::Default,
+        seconds: 1,
+        trigger: None,
         run: AtEachStep(|harness, step| Box::pin(lost_response::run(harness, step))),
     },
     RoundKind {
@@ -83,6 +113,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "One {step} request got a retriable error, and later ones succeeded.",
         needs: &[],
         selection: Selection::Default,
+        seconds: 1,
+        trigger: None,
         run: AtEachStep(|harness, step| Box::pin(retry::run(harness, step))),
     },
     RoundKind {
@@ -90,6 +122,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The service got SIGTERM while it was processing records.",
         needs: &[],
         selection: Selection::Default,
+        seconds: 5,
+        trigger: None,
         run: Once(|harness| Box::pin(sigterm::run(harness))),
     },
     RoundKind {
@@ -97,6 +131,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The input had records of an aborted transaction.",
         needs: &[Step(Fetch), OwnFeed],
         selection: Selection::Default,
+        seconds: 2,
+        trigger: None,
         run: Once(|harness| Box::pin(aborted_input::run(harness))),
     },
     RoundKind {
@@ -104,6 +140,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "A second member of the group took over partitions, and gave them back.",
         needs: &[Step(JoinGroup), SeveralPartitions],
         selection: Selection::Default,
+        seconds: 12,
+        trigger: None,
         run: Once(|harness| Box::pin(second_instance::run(harness))),
     },
     RoundKind {
@@ -111,6 +149,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "An instance was paused, and went on after its partitions had moved.",
         needs: &[Step(JoinGroup)],
         selection: Selection::Default,
+        seconds: 12,
+        trigger: None,
         run: Once(|harness| Box::pin(frozen_instance::run(harness))),
     },
     RoundKind {
@@ -118,6 +158,8 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "A leader was killed, and its partitions had none for as long as in Kafka.",
         needs: &[],
         selection: Selection::Default,
+        seconds: 10,
+        trigger: None,
         run: Once(|harness| Box::pin(leader_kill::run(harness))),
     },
     RoundKind {
@@ -125,7 +167,18 @@ pub(super) static KINDS: &[RoundKind] = &[
         description: "The service was killed before its first commit, and more records arrived.",
         needs: &[Step(Fetch), Commits],
         selection: Selection::Default,
+        seconds: 2,
+        trigger: None,
         run: Once(|harness| Box::pin(no_offsets::run(harness))),
+    },
+    RoundKind {
+        name: "retention",
+        description: "Retention deleted inputs before the service had read them. It must process those that remain.",
+        needs: &[Step(Fetch), OwnFeed],
+        selection: Selection::OnRequest,
+        seconds: 2,
+        trigger: None,
+        run: Once(|harness| Box::pin(retention::run(harness))),
     },
     // These come last, because the rules accept outputs without an input after a bad record.
     RoundKind {
@@ -134,6 +187,8 @@ pub(super) static KINDS: &[RoundKind] = &[
             The service must skip it, or send it to a dead-letter topic.",
         needs: &[Step(Fetch), OwnFeed],
         selection: Selection::OnRequest,
+        seconds: 1,
+        trigger: Some(Trigger::BadInput(BadInput::Repeated)),
         run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::Repeated))),
     },
     RoundKind {
@@ -142,6 +197,8 @@ pub(super) static KINDS: &[RoundKind] = &[
             The service must skip it, or send it to a dead-letter topic.",
         needs: &[Step(Fetch), OwnFeed],
         selection: Selection::OnRequest,
+        seconds: 1,
+        trigger: Some(Trigger::BadInput(BadInput::Malformed)),
         run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::Malformed))),
     },
     RoundKind {
@@ -150,6 +207,8 @@ pub(super) static KINDS: &[RoundKind] = &[
             The service must skip it, or send it to a dead-letter topic.",
         needs: &[Step(Fetch), OwnFeed],
         selection: Selection::OnRequest,
+        seconds: 1,
+        trigger: Some(Trigger::BadInput(BadInput::Tombstone)),
         run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::Tombstone))),
     },
     RoundKind {
@@ -158,6 +217,8 @@ pub(super) static KINDS: &[RoundKind] = &[
             The service must skip it, or send it to a dead-letter topic.",
         needs: &[Step(Fetch), OwnFeed, InputSchema],
         selection: Selection::OnRequest,
+        seconds: 1,
+        trigger: Some(Trigger::BadInput(BadInput::UnknownSchema)),
         run: Once(|harness| Box::pin(bad_input::run(harness, BadInput::UnknownSchema))),
     },
 ];

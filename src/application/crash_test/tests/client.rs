@@ -29,7 +29,9 @@ pub(super) enum Failure {
     /// The broker has not executed the request.
     Refused(FaultApi),
     LostResponse(FaultApi),
-    /// The partition has no leader, the group has removed the member, or the store has failed.
+    StoreUnreachable,
+    StoreError,
+    /// The partition has no leader, or the group has removed the member.
     Other,
 }
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use chronik_client::json_record::InputRecord;
 use chronik_model::NodeId;
-use chronik_model::rule::{Rule, Side};
+use chronik_model::rule::{Column, Rule, Side};
 use chronik_protocol::records::Record;
-use chronik_registry::client::Decoder;
+use chronik_registry::client::{Decoder, Encoder, SubjectSchema};
+use chronik_registry::schema::{Bundle, Format, SchemaSource};
 use chronik_supervisor::traffic::{Activity, Client, FaultPeriod, Partition, Traffic};
 use chronik_supervisor::wait::Unmet;
 use chronik_supervisor::{Fault, FaultId, HealScope};
@@ -22,7 +23,7 @@ use crate::crash_test::CrashTestError;
 use crate::crash_test::environment::{
     ClusterProperties, Environment, ExtraMember, TransactionSize,
 };
-use crate::crash_test::feed::FedRecord;
+use crate::crash_test::feed::{FedRecord, TopicFormat};
 use crate::outcome::{BatchState, PartitionLog, Topics};
 
 type Result<T = ()> = std::result::Result<T, CrashTestError>;
@@ -36,6 +37,7 @@ pub(super) const POLL: Duration = Duration::from_millis(10);
 pub(super) struct ModelCluster {
     state: Arc<Mutex<ClusterState>>,
     properties: Arc<ClusterProperties>,
+    has_schema: bool,
 }
 
 pub(super) struct ClusterState {
@@ -44,6 +46,8 @@ pub(super) struct ClusterState {
     pub group: Group,
     /// The rows of the store that the rule `exec:ids` lists.
     pub stored_ids: Vec<String>,
+    /// The number that the rule `exec:balance` reads.
+    pub balance: i64,
     pub faults: Vec<(FaultId, Fault)>,
     injections: u64,
     pub traffic: Traffic,
@@ -71,18 +75,14 @@ pub(super) fn leader_of(partition: &Partition) -> NodeId {
 }
 
 impl ModelCluster {
-    pub(super) fn new(rules: &[Rule]) -> Self {
+    pub(super) fn new(has_schema: bool) -> Self {
         let mut logs = BTreeMap::new();
         for topic in ["in", "out"] {
             for index in 0..PARTITIONS {
-                let sides = rules
-                    .iter()
-                    .flat_map(Rule::sides)
-                    .filter(|side| side.topic(|name| name == topic).is_some());
                 let log = ModelLog {
                     start: 0,
                     records: Vec::new(),
-                    summary: PartitionLog::new(sides.cloned()),
+                    summary: PartitionLog::new(std::iter::empty()),
                 };
                 logs.insert(partition(topic, index), log);
             }
@@ -92,6 +92,7 @@ impl ModelCluster {
             logs,
             group: Group::default(),
             stored_ids: Vec::new(),
+            balance: 0,
             faults: Vec::new(),
             injections: 0,
             traffic: Traffic {
@@ -108,6 +109,7 @@ impl ModelCluster {
         Self {
             state: Arc::new(Mutex::new(state)),
             properties: Arc::new(properties),
+            has_schema,
         }
     }
 
@@ -126,7 +128,30 @@ impl ModelCluster {
     }
 }
 
+impl ModelLog {
+    /// Adds the new records with their ids, and updates the states of transactions.
+    fn copy_to(&self, copy: &mut PartitionLog, topic: &str) {
+        for record in &self.records[copy.end as usize..] {
+            let batch =
+                copy.summarize_batch(topic, std::slice::from_ref(record), &Decoder::default());
+            copy.batches.push(batch);
+            copy.end += 1;
+        }
+        for (batch, original) in copy.batches.iter_mut().zip(&self.summary.batches) {
+            batch.state = original.state;
+            batch.timestamp_ms = original.timestamp_ms;
+        }
+    }
+}
+
 impl ClusterState {
+    fn list(&self, store: &Side) -> Vec<String> {
+        if *store == Side::Command("balance".into()) {
+            return vec![self.balance.to_string()];
+        }
+        self.stored_ids.clone()
+    }
+
     pub(super) fn now(&self) -> Duration {
         self.started.elapsed()
     }
@@ -230,6 +255,34 @@ impl Environment for ModelCluster {
         Ok(())
     }
 
+    async fn create_topic(&self, _: &str, _: u32) -> Result<bool> {
+        Ok(false)
+    }
+
+    async fn open_input(&mut self, _: &str) -> Result<TopicFormat> {
+        let encoder = Encoder {
+            key: None,
+            value: self.has_schema.then(any_json),
+        };
+        Ok(TopicFormat {
+            partitions: PARTITIONS as u32,
+            encoder,
+        })
+    }
+
+    async fn last_records(&self, topic: &str) -> Result<Vec<Record>> {
+        let state = self.lock();
+        let own = state
+            .logs
+            .iter()
+            .filter(|(partition, _)| *partition.topic == *topic);
+        Ok(own.flat_map(|(_, log)| log.records.clone()).collect())
+    }
+
+    async fn find_columns(&self, _: &[String]) -> Result<Vec<(Column, Vec<String>)>> {
+        Ok(Vec::new())
+    }
+
     fn queue(&mut self, fed: &FedRecord) -> Result {
         self.lock()
             .append(&fed.partition, &fed.record, BatchState::Committed);
@@ -256,18 +309,24 @@ impl Environment for ModelCluster {
             .committed
             .insert(GROUP.into(), state.group.offsets.clone());
         for (partition, log) in &state.logs {
-            topics.logs.insert(partition.clone(), log.summary.clone());
+            let sides = rules.iter().flat_map(Rule::sides);
+            let sides = sides.filter(|side| side.topic(|name| *name == *partition.topic).is_some());
+            let copy = topics
+                .logs
+                .entry(partition.clone())
+                .or_insert(PartitionLog::new(sides.cloned()));
+            log.copy_to(copy, &partition.topic);
         }
         for side in rules.iter().flat_map(Rule::sides) {
-            if matches!(side, Side::Command(_)) {
-                topics.update_listing(side, state.stored_ids.clone(), traffic.now);
+            if side.is_store() {
+                topics.update_listing(side, state.list(side), traffic.now);
             }
         }
         Ok(())
     }
 
-    async fn list(&self, _: &Side) -> Result<Vec<String>> {
-        Ok(self.lock().stored_ids.clone())
+    async fn list(&self, store: &Side) -> Result<Vec<String>> {
+        Ok(self.lock().list(store))
     }
 
     async fn delete_records(&self, before: &BTreeMap<Partition, i64>) -> Result {
@@ -313,5 +372,21 @@ impl Environment for ModelCluster {
             std::future::pending().await
         }
         .boxed())
+    }
+}
+
+fn any_json() -> SubjectSchema {
+    let source = SchemaSource {
+        schema_type: Format::Json,
+        schema: "{}".into(),
+        references: Vec::new(),
+    };
+    SubjectSchema {
+        subject: "in-value".into(),
+        id: 1,
+        schema: Bundle::collect(&source, &|_| None)
+            .unwrap()
+            .parse()
+            .unwrap(),
     }
 }

@@ -6,24 +6,24 @@
 mod client;
 mod cluster;
 mod group;
+mod guess;
 mod launcher;
 mod rounds;
 mod service;
 mod store;
+mod verdicts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_registry::client::{Encoder, SubjectSchema};
-use chronik_registry::schema::{Bundle, Format, SchemaSource};
-
 use self::cluster::{ModelCluster, PARTITIONS};
 use self::service::{Mistake, ModelService, Output};
 use self::store::ModelStore;
-use super::feed::{Feed, TopicFormat};
 use super::harness::Testbed;
-use super::{CrashTest, CrashTestPlan, Dependency, FeedPlan, RoundChoice, STEP_TIMEOUT};
+use super::{
+    CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, RoundChoice, STEP_TIMEOUT,
+};
 use crate::VerdictOptions;
 use crate::report::ApplicationReport;
 
@@ -55,6 +55,12 @@ const SINK: Subject = Subject {
     ..AT_LEAST_ONCE
 };
 
+const BALANCE: Subject = Subject {
+    output: Output::Balance,
+    rule: "count(in) == exec:balance",
+    ..AT_LEAST_ONCE
+};
+
 impl Subject {
     fn with(self, mistake: Mistake) -> Self {
         Self {
@@ -64,8 +70,11 @@ impl Subject {
     }
 
     fn plan(self, only: &[&str]) -> CrashTestPlan {
-        let database = (self.output == Output::Store)
-            .then(|| Dependency::parse("5433:5432", |_| None).unwrap());
+        let database = matches!(
+            self.output,
+            Output::Store | Output::StoreOrDeadLetter(_) | Output::Balance
+        )
+        .then(|| Dependency::parse("5433:5432", |_| None).unwrap());
         CrashTestPlan {
             topics: BTreeMap::from(["in", "out"].map(|topic| (topic.into(), PARTITIONS as u32))),
             feed: FeedPlan {
@@ -84,66 +93,49 @@ impl Subject {
             dependencies: Vec::from_iter(database),
             reset: None,
             timeout: STEP_TIMEOUT,
+            has_guessed_rules: false,
         }
     }
 
-    fn testbed(self, plan: &CrashTestPlan) -> Testbed<'_> {
-        let cluster = ModelCluster::new(&plan.options.rules);
-        let store = ModelStore::new(cluster.clone());
-        let format = TopicFormat {
-            partitions: PARTITIONS as u32,
-            encoder: Encoder {
-                key: None,
-                value: self.has_schema.then(any_json),
-            },
-        };
-        Testbed {
-            feed: Feed::new(plan, vec![("in", format)], None),
-            relays: plan
-                .dependencies
-                .iter()
-                .map(|_| store.relay.clone())
-                .collect(),
-            environment: Box::new(cluster.clone()),
-            launcher: Box::new(ModelService {
-                output: self.output,
-                mistake: self.mistake,
-                max_instances: self.max_instances,
-                cluster,
-                store,
-                disk: Arc::default(),
-            }),
+    fn service(self) -> ModelService {
+        let cluster = ModelCluster::new(self.has_schema);
+        ModelService {
+            output: self.output,
+            mistake: self.mistake,
+            max_instances: self.max_instances,
+            store: ModelStore::new(cluster.clone()),
+            cluster,
+            disk: Arc::default(),
         }
     }
 
     /// Runs these rounds after the first, or all default rounds if there are none.
     async fn test(self, only: &[&str]) -> ApplicationReport {
         println!("testing {self:?}");
-        let plan = self.plan(only);
-        let mut test = CrashTest::start_on(&plan, self.testbed(&plan))
-            .await
-            .unwrap();
-        while let Some(round) = test.next_round() {
-            test.execute_round(round).await.unwrap();
-        }
-        test.finish().await.unwrap()
+        run_test(self.service(), self.plan(only)).await.unwrap()
     }
 }
 
-fn any_json() -> SubjectSchema {
-    let source = SchemaSource {
-        schema_type: Format::Json,
-        schema: "{}".into(),
-        references: Vec::new(),
+async fn run_test(
+    service: ModelService,
+    plan: CrashTestPlan,
+) -> Result<ApplicationReport, CrashTestError> {
+    let testbed = Testbed {
+        feed_command: None,
+        relays: plan
+            .dependencies
+            .iter()
+            .map(|_| service.store.relay.clone())
+            .collect(),
+        environment: Box::new(service.cluster.clone()),
+        launcher: Box::new(service),
     };
-    SubjectSchema {
-        subject: "in-value".into(),
-        id: 1,
-        schema: Bundle::collect(&source, &|_| None)
-            .unwrap()
-            .parse()
-            .unwrap(),
+    let mut test = CrashTest::on_testbed(plan, testbed).await?;
+    test.start().await?;
+    while let Some(round) = test.next_round() {
+        test.execute_round(round).await?;
     }
+    test.finish().await
 }
 
 /// The name of each round's result, in the order of the rounds.

@@ -5,7 +5,7 @@ use chronik_supervisor::FaultApi;
 
 use super::client::{Failure, Unanswered};
 use super::service::{Mistake, Output};
-use super::{AT_LEAST_ONCE, EXACTLY_ONCE, SINK, Subject, results};
+use super::{AT_LEAST_ONCE, BALANCE, EXACTLY_ONCE, SINK, Subject, results};
 use crate::crash_test::Round;
 use crate::fault::STEPS;
 
@@ -32,7 +32,9 @@ fn common_mistakes() -> Vec<(String, Subject)> {
     [
         ("kill-before-write", SINK.with(MarksAsSeenFirst)),
         ("kill-after-write", SINK.with(InsertsAgain)),
+        ("kill-after-write", BALANCE.with(AddsAgain)),
         ("failed-write", SINK.with(IgnoresFailedWrites)),
+        ("write-error", SINK.with(BreaksAfter(Failure::StoreError))),
         ("lost-write-response", SINK.with(InsertsAgain)),
         ("dependency-outage", SINK.with(IgnoresFailedWrites)),
         ("kill-before-produce", AT_LEAST_ONCE.with(CommitsOnFetch)),
@@ -47,6 +49,7 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("frozen-instance", SINK.with(SelectsThenInserts)),
         ("leader-kill", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
         ("no-offsets", AT_LEAST_ONCE.with(StartsAtLatestOffset)),
+        ("retention", AT_LEAST_ONCE.with(StartsAtLatestOffset)),
         ("repeated-input", SINK.with(InsertsAgain)),
         ("malformed-input", AT_LEAST_ONCE.with(ExitsAtBadRecord)),
         ("tombstone", AT_LEAST_ONCE.with(ExitsAtBadRecord)),
@@ -93,7 +96,7 @@ async fn assert_only_the_mistake_fails(cases: Vec<(String, Subject)>) {
             let report = subject.test(&[&round]).await;
             let why = report.headline();
             assert_eq!(
-                results(&report),
+                results(&report)[..2],
                 ["pass", expected],
                 "{round}, {subject:?}: {why:?}"
             );

@@ -36,6 +36,10 @@ pub(super) enum Output {
     Transactions,
     /// To the store, which has a unique key.
     Store,
+    /// To the store, or to `out` if the store has failed in this way.
+    StoreOrDeadLetter(Failure),
+    /// Like `Store`. Each new row raises the balance.
+    Balance,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +57,13 @@ pub(super) enum Mistake {
     ReadsAbortedRecords,
     StartsAtLatestOffset,
     ExitsAtBadRecord,
+    /// It raises the balance even for a row that exists.
+    AddsAgain,
+    CommitsBeforeDeadLetter,
+    /// After a failure the process lives on, and no longer polls.
+    StopsPolling,
+    ReadsFirstPartition,
+    EmptiesStoreAtStart,
     /// It discards all records once a request has failed in this way. This stands for any mistake in a path for errors.
     BreaksAfter(Failure),
     /// It discards all records once a kill has hit at this point. This stands for any mistake in its recovery.
@@ -119,20 +130,30 @@ impl ServiceInstance {
         self.service.mistake == Some(mistake)
     }
 
+    fn must_exit(&self) -> bool {
+        self.has(Mistake::ExitsAtBadRecord)
+            && self
+                .batch
+                .iter()
+                .any(|fetched| id_of(&fetched.record).is_none())
+    }
+
     pub(super) async fn run(mut self, sigterm: CancellationToken) {
         if self.number > self.service.max_instances {
             return;
         }
+        if self.has(Mistake::EmptiesStoreAtStart) {
+            self.client.cluster.lock().stored_ids.clear();
+        }
         self.abort_transaction();
         while !sigterm.is_cancelled() {
             if let Err(failure) = self.poll().await {
+                if self.has(Mistake::StopsPolling) {
+                    return sigterm.cancelled().await;
+                }
                 self.recover_from(failure).await;
             }
-            let has_bad_record = self
-                .batch
-                .iter()
-                .any(|fetched| id_of(&fetched.record).is_none());
-            if has_bad_record && self.has(Mistake::ExitsAtBadRecord) {
+            if self.must_exit() {
                 return;
             }
             sleep(POLL).await;
@@ -160,14 +181,16 @@ impl ServiceInstance {
         if let Ok(fetched) = timeout(FETCH_TIMEOUT, self.client.fetch(positions)).await {
             self.add_to_batch(fetched?).await?;
         }
-        if self.flushed.elapsed() >= LINGER {
+        if self.flushed.elapsed() >= LINGER && !self.must_exit() {
             self.flush().await?;
         }
         Ok(())
     }
 
     async fn join(&mut self) -> Result<(), Failure> {
-        let assigned = self.client.join(&mut self.member).await?;
+        let mut assigned = self.client.join(&mut self.member).await?;
+        assigned
+            .retain(|partition| partition.index == 0 || !self.has(Mistake::ReadsFirstPartition));
         let state = self.client.cluster.lock();
         let with_offset = |partition: Partition| {
             let log = &state.logs[&partition];
@@ -177,7 +200,8 @@ impl ServiceInstance {
                 log.start
             };
             let offset = state.group.offsets.get(&partition).copied();
-            (partition, offset.unwrap_or(reset))
+            let in_range = offset.filter(|offset| *offset >= log.start);
+            (partition, in_range.unwrap_or(reset))
         };
         self.positions = Some(assigned.into_iter().map(with_offset).collect());
         Ok(())
@@ -223,13 +247,24 @@ impl ServiceInstance {
         batch.retain(|fetched| id_of(&fetched.record).is_some());
         let written = match self.service.output {
             Output::Topic | Output::Transactions => self.produce(&batch).await,
-            Output::Store => self.write_to_store(&batch).await,
+            Output::Store | Output::Balance => self.write_to_store(&batch).await,
+            Output::StoreOrDeadLetter(cause) => match self.write_to_store(&batch).await {
+                Err(failure) if failure == cause => self.write_dead_letters(&batch).await,
+                written => written,
+            },
         };
         if !self.has(Mistake::IgnoresFailedWrites) {
             written?;
         }
         self.flushed = Instant::now();
         self.commit().await
+    }
+
+    async fn write_dead_letters(&self, batch: &[Fetched]) -> Result<(), Failure> {
+        if self.has(Mistake::CommitsBeforeDeadLetter) {
+            self.commit().await?;
+        }
+        self.produce(batch).await
     }
 
     async fn produce(&self, batch: &[Fetched]) -> Result<(), Failure> {
@@ -245,7 +280,7 @@ impl ServiceInstance {
     }
 
     async fn send(&self, to: &Partition, records: &[&Record]) -> Result<(), Failure> {
-        if self.service.output == Output::Topic {
+        if self.service.output != Output::Transactions {
             return self.client.produce(to, records, None).await;
         }
         let add_to_transaction = |offset| {
@@ -267,11 +302,13 @@ impl ServiceInstance {
                 Some(Mistake::SelectsThenInserts) => self.call_store("select", &id).await?,
                 _ => true,
             };
-            let has_key =
-                !self.has(Mistake::InsertsAgain) && !self.has(Mistake::SelectsThenInserts);
+            let verb = match self.service.mistake {
+                Some(Mistake::InsertsAgain | Mistake::SelectsThenInserts) => "insert",
+                Some(Mistake::AddsAgain) => "add",
+                _ => "upsert",
+            };
             if is_due {
-                self.call_store(if has_key { "upsert" } else { "insert" }, &id)
-                    .await?;
+                self.call_store(verb, &id).await?;
             }
         }
         Ok(())
@@ -286,7 +323,10 @@ impl ServiceInstance {
         let is_new = connection
             .call(verb, id)
             .await
-            .map_err(|_| Failure::Other)?;
+            .map_err(|error| match error.kind() {
+                std::io::ErrorKind::InvalidData => Failure::StoreError,
+                _ => Failure::StoreUnreachable,
+            })?;
         self.store = Some(connection);
         Ok(is_new)
     }

@@ -1,4 +1,4 @@
-//! A model of a database behind the real relay. Its protocol has one line for each request and each response.
+//! A model of a database behind the real relay. Each request is one line of HTTP, so that the relay can reject it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -48,7 +48,11 @@ impl ModelStore {
     async fn serve(&self, stream: DuplexStream) -> io::Result<()> {
         let mut requests = BufReader::new(stream).lines();
         while let Some(request) = requests.next_line().await? {
-            let (verb, id) = request.split_once(' ').unwrap();
+            let (verb, id) = request
+                .strip_suffix(" HTTP/1.1")
+                .unwrap()
+                .split_once(" /")
+                .unwrap();
             let response = format!("{}\n", self.execute(verb, id));
             requests.get_mut().write_all(response.as_bytes()).await?;
         }
@@ -57,12 +61,14 @@ impl ModelStore {
 
     /// Returns whether the id is new to its table.
     fn execute(&self, verb: &str, id: &str) -> bool {
-        let rows = &mut self.cluster.lock().stored_ids;
-        let is_new = !rows.iter().any(|row| row == id);
+        let mut state = self.cluster.lock();
+        let is_new = !state.stored_ids.iter().any(|row| row == id);
+        state.balance += i64::from(verb == "add" || (verb == "upsert" && is_new));
+        let rows = &mut state.stored_ids;
         match verb {
             "mark-seen" => return self.seen.lock().unwrap().insert(id.to_owned()),
             "insert" => rows.push(id.to_owned()),
-            "upsert" => rows.extend(is_new.then(|| id.to_owned())),
+            "upsert" | "add" => rows.extend(is_new.then(|| id.to_owned())),
             "select" => {}
             other => panic!("the store has no request {other}"),
         }
@@ -71,13 +77,17 @@ impl ModelStore {
 }
 
 impl StoreConnection {
-    /// Returns whether the id was new to its table. Fails if the connection has ended.
+    /// Returns whether the id was new to its table. Fails with `InvalidData` at an error response, and with another
+    /// kind if the connection has ended.
     pub(super) async fn call(&mut self, verb: &str, id: &str) -> io::Result<bool> {
         self.0
-            .write_all(format!("{verb} {id}\n").as_bytes())
+            .write_all(format!("{verb} /{id} HTTP/1.1\r\n").as_bytes())
             .await?;
         let mut response = String::new();
         self.0.read_line(&mut response).await?;
+        if response.starts_with("HTTP") {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
         response.trim().parse().map_err(io::Error::other)
     }
 }

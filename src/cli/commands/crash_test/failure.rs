@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_application::crash_test::CrashTestError;
-use chronik_application::{LOG_MARK, RunnerError, last_error};
+use chronik_application::{CheckError, LOG_MARK, PostgresError, RunnerError, last_error};
 use chronik_client::ErrorCode;
 use chronik_supervisor::escape;
 use chronik_supervisor::traffic::{IncidentKind, Traffic};
@@ -15,16 +15,53 @@ use crate::cli::output::outcome::{Exit, Failure};
 const OUTPUT_LINES: usize = 10;
 
 pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Failure {
-    let hint = match error {
-        CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) => {
-            return error.into();
-        }
-        CrashTestError::Cluster(_) | CrashTestError::TimedOut(_) | CrashTestError::Check(_) => {
-            return Failure::new(Exit::Unknown, "UNKNOWN", error.to_string());
-        }
+    if let CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) =
+        error
+    {
+        return error.into();
+    }
+    let Some(hint) = hint(&error, log) else {
+        return Failure::new(Exit::Unknown, "UNKNOWN", error.to_string());
+    };
+    let failure =
+        Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string()).hint(hint);
+    refusals(traffic)
+        .chain(log_excerpt(log))
+        .fold(failure, Failure::fact)
+}
+
+/// `None` for an error of the cluster or of a check.
+fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
+    Some(match error {
+        CrashTestError::Control(_)
+        | CrashTestError::Runner(RunnerError::Control(_))
+        | CrashTestError::Cluster(_)
+        | CrashTestError::TimedOut(_)
+        | CrashTestError::Check(_) => return None,
         CrashTestError::Feed(_) => "give JSON samples that fit the schema: --feed TOPIC=FILE",
-        CrashTestError::OldOutputs(_) => {
-            "empty the store with --reset COMMAND, and print no heading"
+        CrashTestError::Store(CheckError::Postgres {
+            source: PostgresError::NoUrl,
+            ..
+        }) => {
+            "name the variable that has the URL with --dependency, or write the rule with URL#TABLE.COLUMN"
+        }
+        CrashTestError::Store(_) => {
+            "check the URL and the names in the rule; upper and lower case differ. exec:COMMAND reads any other store"
+        }
+        CrashTestError::Search(_) => {
+            "name the output with --expect 'TOPIC -> postgres:TABLE.COLUMN'"
+        }
+        CrashTestError::NoInputFound(_) => {
+            "name its input with --feed TOPIC, or feed it through another way with --feed-command"
+        }
+        CrashTestError::RejectedInput(_) => {
+            "put a record that it accepts into a file, and add --feed TOPIC=FILE"
+        }
+        CrashTestError::NoOutputFound(_) if log_has_error(log) => {
+            "if it rejects the record {\"id\": N}, put one that it accepts into a file, and add --feed TOPIC=FILE"
+        }
+        CrashTestError::NoOutputFound(_) => {
+            "name the output with --expect, such as 'TOPIC -> postgres:TABLE.COLUMN' or 'TOPIC -> exec:COMMAND'"
         }
         CrashTestError::RepeatedSamples => {
             "name the unique field in the rule, or write unique records with --feed-command"
@@ -57,12 +94,12 @@ pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic
         CrashTestError::NotFetching(_) => {
             "does it subscribe to the topic of --feed, with the security protocol of the cluster? --topic creates other topics that it needs, and --timeout waits longer"
         }
-    };
-    let failure =
-        Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string()).hint(hint);
-    refusals(traffic)
-        .chain(log_excerpt(log))
-        .fold(failure, Failure::fact)
+    })
+}
+
+fn log_has_error(log: &ServiceLog) -> bool {
+    let lines = log.tail().unwrap_or_default();
+    last_error(lines.iter().map(String::as_str)).is_some()
 }
 
 fn refusals(traffic: &Traffic) -> impl Iterator<Item = String> {

@@ -1,6 +1,7 @@
 //! `crash-test -- CMD`: runs a service on an ephemeral cluster, one round for each fault.
 
 mod failure;
+mod rounds;
 mod service_log;
 
 use std::collections::BTreeMap;
@@ -9,23 +10,21 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_application::CommandSpec;
 use chronik_application::crash_test::{
-    CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, Round, RoundChoice,
-    STEP_TIMEOUT,
+    CrashTest, CrashTestPlan, Dependency, FeedPlan, PARTITIONS, Round, RoundChoice, STEP_TIMEOUT,
 };
 use chronik_application::report::ApplicationReport;
-use chronik_application::round::{RoundResult, RoundStatus};
+use chronik_application::{CommandSpec, VerdictOptions};
 use chronik_model::rule::Rule;
 use chronik_model::without_passwords;
 use chronik_model::{Capability, defaults, parse_duration};
 use chronik_project::Project;
-use chronik_report::Conclusion;
 use chronik_supervisor::{
     LaunchRequest, ProcessGroup, StdoutTarget, UserCommand, remove_abandoned,
 };
 
 use self::failure::failure;
+use self::rounds::run_rounds;
 use self::service_log::ServiceLog;
 use super::run;
 use super::verdict::{self, VerdictArgs};
@@ -34,23 +33,20 @@ use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::container_options::ContainerArgs;
 use crate::cli::context::fault_names::round_of_crash_test;
 use crate::cli::context::launch;
+use crate::cli::context::postgres::postgres_settings;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::Style;
-use crate::cli::output::render::progress::spinner;
-
-const PARTITIONS: u32 = 3;
-const SPINNER_FRAME: Duration = Duration::from_millis(100);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example:\n  chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./app",
+    after_help = "Example:\n  chronik-dev crash-test -- ./service",
     after_long_help = "\
 CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It is killed and started
 again many times. The first round that fails ends the test, and is explained in report/report.html.
-A feed and a rule are required, as options or in the table [crash-test] of chronik.toml.
+Without --feed and --expect, the test guesses the inputs and the outputs. The table [crash-test] of
+chronik.toml can hold these options.
 The output of CMD is in report/service.log.
 Each instance has a number in $CHRONIK_INSTANCE and a free port in $CHRONIK_INSTANCE_PORT;
 the second one also has that port in $PORT and $SERVER_PORT.
@@ -62,8 +58,8 @@ Exit codes:
   7  unknown: inputs are pending, or a fault did not hit the service
 
 Examples:
-  chronik-dev crash-test --feed orders --expect 'orders -> invoices' -- ./service
-  chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => exec:./ids.sh' --dependency DATABASE_URL --reset ./empty.sh -- npm start"
+  chronik-dev crash-test -- ./service
+  chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => postgres:invoices.order_id' --dependency DATABASE_URL -- npm start"
 )]
 pub(crate) struct Args {
     /// Write numbered records to this topic: {"id": N} with the key N, or the samples in FILE, one on each line
@@ -78,7 +74,7 @@ pub(crate) struct Args {
     /// Run only these rounds after the first
     #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
     only: Vec<Round>,
-    /// Also run these rounds: repeated-input, malformed-input, tombstone, unknown-schema
+    /// Also run these rounds: retention, repeated-input, malformed-input, tombstone, unknown-schema
     #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
     also: Vec<Round>,
     /// Inject faults between the service and a database or another TCP server: the variable that has its
@@ -163,7 +159,7 @@ async fn test(
         Failure::system(doing, &source).hint("choose another directory with --report")
     };
     let log = ServiceLog::create(args.directory()).map_err(no_log)?;
-    let options = args.verdict.options();
+    let options = args.verdict_options(&dependencies);
     let command = CommandSpec {
         words: args.command.clone(),
         variables: run::variables(&spec),
@@ -181,9 +177,10 @@ async fn test(
         dependencies,
         reset: args.reset.clone(),
         timeout: args.timeout.unwrap_or(STEP_TIMEOUT),
+        has_guessed_rules: false,
     };
     printer.print_progress("starting the service");
-    let report = match CrashTest::start(&plan, &command, &handle, &spec).await {
+    let report = match CrashTest::prepare(plan, &command, &handle, &spec).await {
         Ok(test) => run_rounds(printer, test).await,
         Err(error) => Err(error),
     };
@@ -210,25 +207,6 @@ async fn test(
     Ok(report)
 }
 
-async fn run_rounds(
-    printer: &Printer,
-    mut test: CrashTest<'_>,
-) -> Result<ApplicationReport, CrashTestError> {
-    while let Some(round) = test.next_round() {
-        let line = printer
-            .draws_progress()
-            .then(|| spinner().with_message(round.to_string()));
-        line.as_ref()
-            .inspect(|line| line.enable_steady_tick(SPINNER_FRAME));
-        let result = test.execute_round(round).await?;
-        drop(line);
-        if !matches!(result.status, RoundStatus::NotApplicable(_)) {
-            printer.print_progress(progress_line(&result, printer.stderr));
-        }
-    }
-    test.finish().await
-}
-
 impl Args {
     fn directory(&self) -> &Path {
         self.verdict
@@ -244,6 +222,21 @@ impl Args {
             .map(|text| Dependency::parse(text, environment::variable)).collect::<Result<_, _>>().map_err(|error| {
             Failure::usage(error.to_string()).hint("export the variable and give its name, or let the service connect to port 5433 with --dependency 5433:5432")
         })
+    }
+
+    fn verdict_options(&self, dependencies: &[Dependency]) -> VerdictOptions {
+        let mut options = self.verdict.options();
+        // A guess searches only a database that the user has named.
+        let fallback = (!options.rules.is_empty()).then_some(verdict::DATABASE_URL);
+        let variables = dependencies.iter().filter_map(Dependency::variable_name);
+        options.postgres = postgres_settings(variables.chain(fallback));
+        for dependency in dependencies {
+            options.postgres.url = options
+                .postgres
+                .url
+                .map(|url| dependency.bypass_relay(&url));
+        }
+        options
     }
 
     fn complete_from(&mut self, project: &Project) -> Result<(), Failure> {
@@ -266,10 +259,43 @@ impl Args {
         }
         self.reset = self.reset.take().or_else(|| project.reset.clone());
         self.timeout = self.timeout.or(project.timeout);
-        if lacks_feed(self) || self.verdict.expect.is_empty() {
-            return Err(Failure::usage("crash-test needs a feed and a rule").hint("such as --feed orders --expect 'orders -> invoices', or the table [crash-test] in chronik.toml"));
+        if self.feed_command.is_some() && self.verdict.expect.is_empty() {
+            return Err(Failure::usage("a feed command needs a rule")
+                .hint("add one such as --expect 'orders -> invoices'"));
+        }
+        if lacks_feed(self) {
+            self.feed = self.inputs_of_rules(project)?;
         }
         Ok(())
+    }
+
+    /// Fails if a rule's input is a store, which only the user's command can fill.
+    fn inputs_of_rules(&self, project: &Project) -> Result<Vec<String>, Failure> {
+        let is_topic = |name: &str| {
+            !name.contains('.')
+                || project.topics.contains_key(name)
+                || self.topic.iter().any(|(topic, _)| topic == name)
+        };
+        let mut inputs = Vec::new();
+        for rule in &self.verdict.expect {
+            let is_written = |topic: &str| {
+                let mut outputs = self.verdict.expect.iter().flat_map(|rule| &rule.outputs);
+                outputs.any(|side| side.topic(is_topic) == Some(topic))
+            };
+            inputs.extend(
+                rule.input
+                    .topic(is_topic)
+                    .filter(|topic| !is_written(topic))
+                    .map(str::to_owned),
+            );
+        }
+        if inputs.is_empty() && !self.verdict.expect.is_empty() {
+            return Err(Failure::usage(
+                "no rule has a topic as its input, so the test needs a feed",
+            )
+            .hint("add --feed TOPIC or --feed-command COMMAND"));
+        }
+        Ok(inputs)
     }
 
     /// Reconciles the topics of the project with those of the test. The topics of rules get no seed, because its ids
@@ -311,8 +337,12 @@ impl Args {
     }
 
     fn request(&self, printer: &Printer, project: &Project) -> Result<LaunchRequest, Failure> {
-        let options = self.options.or_from(project);
+        let mut options = self.options.or_from(project);
         let engine = options.engine.selected_engine(printer)?.unwrap_or_default();
+        if self.verdict.expect.is_empty() {
+            // The service may create the topics that the test does not know, and a rebalance needs several partitions.
+            options.set_default(format!("num.partitions={PARTITIONS}"));
+        }
         let slow_failover = engine
             .has(Capability::OwnSettings)
             .then_some(defaults::LIKE_KAFKA);
@@ -367,20 +397,6 @@ fn samples(file: &str) -> Result<Vec<String>, Failure> {
         );
     }
     Ok(lines)
-}
-
-fn progress_line(result: &RoundResult, style: Style) -> String {
-    let word = format!("{:<8}", result.status.name());
-    let word = match result.status.conclusion() {
-        Conclusion::Pass if result.status == RoundStatus::Passed => style.green(&word),
-        Conclusion::Fail => style.red(&word),
-        _ => style.yellow(&word),
-    };
-    format!(
-        "  {word} {:<31} {:>5.1} s",
-        result.round.to_string(),
-        result.took.as_secs_f64()
-    )
 }
 
 /// This command, for one round.

@@ -18,6 +18,8 @@ pub enum ServiceFault {
     Pause,
     Resume,
     BadInput,
+    /// Inputs are deleted before the service has fetched them.
+    ExpiredInput,
     /// With the dependency's own port.
     Dependency(u16, DependencyFault),
 }
@@ -29,6 +31,9 @@ pub enum DependencyFault {
     HoldResponse(u32),
     FailMessage(u32),
     LoseResponse(u32),
+    /// The message gets a deadlock error, or HTTP status 503.
+    RejectMessage(u32),
+    RejectAll,
     HoldAll,
     Down,
     Up,
@@ -51,6 +56,8 @@ impl fmt::Display for DependencyFault {
             Self::HoldResponse(number) => write!(f, "hold response {number} from"),
             Self::FailMessage(number) => write!(f, "fail message {number} to"),
             Self::LoseResponse(number) => write!(f, "lose response {number} from"),
+            Self::RejectMessage(number) => write!(f, "error for message {number} to"),
+            Self::RejectAll => f.write_str("error for all messages to"),
             Self::HoldAll => f.write_str("hold all messages to"),
             Self::Down => f.write_str("cut off"),
             Self::Up => f.write_str("restore"),

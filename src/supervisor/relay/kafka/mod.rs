@@ -13,6 +13,7 @@ mod connection;
 mod deleted_topics;
 mod observer;
 pub(crate) mod recorder;
+mod result_codes;
 mod rewrite;
 
 use std::collections::BTreeMap;

@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::recorder::SharedRecorder;
+use super::result_codes::{ResultCode, api_of, result_codes};
 use crate::FaultApi;
 use crate::api::traffic::{
     BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, ProducerEpoch,
@@ -45,76 +46,6 @@ pub(super) struct ObservedRequest<'a> {
     body: Option<RequestKind>,
     sent: Duration,
     idle_since: Duration,
-}
-
-/// The result for one partition of a response, or for the whole response.
-pub(super) struct ResultCode<'a> {
-    pub topic: &'a str,
-    index: i32,
-    pub code: i16,
-    /// The base offset in a produce response.
-    offset: i64,
-}
-
-/// Extracts the error codes from a Kafka response, one per partition if the API reports them that way. The result is
-/// empty for APIs that the relay does not record.
-pub(super) fn result_codes(response: &ResponseKind) -> Vec<ResultCode<'_>> {
-    let of = |topic, index, code| ResultCode {
-        topic,
-        index,
-        code,
-        offset: -1,
-    };
-    let whole = |code| vec![of("", -1, code)];
-    macro_rules! partitions {
-        ($topics:expr, $name:ident) => {
-            $topics.iter().flat_map(|topic| {
-                topic.partitions.iter().map(|partition| {
-                    of(
-                        topic.$name.as_str(),
-                        partition.partition_index,
-                        partition.error_code,
-                    )
-                })
-            })
-        };
-    }
-    match response {
-        ResponseKind::Produce(it) => {
-            let results = it.responses.iter().flat_map(|topic| {
-                topic.partition_responses.iter().map(|result| ResultCode {
-                    offset: result.base_offset,
-                    ..of(topic.name.as_str(), result.index, result.error_code)
-                })
-            });
-            results.collect()
-        }
-        ResponseKind::Fetch(it) => partitions!(it.responses, topic).collect(),
-        ResponseKind::OffsetCommit(it) => partitions!(it.topics, name).collect(),
-        ResponseKind::TxnOffsetCommit(it) => partitions!(it.topics, name).collect(),
-        ResponseKind::Metadata(it) => {
-            let results = it.topics.iter().map(|topic| {
-                let codes = topic
-                    .partitions
-                    .iter()
-                    .map(|partition| partition.error_code);
-                let name = topic.name.as_ref().map_or("", |name| name.as_str());
-                of(name, -1, codes.max().unwrap_or(topic.error_code))
-            });
-            results.collect()
-        }
-        ResponseKind::FindCoordinator(it) => whole(
-            it.coordinators
-                .first()
-                .map_or(it.error_code, |coordinator| coordinator.error_code),
-        ),
-        ResponseKind::JoinGroup(it) => whole(it.error_code),
-        ResponseKind::ConsumerGroupHeartbeat(it) => whole(it.error_code),
-        ResponseKind::Heartbeat(it) => whole(it.error_code),
-        ResponseKind::EndTxn(it) => whole(it.error_code),
-        ResponseKind::InitProducerId(it) => whole(it.error_code),
-        _ => Vec::new(),
-    }
 }
 
 fn partition(topic: &TopicName, index: i32) -> Partition {
@@ -186,6 +117,16 @@ impl ConnectionObserver {
                 _ => FaultApi::JoinGroup,
             };
             self.recorder.lock().note_fencing_id(step, id);
+        }
+        if let RequestKind::Metadata(metadata) = &body {
+            for name in metadata
+                .topics
+                .iter()
+                .flatten()
+                .flat_map(|topic| &topic.name)
+            {
+                self.recorder.lock().note_requested_topic(name);
+            }
         }
         self.with_client(|client| match &body {
             RequestKind::ApiVersions(it) if !it.client_software_name.is_empty() => {
@@ -310,6 +251,9 @@ impl ObservedRequest<'_> {
             error.filter(|code| ROUTINE.iter().all(|routine| routine.code() != *code))
         {
             self.observer.note_incident(IncidentKind::Error(code));
+            let request = api_of(response).map(|api| format!("{api:?}"));
+            self.observer
+                .with_client(|client| client.last_refused = request);
         }
         match (self.body.take(), response) {
             (Some(RequestKind::Produce(request)), _) => self.produced(&request, &results),

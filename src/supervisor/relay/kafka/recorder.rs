@@ -272,6 +272,16 @@ impl TrafficRecorder {
         }
     }
 
+    /// See [`Activity::requested_topics`]. Does nothing once the recording is full.
+    pub(crate) fn note_requested_topic(&mut self, topic: &str) {
+        if !self.activity.requested_topics.contains(topic) {
+            self.record(topic.len(), |_| {});
+            if self.traffic.full_at.is_none() {
+                self.activity.requested_topics.insert(topic.to_owned());
+            }
+        }
+    }
+
     /// Records that a client has just received an error code, missed a produce response, or joined a new generation of
     /// its consumer group. `kind` says which. `client` is the client's index in the recorded traffic.
     pub(crate) fn note_incident(&mut self, client: usize, kind: IncidentKind) {

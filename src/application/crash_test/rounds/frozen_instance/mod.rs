@@ -109,7 +109,7 @@ async fn reach(harness: &mut Harness<'_>, point: FreezePoint) -> Outcome<Duratio
         feed_one_record(harness).await?;
         return Ok(heartbeat_interval(harness));
     }
-    if harness.has_step(produce) {
+    if harness.has_regular_step(produce) {
         // An instance that waits for an ack has inputs that it has not committed yet.
         hit_request(harness, produce, ClientEffect::HoldResponses(produce)).await?;
     } else {
@@ -124,7 +124,7 @@ async fn feed_one_record(harness: &mut Harness<'_>) -> Outcome {
     let before = harness.activity.fetched;
     harness.feed(Input::Records(1))?;
     let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before;
-    if !harness.wait_for(Load::Idle, has_fetched).await? {
+    if !harness.wait_for("a fetch", Load::Idle, has_fetched).await? {
         return Err(missed(FaultApi::Fetch));
     }
     Ok(())

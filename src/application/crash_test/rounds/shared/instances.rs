@@ -70,7 +70,7 @@ pub(crate) async fn wait_for_second(harness: &mut Harness<'_>) -> Outcome<bool> 
         return Ok(false);
     }
     harness
-        .wait_for(Load::Steady, has_started_or_exited)
+        .wait_for("the second instance", Load::Steady, has_started_or_exited)
         .await?;
     if !harness.has_started() {
         return Ok(false);

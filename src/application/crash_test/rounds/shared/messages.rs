@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chronik_model::rule::Side;
 use chronik_supervisor::{DependencyFault, ServiceFault};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::crash_test::dependency::{DependencyRelay, HeldMessage, HeldResponse, HoldScope};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
@@ -25,7 +25,7 @@ pub(crate) const MAX_SAMPLES: u64 = 8;
 /// Pings that are rarer than this seldom fall among the messages of a record.
 const IDLE_WATCH: Duration = Duration::from_millis(1200);
 /// A message may have no response, or wait for a lock of a connection that is held.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Which message is held.
 #[derive(Clone, Copy)]
@@ -76,7 +76,8 @@ pub(crate) async fn for_each_dependency(
     end_with(worst)
 }
 
-async fn hit_messages_to(
+/// Like [`at_each_message`], for one dependency. The idle messages must be known.
+pub(crate) async fn hit_messages_to(
     harness: &mut Harness<'_>,
     dependency: usize,
     inject: &impl AsyncFn(&mut Harness<'_>, HeldMessage, MessagePosition) -> Outcome<bool>,
@@ -102,7 +103,7 @@ async fn hit_messages_to(
             is_complete &= number < MAX_MESSAGES;
         }
     }
-    // No single record has reached this message.
+    // A later message than those of the last record falls into the middle of a batch.
     position.number += 1;
     position.load = Load::Steady;
     let Some(message) = hold_message_of_batch(harness, position).await? else {
@@ -147,14 +148,14 @@ pub(crate) async fn hold_message_of(
 ) -> Outcome<Option<HeldMessage>> {
     let relay = &harness.relays[position.dependency];
     let mut held = relay.hold_message(position.number, HoldScope::AllConnections);
+    let fed = Instant::now();
     harness.feed(Input::Sample(sample))?;
-    harness
-        .wait(Load::Idle, MOMENT, |_| !held.is_empty())
-        .await?;
     harness.wait_for_rules_or(|| !held.is_empty()).await?;
+    harness.relays[position.dependency].note_record_done();
     // Messages can follow the output, such as the one that marks it as sent.
+    let after_output = (2 * MOMENT).saturating_sub(fed.elapsed()).max(MOMENT);
     harness
-        .wait(Load::Idle, MOMENT, |_| !held.is_empty())
+        .wait(Load::Idle, after_output, |_| !held.is_empty())
         .await?;
     held.close();
     let message = held.try_recv().ok();
@@ -171,6 +172,8 @@ async fn hold_message_of_batch(
 ) -> Outcome<Option<HeldMessage>> {
     let relay = &harness.relays[position.dependency];
     let mut held = relay.hold_message(position.number, HoldScope::OneConnection);
+    // Under load a connection always works on some record, so its pings would count for ever.
+    relay.note_record_done();
     harness.feed(Input::Burst)?;
     let single_record_has_messages = position.number > 2;
     let within = if single_record_has_messages {
@@ -187,42 +190,44 @@ async fn hold_message_of_batch(
 
 /// Delivers a message, and holds its response. Returns `None` if no response comes.
 ///
-/// A store counts as tested if it grows meanwhile. The service waits, so only this message can have changed it.
+/// A store counts as tested if it changes meanwhile. The service waits, so only this message can have changed it.
 pub(crate) async fn deliver(
     harness: &mut Harness<'_>,
     message: HeldMessage,
     position: MessagePosition,
 ) -> Option<HeldResponse> {
-    let before = count_untested_ids(harness, position).await;
+    let before = list_untested_stores(harness, position).await;
     let response = timeout(RESPONSE_TIMEOUT, message.forward())
         .await
         .ok()?
         .ok()?;
-    let after = count_untested_ids(harness, position).await;
+    let after = list_untested_stores(harness, position).await;
     harness.checker.untested_stores.retain(|store| {
         before
             .get(store)
-            .is_none_or(|ids| Some(ids) >= after.get(store))
+            .zip(after.get(store))
+            .is_none_or(|(before, after)| before == after)
     });
     Some(response)
 }
 
-/// The number of ids in each untested store that answers in time. Empty if other connections may write meanwhile.
-async fn count_untested_ids(
+/// The sorted ids of each untested store that answers in time. Empty if other connections may write meanwhile.
+async fn list_untested_stores(
     harness: &Harness<'_>,
     position: MessagePosition,
-) -> BTreeMap<Side, usize> {
-    let mut counts = BTreeMap::new();
+) -> BTreeMap<Side, Vec<String>> {
+    let mut listings = BTreeMap::new();
     if position.load != Load::Idle {
-        return counts;
+        return listings;
     }
     let limit = harness.plan.options.settle.max(RESPONSE_TIMEOUT);
     for store in &harness.checker.untested_stores {
-        if let Ok(Ok(ids)) = timeout(limit, harness.environment.list(store)).await {
-            counts.insert(store.clone(), ids.len());
+        if let Ok(Ok(mut ids)) = timeout(limit, harness.environment.list(store)).await {
+            ids.sort_unstable();
+            listings.insert(store.clone(), ids);
         }
     }
-    counts
+    listings
 }
 
 pub(crate) fn missed_dependency(harness: &Harness<'_>, dependency: usize) -> RoundEnd {

@@ -3,6 +3,7 @@
 pub(super) mod instances;
 pub(super) mod messages;
 pub(super) mod requests;
+pub(super) mod triggers;
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ pub(super) async fn repeat(
 ) -> Outcome {
     for _ in 1..times {
         attempt(harness).await?;
+        harness.release_all().await?;
         harness.catch_up().await?;
     }
     attempt(harness).await

@@ -1,9 +1,13 @@
 //! Aims faults at the Kafka requests of the service. A relay holds the request or its response, so no round has to race
 //! for the gap between two steps.
 
+use std::time::Duration;
+
 use chronik_model::NodeId;
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId};
 
+use super::triggers::provoke;
+use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
@@ -12,6 +16,8 @@ use crate::crash_test::wait_limits::MOMENT;
 /// No relay can hold the writes of a service without an output topic. These records keep a fast one busy until a signal
 /// arrives.
 const SINK_BACKLOG: u64 = 72;
+/// Several times as long as the fault under which a step was first seen.
+const TRIGGER_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) fn missed(step: FaultApi) -> RoundEnd {
     RoundEnd::missed(format!(
@@ -39,31 +45,55 @@ pub(crate) async fn hit_request(
     if needs_start {
         harness.spawn().await?;
     }
-    if !feed_until_hit(harness, fault, load).await? {
+    if !feed_until_hit(harness, step, fault, load).await? {
         return Err(missed(step));
     }
     Ok(fault)
 }
 
-/// Returns whether the fault has hit a request in time.
+/// Returns whether the fault has hit a request of `step` in time.
 pub(crate) async fn feed_until_hit(
     harness: &mut Harness<'_>,
+    step: FaultApi,
     fault: FaultId,
     load: Load,
 ) -> Outcome<bool> {
     harness.feed(Input::Burst)?;
-    harness
-        .wait_for(load, |harness| harness.activity.last_hit == Some(fault))
-        .await
+    wait_for_step(harness, step, load, |harness| {
+        harness.activity.last_hit == Some(fault)
+    })
+    .await
 }
 
 /// Waits until a fault for a single produce request has hit it.
 pub(crate) async fn wait_until_used(harness: &mut Harness<'_>, fault: FaultId) -> Outcome {
     let is_used = |harness: &Harness<'_>| harness.activity.used_faults.contains(&fault);
-    if !harness.wait_for(Load::Steady, is_used).await? {
+    if !wait_for_step(harness, FaultApi::Produce, Load::Steady, is_used).await? {
         return Err(missed(FaultApi::Produce));
     }
     Ok(())
+}
+
+/// If the service takes the step only under a fault, that fault is injected too. It lasts until all holds are released.
+async fn wait_for_step(
+    harness: &mut Harness<'_>,
+    step: FaultApi,
+    load: Load,
+    is_hit: impl Fn(&Harness<'_>) -> bool,
+) -> Outcome<bool> {
+    if let Some(trigger) = harness.profile.triggers.get(&step).copied() {
+        provoke(harness, trigger).await?;
+        let within = TRIGGER_TIMEOUT + 2 * harness.profile.commit_interval;
+        if harness.wait(load, within, &is_hit).await? {
+            return Ok(true);
+        }
+        // The step is only rare, and happened to come first during a fault.
+        harness.profile.triggers.remove(&step);
+        harness.relays.iter().for_each(DependencyRelay::heal);
+    }
+    harness
+        .wait_for(&format!("a {step} request"), load, is_hit)
+        .await
 }
 
 /// Returns when the service has just fetched new records.
@@ -71,12 +101,15 @@ pub(crate) async fn feed_until_fetched(harness: &mut Harness<'_>) -> Outcome {
     harness.pass_time(Load::Steady, MOMENT).await?;
     let before = harness.activity.fetched;
     harness.feed(Input::Burst)?;
-    if harness.checker.main_output().is_none() && harness.profile.time_per_record.is_zero() {
+    if harness.regular_output().is_none() && harness.profile.time_per_record.is_zero() {
         harness.feed(Input::Records(SINK_BACKLOG))?;
     }
     // The first record may be the last one of the steady feed.
     let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before + 1;
-    if !harness.wait_for(Load::Watched, has_fetched).await? {
+    if !harness
+        .wait_for("a fetch", Load::Watched, has_fetched)
+        .await?
+    {
         return Err(missed(FaultApi::Fetch));
     }
     Ok(())
@@ -93,10 +126,13 @@ pub(crate) async fn build_backlog(harness: &mut Harness<'_>) -> Outcome<FaultId>
     Ok(hold)
 }
 
-/// The leaders of the main output's partitions, the last written first. Without an output topic, those of the inputs.
-pub(crate) async fn used_leaders(harness: &Harness<'_>) -> Outcome<Vec<NodeId>> {
+/// The leaders of the partitions of `output`, the last written first. Without an output, those of the inputs.
+pub(crate) async fn used_leaders(
+    harness: &Harness<'_>,
+    output: Option<&str>,
+) -> Outcome<Vec<NodeId>> {
     let checker = &harness.checker;
-    let used: Vec<_> = match checker.main_output() {
+    let used: Vec<_> = match output {
         Some(output) => {
             let batches = checker.recording.traffic.batches.iter().rev();
             batches

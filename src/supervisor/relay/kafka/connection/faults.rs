@@ -9,7 +9,7 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use super::late_request::{self, LateRequest};
 use super::{ActiveClientFault, ClientConnection};
 use crate::api::{ClientEffect, ClientFault, Fault, FaultApi, FaultId};
-use crate::relay::kafka::observer::result_codes;
+use crate::relay::kafka::result_codes::result_codes;
 use crate::relay::kafka::rewrite;
 
 impl ClientConnection {

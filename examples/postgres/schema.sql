@@ -1,3 +1,3 @@
-drop table if exists seen, invoices;
 create table seen (order_id bigint primary key);
 create table invoices (order_id bigint);
+create table totals as select 0 as orders;

@@ -1,0 +1,99 @@
+//! Decides why inputs wait that have neither an output nor a commit.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_model::defaults::STUCK_AFTER;
+
+use super::matching::{Matching, Occurrence};
+use super::missing_output::loss;
+use super::problem::RuleProblem;
+use super::stuck;
+
+/// `inputs` must not be empty.
+pub(super) fn classify<'a>(
+    matching: &Matching<'a>,
+    inputs: Vec<Occurrence<'a>>,
+) -> RuleProblem<'a> {
+    if let Some(rebalances) = rebalance_loop(matching, inputs[0]) {
+        return RuleProblem::RebalanceLoop { inputs, rebalances };
+    }
+    match stall(matching, &inputs) {
+        Some(_) if inputs.iter().all(|input| is_skipped(matching, *input)) => {
+            loss(matching, inputs)
+        }
+        Some(time) => RuleProblem::Stuck { inputs, time },
+        None if let Some(time) = time_without_progress(matching, inputs[0]) => {
+            RuleProblem::Stopped { inputs, time }
+        }
+        None => RuleProblem::Pending(inputs),
+    }
+}
+
+/// How long a service that the test keeps running has left this input waiting, without a fault, a commit or a new
+/// output. `None` if that is too short to count, or if an open transaction may hold the service up.
+fn time_without_progress(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<Duration> {
+    let traffic = matching.times.traffic;
+    if !matching.recording.options.is_supervised
+        || !matching.outputs.open.is_empty()
+        || traffic.full_at.is_some()
+    {
+        return None;
+    }
+    let readable = stuck::readable_since(traffic, matching.topics, input.partition?, input.offset)?;
+    let since = traffic
+        .faults
+        .iter()
+        .map(|period| period.ended.unwrap_or(traffic.now))
+        .chain(traffic.commits.last().map(|commit| commit.at))
+        .fold(readable.max(last_output(matching)), Duration::max);
+    Some(traffic.now.saturating_sub(since)).filter(|time| *time >= STUCK_AFTER)
+}
+
+/// Whether a later input of the partition has its output, and no committed offset waits for this one.
+fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
+    let is_awaited = matching
+        .topics
+        .committed
+        .values()
+        .flat_map(BTreeMap::keys)
+        .any(|partition| Some(partition) == input.partition)
+        && matching.times.fetches(input).next().is_some();
+    !is_awaited
+        && matching
+            .pairs()
+            .any(|(done, _)| done[0].partition == input.partition && done[0].offset > input.offset)
+}
+
+fn rebalance_loop(matching: &Matching<'_>, waiting: Occurrence<'_>) -> Option<usize> {
+    stuck::rebalance_loop(matching.times.traffic, waiting.partition?)
+}
+
+fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration> {
+    let mut firsts = BTreeMap::new();
+    for input in waiting {
+        firsts.entry(input.partition?).or_insert(*input);
+    }
+    let traffic = matching.times.traffic;
+    let last_output = last_output(matching);
+    firsts.into_iter().find_map(|(partition, input)| {
+        let since = stuck::readable_since(traffic, matching.topics, partition, input.offset)?;
+        stuck::longest_stall(traffic, partition, since.max(last_output))
+    })
+}
+
+/// When the last new id reached an output. A service that repeats its work does not advance.
+fn last_output(matching: &Matching<'_>) -> Duration {
+    let acked = matching
+        .outputs
+        .committed
+        .values()
+        .chain(matching.outputs.open.values())
+        .filter_map(|all| Some(matching.times.acked_batch(all[0])?.ended));
+    let listed = matching
+        .rule
+        .outputs
+        .iter()
+        .filter_map(|side| Some(matching.topics.listings.get(side)?.changed_at));
+    acked.chain(listed).max().unwrap_or_default()
+}

@@ -1,0 +1,362 @@
+//! Follows a PostgreSQL session, and replaces one statement by another that raises a deadlock error.
+//!
+//! The server itself raises the error, so it also aborts the transaction. The replacement is always a simple query. If it
+//! stands for an Execute of the extended protocol, the relay drops the client's messages until the next Sync, as the server
+//! would after an error. It also drops the ReadyForQuery of the replacement, because the Sync gets its own.
+//!
+//! The source is the chapter "Frontend/Backend Protocol" of PostgreSQL's manual.
+
+use std::collections::HashSet;
+use std::sync::LazyLock;
+
+use bytes::{Buf, BytesMut};
+use pgwire::messages::extendedquery::{
+    Bind, Execute, MESSAGE_TYPE_BYTE_BIND, MESSAGE_TYPE_BYTE_EXECUTE, MESSAGE_TYPE_BYTE_PARSE,
+    MESSAGE_TYPE_BYTE_SYNC, Parse,
+};
+use pgwire::messages::response::{
+    MESSAGE_TYPE_BYTE_ERROR_RESPONSE, MESSAGE_TYPE_BYTE_READY_FOR_QUERY,
+};
+use pgwire::messages::simplequery::{MESSAGE_TYPE_BYTE_QUERY, Query};
+use pgwire::messages::startup::{GssEncRequest, SslRequest};
+use pgwire::messages::{DecodeContext, Message};
+use regex::Regex;
+
+use super::protocol::{Forwarded, Interference, Protocol};
+
+const DETAIL: &str = "injected by chronik-dev";
+/// The relay recognizes the error of a replaced Execute by this.
+const EXECUTE_DETAIL: &str = "injected by chronik-dev for a prepared statement";
+/// The response of a server that does not encrypt.
+const NO_ENCRYPTION: &[u8] = b"N";
+
+/// A statement, after comments and an optional BEGIN, that takes locks in the user's tables.
+static STATEMENT: LazyLock<Regex> = LazyLock::new(|| {
+    let comments = r"(?:\s|/\*.*?\*/|--[^\n]*\n)*";
+    let begin = r"(?<begin>(?:begin|start\s+transaction)\b[^;]*;)?";
+    let write = r"(?:insert|update|delete|merge|with|call|copy|lock|truncate|execute)\b";
+    let select = r"(?<select>select\b.*(?:\bfrom\b|\())";
+    Regex::new(&format!(
+        "(?is)^{comments}{begin}{comments}(?:{write}|{select})"
+    ))
+    .expect("the pattern is valid")
+});
+/// Drivers ask these questions when they connect. No deadlock can hit them.
+static CATALOG: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(
+        r"(?i)\b(?:pg_|information_schema|select\s+(?:version|current_\w+|set_config|now)\()",
+    )
+    .expect("the pattern is valid")
+});
+
+#[derive(Default)]
+pub(super) struct PostgresSession {
+    phase: Phase,
+    /// The incomplete message of each side.
+    from_client: BytesMut,
+    from_server: BytesMut,
+    /// The names of the prepared statements and of the portals that a deadlock can hit. `None` is the unnamed one.
+    statements: HashSet<Option<String>>,
+    portals: HashSet<Option<String>>,
+    is_dropping_until_sync: bool,
+    drops_next_ready: bool,
+    has_declined_tls: bool,
+    has_logged_in: bool,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Startup,
+    AwaitingEncryptionResponse,
+    Encrypted,
+    /// Each message has a type and a length.
+    Messages,
+}
+
+impl PostgresSession {
+    /// Whether these are the first bytes of a client: a request for encryption, or a startup message of version 3.
+    pub(super) fn begins_with(bytes: &[u8]) -> bool {
+        matches!(bytes, [0, 0, _, _, 0, 3, 0, _, ..]) || asks_for_encryption(bytes)
+    }
+
+    pub(super) fn protocol(&self) -> Option<Protocol> {
+        match self.phase {
+            Phase::Startup | Phase::AwaitingEncryptionResponse => None,
+            Phase::Encrypted => Some(Protocol::PostgresWithTls),
+            Phase::Messages => Some(Protocol::Postgres),
+        }
+    }
+
+    pub(super) fn works_without_tls(&self) -> Option<bool> {
+        self.has_declined_tls.then_some(self.has_logged_in)
+    }
+
+    pub(super) fn request(&mut self, bytes: &[u8], interference: Interference) -> Forwarded {
+        let mut forwarded = Forwarded::default();
+        match self.phase {
+            Phase::Startup if asks_for_encryption(bytes) && interference.declines_tls => {
+                self.has_declined_tls = true;
+                forwarded.to_service = NO_ENCRYPTION;
+            }
+            Phase::Startup if asks_for_encryption(bytes) => {
+                self.phase = Phase::AwaitingEncryptionResponse;
+                forwarded.to_server = bytes.into();
+            }
+            Phase::AwaitingEncryptionResponse | Phase::Encrypted => {
+                forwarded.to_server = bytes.into()
+            }
+            Phase::Startup | Phase::Messages => {
+                self.from_client.extend_from_slice(bytes);
+                while let Some(message) = self.next_client_message() {
+                    self.forward(message, interference, &mut forwarded);
+                }
+            }
+        }
+        forwarded
+    }
+
+    fn next_client_message(&mut self) -> Option<BytesMut> {
+        // Only the startup message has no type.
+        let type_bytes = usize::from(self.phase == Phase::Messages);
+        let message = take_message(&mut self.from_client, type_bytes)?;
+        self.phase = Phase::Messages;
+        Some(message)
+    }
+
+    fn forward(
+        &mut self,
+        message: BytesMut,
+        interference: Interference,
+        forwarded: &mut Forwarded,
+    ) {
+        self.is_dropping_until_sync &= message[0] != MESSAGE_TYPE_BYTE_SYNC;
+        if self.is_dropping_until_sync {
+            return;
+        }
+        match self
+            .replacement(&message)
+            .filter(|_| interference.rejects && !forwarded.is_rejected)
+        {
+            Some(query) => {
+                Query::new(query)
+                    .encode(&mut forwarded.to_server)
+                    .expect("the query is short");
+                forwarded.is_rejected = true;
+                self.is_dropping_until_sync = message[0] == MESSAGE_TYPE_BYTE_EXECUTE;
+            }
+            None => forwarded.to_server.extend_from_slice(&message),
+        }
+    }
+
+    /// Notes the prepared statements. Returns the query that can replace this message; `None` if no deadlock can hit it.
+    fn replacement(&mut self, message: &BytesMut) -> Option<String> {
+        match message[0] {
+            MESSAGE_TYPE_BYTE_QUERY => {
+                return deadlock_instead_of(&decode::<Query>(message)?.query);
+            }
+            MESSAGE_TYPE_BYTE_EXECUTE
+                if self.portals.contains(&decode::<Execute>(message)?.name) =>
+            {
+                return Some(deadlock(EXECUTE_DETAIL));
+            }
+            MESSAGE_TYPE_BYTE_PARSE => {
+                let parse: Parse = decode(message)?;
+                self.statements.remove(&parse.name);
+                self.statements
+                    .extend(deadlock_instead_of(&parse.query).map(|_| parse.name));
+            }
+            MESSAGE_TYPE_BYTE_BIND => {
+                let bind: Bind = decode(message)?;
+                self.portals.remove(&bind.portal_name);
+                self.portals.extend(
+                    self.statements
+                        .get(&bind.statement_name)
+                        .map(|_| bind.portal_name),
+                );
+            }
+            _ => {}
+        }
+        None
+    }
+
+    pub(super) fn response(&mut self, bytes: &[u8]) -> BytesMut {
+        if self.phase == Phase::AwaitingEncryptionResponse {
+            self.phase = if bytes == NO_ENCRYPTION {
+                Phase::Startup
+            } else {
+                Phase::Encrypted
+            };
+        }
+        if self.phase != Phase::Messages {
+            return bytes.into();
+        }
+        self.from_server.extend_from_slice(bytes);
+        let mut to_client = BytesMut::new();
+        while let Some(message) = take_message(&mut self.from_server, 1) {
+            self.has_logged_in |= message[0] == MESSAGE_TYPE_BYTE_READY_FOR_QUERY;
+            if message[0] == MESSAGE_TYPE_BYTE_ERROR_RESPONSE {
+                self.drops_next_ready = String::from_utf8_lossy(&message).contains(EXECUTE_DETAIL);
+            }
+            if message[0] == MESSAGE_TYPE_BYTE_READY_FOR_QUERY
+                && std::mem::take(&mut self.drops_next_ready)
+            {
+                continue;
+            }
+            to_client.extend_from_slice(&message);
+        }
+        to_client
+    }
+}
+
+fn asks_for_encryption(bytes: &[u8]) -> bool {
+    bytes.len() == 8
+        && (SslRequest::is_ssl_request_packet(bytes)
+            || GssEncRequest::is_gss_enc_request_packet(bytes))
+}
+
+/// Removes the first message if it is complete. Its length follows `type_bytes` bytes, and counts itself.
+fn take_message(buffer: &mut BytesMut, type_bytes: usize) -> Option<BytesMut> {
+    let length = buffer.get(type_bytes..)?.try_get_u32().ok()? as usize;
+    let total = type_bytes + length.max(size_of::<u32>());
+    (buffer.len() >= total).then(|| buffer.split_to(total))
+}
+
+fn decode<M: Message>(message: &BytesMut) -> Option<M> {
+    M::decode(&mut message.clone(), &DecodeContext::default()).ok()?
+}
+
+fn deadlock(detail: &str) -> String {
+    format!(
+        "DO $$ BEGIN RAISE deadlock_detected USING MESSAGE = 'deadlock detected', DETAIL = '{detail}'; END $$"
+    )
+}
+
+/// `None` if no deadlock can hit the statement. A BEGIN before it stays, so that the error aborts that transaction.
+fn deadlock_instead_of(statement: &str) -> Option<String> {
+    let parts = STATEMENT.captures(statement)?;
+    if parts.name("select").is_some() && CATALOG.is_match(statement) {
+        return None;
+    }
+    let begin = parts.name("begin").map_or("", |begin| begin.as_str());
+    Some(format!("{begin}{}", deadlock(DETAIL)))
+}
+
+#[cfg(test)]
+mod tests {
+    use pgwire::messages::extendedquery::Sync;
+
+    use super::*;
+
+    const STARTUP: &[u8] = b"\0\0\0\x10\0\x03\0\0user\0a\0\0";
+    const SSL_REQUEST: &[u8] = b"\0\0\0\x08\x04\xd2\x16\x2f";
+    const READY: &[u8] = b"Z\0\0\0\x05E";
+    const REJECT: Interference = Interference {
+        declines_tls: true,
+        rejects: true,
+    };
+
+    fn encoded(message: &impl Message) -> Vec<u8> {
+        let mut bytes = BytesMut::new();
+        message.encode(&mut bytes).unwrap();
+        bytes.into()
+    }
+
+    fn parse_and_bind(statement: &str) -> Vec<u8> {
+        let bind = Bind::new(None, None, Vec::new(), Vec::new(), Vec::new());
+        [
+            encoded(&Parse::new(None, statement.into(), Vec::new())),
+            encoded(&bind),
+        ]
+        .concat()
+    }
+
+    #[test]
+    fn a_deadlock_hits_only_statements_on_the_tables_of_the_user() {
+        for statement in [
+            "INSERT INTO t VALUES (1)",
+            "/* a */ update t set a = now()",
+            "select a from t for update",
+            "select bill($1, now())",
+        ] {
+            assert_eq!(
+                deadlock_instead_of(statement),
+                Some(deadlock(DETAIL)),
+                "{statement}"
+            );
+        }
+        for statement in [
+            "BEGIN",
+            "commit",
+            "SELECT 1",
+            "select pg_catalog.version()",
+            "set search_path = a",
+            "",
+        ] {
+            assert_eq!(deadlock_instead_of(statement), None, "{statement}");
+        }
+        assert_eq!(
+            deadlock_instead_of("BEGIN; delete from t; COMMIT"),
+            Some(format!("BEGIN;{}", deadlock(DETAIL)))
+        );
+    }
+
+    #[test]
+    fn a_replaced_execute_skips_the_rest_of_its_batch_and_gets_one_ready_for_query() {
+        let mut session = PostgresSession::default();
+        session.request(STARTUP, REJECT);
+        let execute = encoded(&Execute::new(None, 0));
+        let sync = encoded(&Sync::new());
+        let before = [
+            parse_and_bind("BEGIN"),
+            execute.clone(),
+            parse_and_bind("insert into t values (1)"),
+        ]
+        .concat();
+        let batch = [
+            &before[..],
+            &execute,
+            &parse_and_bind("COMMIT"),
+            &execute,
+            &sync,
+        ]
+        .concat();
+
+        let sent: Vec<u8> = batch
+            .chunks(7)
+            .flat_map(|part| session.request(part, REJECT).to_server)
+            .collect();
+        assert_eq!(
+            sent,
+            [before, encoded(&Query::new(deadlock(EXECUTE_DETAIL))), sync].concat()
+        );
+        let error = [&b"E\0\0\0\x37D"[..], EXECUTE_DETAIL.as_bytes(), b"\0\0"].concat();
+        assert_eq!(
+            session.response(&[&error, READY, READY].concat()),
+            [&error, READY].concat()
+        );
+    }
+
+    #[test]
+    fn the_relay_declines_tls_only_on_request_and_notes_whether_the_client_goes_on() {
+        let mut declined = PostgresSession::default();
+        assert_eq!(
+            declined.request(SSL_REQUEST, REJECT).to_service,
+            NO_ENCRYPTION
+        );
+        assert_eq!(declined.works_without_tls(), Some(false));
+        declined.request(STARTUP, REJECT);
+        declined.response(READY);
+        assert_eq!(declined.works_without_tls(), Some(true));
+
+        let mut encrypted = PostgresSession::default();
+        assert_eq!(
+            encrypted
+                .request(SSL_REQUEST, Interference::default())
+                .to_server,
+            SSL_REQUEST
+        );
+        encrypted.response(b"S");
+        assert_eq!(encrypted.protocol(), Some(Protocol::PostgresWithTls));
+    }
+}

@@ -1,0 +1,166 @@
+//! Recognizes the protocol of a connection, and replaces a message by an error of that protocol. It does no I/O.
+
+use bytes::BytesMut;
+
+use super::postgres::PostgresSession;
+
+const UNAVAILABLE: &[u8] =
+    b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nContent-Length: 24\r\n\
+    Retry-After: 1\r\nConnection: close\r\n\r\ninjected by chronik-dev\n";
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Postgres,
+    PostgresWithTls,
+    Http,
+    #[default]
+    Other,
+}
+
+/// What the test wants of the next bytes of the service.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Interference {
+    pub declines_tls: bool,
+    pub rejects: bool,
+}
+
+/// What the relay does with some bytes of the service.
+#[derive(Debug, Default)]
+pub(super) struct Forwarded {
+    pub to_server: BytesMut,
+    /// The relay's own response.
+    pub to_service: &'static [u8],
+    /// Whether a request among these bytes gets an error.
+    pub is_rejected: bool,
+}
+
+#[derive(Default)]
+pub(super) enum Conversation {
+    #[default]
+    New,
+    Postgres(PostgresSession),
+    Http,
+    /// The relay has responded with 503. It drops the rest of the request.
+    RejectedHttp,
+    Other,
+}
+
+impl Conversation {
+    /// `None` while the protocol is not known yet.
+    pub(super) fn protocol(&self) -> Option<Protocol> {
+        match self {
+            Self::New => None,
+            Self::Postgres(session) => session.protocol(),
+            Self::Http | Self::RejectedHttp => Some(Protocol::Http),
+            Self::Other => Some(Protocol::Other),
+        }
+    }
+
+    pub(super) fn request(&mut self, bytes: &[u8], interference: Interference) -> Forwarded {
+        if matches!(self, Self::New) {
+            *self = Self::of_first_bytes(bytes);
+        }
+        match self {
+            Self::Postgres(session) => session.request(bytes, interference),
+            Self::RejectedHttp => Forwarded::default(),
+            Self::Http if interference.rejects && begins_http_request(bytes) => {
+                *self = Self::RejectedHttp;
+                Forwarded {
+                    to_service: UNAVAILABLE,
+                    is_rejected: true,
+                    ..Forwarded::default()
+                }
+            }
+            Self::New | Self::Http | Self::Other => Forwarded {
+                to_server: bytes.into(),
+                ..Forwarded::default()
+            },
+        }
+    }
+
+    /// Returns the bytes that the service gets.
+    pub(super) fn response(&mut self, bytes: &[u8]) -> BytesMut {
+        match self {
+            Self::Postgres(session) => session.response(bytes),
+            _ => bytes.into(),
+        }
+    }
+
+    /// Whether a connection without TLS has worked, if the relay has declined TLS for it.
+    pub(super) fn works_without_tls(&self) -> Option<bool> {
+        match self {
+            Self::Postgres(session) => session.works_without_tls(),
+            _ => None,
+        }
+    }
+
+    fn of_first_bytes(bytes: &[u8]) -> Self {
+        if PostgresSession::begins_with(bytes) {
+            Self::Postgres(PostgresSession::default())
+        } else if begins_http_request(bytes) {
+            Self::Http
+        } else {
+            Self::Other
+        }
+    }
+}
+
+fn begins_http_request(bytes: &[u8]) -> bool {
+    let mut request = httparse::Request::new(&mut []);
+    // It fails at the first header, because it has no room for any. The request line is enough.
+    let _ = request.parse(bytes);
+    request.version.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REJECT: Interference = Interference {
+        declines_tls: false,
+        rejects: true,
+    };
+
+    #[test]
+    fn a_rejected_http_request_gets_503_and_never_reaches_the_server() {
+        let mut conversation = Conversation::default();
+        let head = b"POST /orders HTTP/1.1\r\nContent-Length: 2\r\n\r\n";
+        assert_eq!(
+            conversation
+                .request(head, Interference::default())
+                .to_server,
+            &head[..]
+        );
+        assert!(!conversation.request(b"{}", REJECT).is_rejected);
+
+        let rejected = conversation.request(head, REJECT);
+        assert!(rejected.is_rejected && rejected.to_server.is_empty());
+        assert!(
+            conversation
+                .request(b"{}", Interference::default())
+                .to_server
+                .is_empty()
+        );
+        let mut headers = [httparse::EMPTY_HEADER; 4];
+        let mut response = httparse::Response::new(&mut headers);
+        let body = response.parse(rejected.to_service).unwrap().unwrap();
+        assert_eq!(
+            (response.code, rejected.to_service.len() - body),
+            (Some(503), 24)
+        );
+    }
+
+    #[test]
+    fn other_protocols_pass_unchanged() {
+        for bytes in [
+            &b"*1\r\n$4\r\nPING\r\n"[..],
+            b"GET key\r\n",
+            b"PRI * HTTP/2.0\r\n\r\n",
+            b"\x16\x03\x01\x02\x00\x01\x00\x01",
+        ] {
+            let mut conversation = Conversation::default();
+            assert_eq!(conversation.request(bytes, REJECT).to_server, bytes);
+            assert_eq!(conversation.protocol(), Some(Protocol::Other));
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Relays one connection, and counts its messages.
+
+use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::{
+    Decision, DependencyRelay, HeldMessage, HeldResponse, HoldScope, RelayMode, RelayState,
+    TlsPolicy, lock,
+};
+use crate::crash_test::dependency::protocol::{Conversation, Forwarded, Interference};
+
+const BUFFER_BYTES: usize = 16 << 10;
+/// The timeline shows this many messages.
+const MAX_MESSAGE_TIMES: usize = 1 << 20;
+/// Bytes that follow within this time belong together, such as the head and the body of an HTTP request, or a statement
+/// and its COMMIT.
+const MAX_MESSAGE_GAP: Duration = Duration::from_millis(50);
+
+#[derive(Default)]
+struct Connection {
+    conversation: Conversation,
+    /// When the service last sent bytes; `None` after a response.
+    unanswered_at: Option<Instant>,
+    /// Whether the last message is one that an idle service does not send.
+    is_working: bool,
+    /// When such a message last got a response.
+    worked_at: Option<Instant>,
+    /// The hold that was open at the last such message.
+    worked_in_hold: Option<u64>,
+    /// What the test wants for the present message.
+    decision: Option<Decision>,
+}
+
+impl DependencyRelay {
+    /// Relays one connection of the service. `connect` opens the connection to the dependency. Fails if the caller must
+    /// reset the service's connection.
+    pub(crate) async fn relay<S: AsyncRead + AsyncWrite>(
+        &self,
+        client: impl AsyncRead + AsyncWrite,
+        connect: impl Future<Output = io::Result<S>>,
+    ) -> io::Result<()> {
+        let reset = lock(&self.state).reset.clone();
+        if matches!(lock(&self.state).mode, RelayMode::Down) {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        let connection = Mutex::default();
+        let exchange = async {
+            let (from_server, to_server) = tokio::io::split(connect.await?);
+            let (from_client, to_client) = tokio::io::split(client);
+            let (respond, own_responses) = mpsc::channel(1);
+            tokio::try_join!(
+                self.forward_messages(from_client, to_server, respond, &connection),
+                forward_responses(from_server, to_client, own_responses, &connection),
+            )
+        };
+        let ended = tokio::select! {
+            biased;
+            () = reset.cancelled() => Err(io::ErrorKind::ConnectionReset.into()),
+            ended = exchange => ended.map(drop),
+        };
+        let works_without_tls = lock(&connection).conversation.works_without_tls();
+        let mut state = lock(&self.state);
+        if state.tls == TlsPolicy::TryToDecline && works_without_tls == Some(false) {
+            state.tls = TlsPolicy::Required;
+        }
+        ended
+    }
+
+    async fn forward_messages(
+        &self,
+        mut client: impl AsyncRead + Unpin,
+        mut server: impl AsyncWrite + Unpin,
+        respond: mpsc::Sender<&'static [u8]>,
+        connection: &Mutex<Connection>,
+    ) -> io::Result<()> {
+        let mut bytes = Vec::with_capacity(BUFFER_BYTES);
+        while client.read_buf(&mut bytes).await? > 0 {
+            if lock(connection).begins_message() {
+                drop(self.is_paused.subscribe().wait_for(|paused| !paused).await);
+                let held = self.count(&bytes, &mut lock(connection));
+                if let Some(decision) = held {
+                    let decision = decision.await.map_err(io::Error::other)?;
+                    lock(connection).decision = Some(decision);
+                }
+            }
+            let forwarded = lock(connection).request(&bytes, &mut lock(&self.state));
+            if !forwarded.to_service.is_empty() {
+                respond
+                    .send(forwarded.to_service)
+                    .await
+                    .map_err(io::Error::other)?;
+                lock(connection).note_response();
+            }
+            server.write_all(&forwarded.to_server).await?;
+            bytes.clear();
+        }
+        // This fails if the server has closed the connection, and its last response may still be on its way.
+        drop(server.shutdown().await);
+        Ok(())
+    }
+
+    /// If the test waits for this message, returns the channel of its decision.
+    fn count(
+        &self,
+        message: &[u8],
+        connection: &mut Connection,
+    ) -> Option<oneshot::Receiver<Decision>> {
+        let mut state = lock(&self.state);
+        state.message_count += 1;
+        if state.message_times.len() < MAX_MESSAGE_TIMES {
+            state.message_times.push(Instant::now());
+        }
+        if matches!(state.mode, RelayMode::LearnIdle) {
+            state.idle.get_or_insert_default().insert(message);
+        }
+        connection.decision = None;
+        if !connection.is_for_a_record(message, &state) {
+            return None;
+        }
+        match std::mem::take(&mut state.mode) {
+            RelayMode::Count {
+                left: ..=1,
+                scope,
+                reply,
+            } => {
+                let (decide, decision) = oneshot::channel();
+                self.is_paused
+                    .send_replace(scope == HoldScope::AllConnections);
+                return reply.send(HeldMessage(decide)).ok().map(|()| decision);
+            }
+            RelayMode::Count { left, scope, reply } => {
+                state.mode = RelayMode::Count {
+                    left: left - 1,
+                    scope,
+                    reply,
+                }
+            }
+            other => state.mode = other,
+        }
+        None
+    }
+}
+
+impl Connection {
+    /// The rest of a message whose response the test waits for must pass, however late it is.
+    fn begins_message(&self) -> bool {
+        let is_awaited =
+            matches!(&self.decision, Some(Decision::HoldResponse(reply)) if !reply.is_closed());
+        !is_awaited && !is_recent(self.unanswered_at)
+    }
+
+    /// A message that the idle service also sends counts if it follows one that it does not send.
+    fn is_for_a_record(&mut self, message: &[u8], state: &RelayState) -> bool {
+        self.is_working = state
+            .idle
+            .as_ref()
+            .is_none_or(|idle| !idle.contains(message));
+        if self.is_working {
+            self.worked_in_hold = state.open_hold;
+        }
+        self.is_working
+            || is_recent(self.worked_at)
+            || (state.open_hold.is_some() && self.worked_in_hold == state.open_hold)
+    }
+
+    fn request(&mut self, bytes: &[u8], state: &mut RelayState) -> Forwarded {
+        self.unanswered_at = Some(Instant::now());
+        if state.tls == TlsPolicy::TryToDecline
+            && self.conversation.works_without_tls() == Some(true)
+        {
+            state.tls = TlsPolicy::Decline;
+        }
+        let is_chosen =
+            matches!(&self.decision, Some(Decision::Reject(reply)) if !reply.is_closed());
+        let interference = Interference {
+            declines_tls: matches!(state.tls, TlsPolicy::TryToDecline | TlsPolicy::Decline),
+            rejects: is_chosen || matches!(state.mode, RelayMode::RejectAll),
+        };
+        let forwarded = self.conversation.request(bytes, interference);
+        state.protocol = self.conversation.protocol().unwrap_or(state.protocol);
+        if forwarded.is_rejected
+            && let Some(Decision::Reject(reply)) = self.decision.take()
+        {
+            // This fails only if the test has stopped waiting.
+            let _ = reply.send(());
+        }
+        forwarded
+    }
+
+    fn note_response(&mut self) {
+        self.unanswered_at = None;
+        // The server has answered the message, so no error has applied to it.
+        self.decision
+            .take_if(|decision| matches!(decision, Decision::Reject(_)));
+        if self.is_working {
+            self.worked_at = Some(Instant::now());
+        }
+    }
+
+    /// If the test waits for this response, returns a channel that closes when the test resets the connection.
+    fn hand_over_response(&mut self) -> Option<oneshot::Receiver<()>> {
+        let is_wanted = |decision: &mut Decision| matches!(decision, Decision::HoldResponse(_));
+        let Decision::HoldResponse(reply) = self.decision.take_if(is_wanted)? else {
+            return None;
+        };
+        let (held, dropped) = oneshot::channel();
+        reply
+            .send(HeldResponse {
+                _reset_on_drop: held,
+            })
+            .ok()
+            .map(|()| dropped)
+    }
+}
+
+fn is_recent(time: Option<Instant>) -> bool {
+    time.is_some_and(|time| time.elapsed() < MAX_MESSAGE_GAP)
+}
+
+async fn forward_responses(
+    mut server: impl AsyncRead + Unpin,
+    mut client: impl AsyncWrite + Unpin,
+    mut own_responses: mpsc::Receiver<&'static [u8]>,
+    connection: &Mutex<Connection>,
+) -> io::Result<()> {
+    let mut bytes = Vec::with_capacity(BUFFER_BYTES);
+    loop {
+        tokio::select! {
+            biased;
+            Some(response) = own_responses.recv() => client.write_all(response).await?,
+            read = server.read_buf(&mut bytes) => {
+                if read? == 0 {
+                    break;
+                }
+                lock(connection).note_response();
+                let held = lock(connection).hand_over_response();
+                if let Some(dropped) = held {
+                    dropped.await.map_err(io::Error::other)?;
+                }
+                let response = lock(connection).conversation.response(&bytes);
+                client.write_all(&response).await?;
+                bytes.clear();
+            }
+        }
+    }
+    // This fails only if the service has closed the connection.
+    drop(client.shutdown().await);
+    Ok(())
+}

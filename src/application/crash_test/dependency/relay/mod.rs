@@ -1,0 +1,205 @@
+//! Relays the service's connections to a dependency, and hands one message over to the test.
+//!
+//! A *message* is what the service sends on a connection after a response, or after a pause, in any protocol. Only an
+//! error response needs to know the protocol.
+//!
+//! ```text
+//! hold_message(3) ─▶ HeldMessage ─forward─▶ HeldResponse
+//!                        │ drop                 │ drop
+//!                        └──────────────────────┴─▶ the connection is reset
+//! ```
+
+mod connection;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::idle_messages::IdleMessages;
+use super::protocol::Protocol;
+
+/// Clones control the same relay.
+#[derive(Clone, Default)]
+pub(crate) struct DependencyRelay {
+    is_paused: watch::Sender<bool>,
+    state: Arc<Mutex<RelayState>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HoldScope {
+    /// Messages on other connections overtake the held one.
+    OneConnection,
+    AllConnections,
+}
+
+pub(crate) struct HeldMessage(oneshot::Sender<Decision>);
+
+/// What the test does with a held message.
+enum Decision {
+    HoldResponse(oneshot::Sender<HeldResponse>),
+    /// The channel gets a value if an error can apply to the message.
+    Reject(oneshot::Sender<()>),
+}
+
+pub(crate) struct HeldResponse {
+    _reset_on_drop: oneshot::Sender<()>,
+}
+
+#[derive(Default)]
+struct RelayState {
+    mode: RelayMode,
+    /// `None` until the idle service has been watched.
+    idle: Option<IdleMessages>,
+    /// Resets the present connections.
+    reset: CancellationToken,
+    /// The protocol of the last message.
+    protocol: Protocol,
+    tls: TlsPolicy,
+    /// Identifies the present hold, until its record has its output.
+    open_hold: Option<u64>,
+    message_count: u64,
+    message_times: Vec<Instant>,
+}
+
+#[derive(Default)]
+enum RelayMode {
+    #[default]
+    Forward,
+    LearnIdle,
+    Down,
+    RejectAll,
+    Count {
+        left: u32,
+        scope: HoldScope,
+        reply: oneshot::Sender<HeldMessage>,
+    },
+}
+
+/// What the relay does when a client of PostgreSQL asks for TLS.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum TlsPolicy {
+    #[default]
+    Pass,
+    /// It declines, until a connection shows whether the client and the server work without TLS.
+    TryToDecline,
+    Decline,
+    Required,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl DependencyRelay {
+    pub(crate) fn message_count(&self) -> u64 {
+        lock(&self.state).message_count
+    }
+
+    pub(crate) fn message_times(&self) -> Vec<Instant> {
+        lock(&self.state).message_times.clone()
+    }
+
+    /// Until [`Self::heal`], takes each message for one that the service sends without any input.
+    pub(crate) fn learn_idle_messages(&self) {
+        let mut state = lock(&self.state);
+        state.mode = RelayMode::LearnIdle;
+        state.idle.get_or_insert_default();
+    }
+
+    pub(crate) fn knows_idle_messages(&self) -> bool {
+        lock(&self.state).idle.is_some()
+    }
+
+    /// Holds the message with this number, counted from 1 and from now on, without those of an idle service.
+    pub(crate) fn hold_message(
+        &self,
+        number: u32,
+        scope: HoldScope,
+    ) -> oneshot::Receiver<HeldMessage> {
+        let (reply, held) = oneshot::channel();
+        let mut state = lock(&self.state);
+        state.open_hold = Some(state.message_count);
+        state.mode = RelayMode::Count {
+            left: number,
+            scope,
+            reply,
+        };
+        held
+    }
+
+    /// Ends the period in which all messages of a working connection count, even those that look like pings. That period
+    /// exists because a handler's COMMIT looks like the COMMIT of a thread that polls the database.
+    pub(crate) fn note_record_done(&self) {
+        lock(&self.state).open_hold = None;
+    }
+
+    pub(crate) fn protocol(&self) -> Protocol {
+        lock(&self.state).protocol
+    }
+
+    /// Declines TLS for new connections to PostgreSQL. If the first of them then fails, later ones get TLS again.
+    pub(crate) fn decline_tls(&self) {
+        let mut state = lock(&self.state);
+        if state.tls == TlsPolicy::Pass {
+            state.tls = TlsPolicy::TryToDecline;
+            // The pings look different without TLS.
+            state.idle = None;
+        }
+    }
+
+    /// Until [`Self::heal`], each request gets an error, if its protocol allows that.
+    pub(crate) fn reject_all(&self) {
+        lock(&self.state).mode = RelayMode::RejectAll;
+    }
+
+    /// Delays all messages until [`Self::heal`].
+    pub(crate) fn pause(&self) {
+        self.is_paused.send_replace(true);
+    }
+
+    /// Resets all connections, and new ones until [`Self::heal`]. Delayed messages never arrive.
+    pub(crate) fn cut_off(&self) {
+        let mut state = lock(&self.state);
+        state.mode = RelayMode::Down;
+        std::mem::take(&mut state.reset).cancel();
+    }
+
+    pub(crate) fn heal(&self) {
+        lock(&self.state).mode = RelayMode::Forward;
+        self.is_paused.send_replace(false);
+    }
+}
+
+impl HeldMessage {
+    /// Delivers the message, and holds its response. The channel closes if the connection ends without one.
+    pub(crate) fn forward(self) -> oneshot::Receiver<HeldResponse> {
+        let (reply, response) = oneshot::channel();
+        drop(self.0.send(Decision::HoldResponse(reply)));
+        response
+    }
+
+    /// Answers the message with an error. The channel gets a value when that has happened. If no error can apply, as to a
+    /// COMMIT, the message is delivered, and the channel closes at its response.
+    pub(crate) fn reject(self) -> oneshot::Receiver<()> {
+        let (reply, rejected) = oneshot::channel();
+        drop(self.0.send(Decision::Reject(reply)));
+        rejected
+    }
+
+    /// Delivers the message and its response.
+    pub(crate) fn release(self) {
+        drop(self.forward());
+    }
+
+    pub(crate) fn reset_connection(self) {
+        drop(self);
+    }
+}
+
+impl HeldResponse {
+    pub(crate) fn reset_connection(self) {
+        drop(self);
+    }
+}

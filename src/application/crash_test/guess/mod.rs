@@ -1,0 +1,291 @@
+//! Finds the inputs and the outputs of a service whose user has named none.
+//!
+//! The topics that the service fetches are its inputs. Each gets a few records with ids of its own, and the places where
+//! these ids come out give the rules. The service keeps running for the test, because a restart would be a fault.
+
+mod places;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, UNIX_EPOCH};
+
+use chronik_model::rule::{Rule, Side};
+use tokio::time::Instant;
+
+use self::places::{Place, choose_rules, place_in_topic};
+use super::error::{CrashTestError, Outcome, RoundEnd};
+use super::feed::numbers::first_unused;
+use super::feed::{Feed, Input, likely_id_field};
+use super::harness::{Harness, Load};
+use super::wait_limits::{MAX_EXITS, MOMENT};
+use super::{CrashTestPlan, PARTITIONS};
+use crate::Recording;
+use crate::outcome::id_of;
+
+/// The endings of topics that a framework fills for itself, and that no other service writes to.
+const INTERNAL_ENDINGS: [&str; 2] = ["-changelog", "-repartition"];
+/// A service may read the records that it has set aside. These words mark such a topic.
+const RETRY_WORDS: [&str; 3] = ["retry", "dlt", "dlq"];
+/// How long a service may collect a batch, unless it commits before that.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The records that one input has got.
+struct Probe {
+    topic: String,
+    /// The part of those records that has the id.
+    input: Side,
+    ids: BTreeSet<String>,
+}
+
+/// Starts the service, and adds the topics that it fetches to the plan's feed.
+///
+/// The test creates each topic that the service asks for, and then restarts the service. A client may exit at a missing
+/// topic, or look for it again only after minutes.
+pub(super) async fn start_and_find_inputs(harness: &mut Harness<'_>) -> Outcome {
+    let limit = harness.plan.timeout;
+    let deadline = Instant::now() + limit;
+    let mut began = Instant::now();
+    harness.spawn().await?;
+    harness
+        .waiting_for
+        .send_replace("the service to fetch a topic".into());
+    while Instant::now() < deadline {
+        let had_fetched = !fetched_inputs(harness).is_empty();
+        let running = harness.pass_time(Load::Idle, MOMENT).await;
+        if create_requested_topics(harness).await? {
+            harness.stop().await?;
+            began = Instant::now();
+            harness.spawn().await?;
+            continue;
+        }
+        running?;
+        if had_fetched {
+            harness.profile.start_time = Some(began.elapsed());
+            for topic in fetched_inputs(harness) {
+                harness
+                    .plan
+                    .topics
+                    .entry(topic.clone())
+                    .or_insert(PARTITIONS);
+                harness.plan.feed.topics.insert(topic, Vec::new());
+            }
+            return Ok(());
+        }
+    }
+    Err(RoundEnd::from(match harness.activity.connections {
+        0 => CrashTestError::NotConnected(limit),
+        _ => CrashTestError::NoInputFound(limit),
+    }))
+}
+
+/// The topics that the newest instance has fetched, without those that it fills itself.
+fn fetched_inputs(harness: &Harness<'_>) -> Vec<String> {
+    let is_for_retries = |topic: &str| {
+        topic
+            .split(['-', '.', '_'])
+            .skip(1)
+            .any(|word| RETRY_WORDS.contains(&word.to_lowercase().as_str()))
+    };
+    harness
+        .activity
+        .newest_readers
+        .iter()
+        .filter(|(_, connection)| **connection > harness.before_start.connections)
+        .map(|(topic, _)| topic.to_string())
+        .filter(|topic| !is_internal(topic) && !is_for_retries(topic))
+        .collect()
+}
+
+fn is_internal(topic: &str) -> bool {
+    topic.starts_with('_')
+        || INTERNAL_ENDINGS
+            .iter()
+            .any(|ending| topic.ends_with(ending))
+}
+
+/// Returns whether a topic was missing.
+async fn create_requested_topics(harness: &mut Harness<'_>) -> Outcome<bool> {
+    let mut has_created = false;
+    for topic in harness.environment.activity().await?.requested_topics {
+        if !is_internal(&topic) && !harness.plan.topics.contains_key(&topic) {
+            has_created |= harness.environment.create_topic(&topic, PARTITIONS).await?;
+            harness.plan.topics.insert(topic, PARTITIONS);
+        }
+    }
+    Ok(has_created)
+}
+
+/// Feeds the inputs of the plan, and adds a rule for each whose ids come out. Removes the other inputs from the feed.
+/// Returns the first number that is still unused.
+pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
+    let mut next_number =
+        first_unused(UNIX_EPOCH.elapsed().unwrap_or_default(), std::iter::empty());
+    let mut probes = Vec::new();
+    for (topic, samples) in harness.plan.feed.topics.clone() {
+        probes.push(feed_probe(harness, topic, &samples, &mut next_number).await?);
+    }
+    let rules = watch_outputs(harness, &probes).await?;
+    let plan = &mut harness.plan;
+    if rules.is_empty() {
+        let topics = plan.feed.topics.keys().cloned().collect();
+        let has_committed = harness.activity.commits > 0;
+        return Err(RoundEnd::from(
+            if harness.instances.exits > 0 || !has_committed {
+                CrashTestError::RejectedInput(topics)
+            } else {
+                CrashTestError::NoOutputFound(topics)
+            },
+        ));
+    }
+    for unused in probes
+        .iter()
+        .filter(|probe| rules.iter().all(|rule| rule.input != probe.input))
+    {
+        plan.feed.topics.remove(&unused.topic);
+    }
+    plan.options.rules = rules;
+    plan.has_guessed_rules = true;
+    Ok(next_number)
+}
+
+async fn feed_probe(
+    harness: &mut Harness<'_>,
+    topic: String,
+    samples: &[String],
+    next_number: &mut u64,
+) -> Outcome<Probe> {
+    let field = likely_id_field(&topic, samples);
+    let input = Side::Topic(field.map_or(topic.clone(), |field| format!("{topic}.{field}")));
+    let mut feed = Feed::default();
+    let rule = Rule::at_least_once(input.clone(), Vec::new());
+    feed.add_topic(
+        &topic,
+        samples,
+        &[&rule],
+        harness.environment.open_input(&topic).await?,
+    );
+    feed.start_at(*next_number);
+    let mut records = feed.next_records(Input::Records(feed.sample_count()))?;
+    records.extend(feed.next_records(Input::OnePerPartition)?);
+    *next_number = feed.last + 1;
+    for record in &records {
+        harness.environment.queue(record)?;
+    }
+    harness.environment.send_queued().await?;
+    let stored = harness.environment.last_records(&topic).await?;
+    let ids = stored
+        .iter()
+        .filter_map(|record| id_of(&input, &topic, record))
+        .collect();
+    Ok(Probe { topic, input, ids })
+}
+
+/// Returns the rules that fit the outputs, when each input has all its outputs or the service seems to be done.
+async fn watch_outputs(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<Vec<Rule>> {
+    harness.waiting_for.send_replace("the first outputs".into());
+    let mut deadline = Instant::now() + BATCH_TIMEOUT.min(harness.plan.timeout);
+    let mut was_complete = false;
+    loop {
+        harness.pass_time(Load::Idle, MOMENT).await?;
+        // A producer may ask for its topic only with its first record.
+        create_requested_topics(harness).await?;
+        let places = find_places(harness, probes).await?;
+        let is_found = |id| places.iter().any(|place| place.ids.contains(id));
+        let is_complete = probes.iter().flat_map(|probe| &probe.ids).all(is_found);
+        if harness.activity.commits > 0 || !places.is_empty() {
+            deadline = deadline.min(Instant::now() + harness.plan.options.settle);
+        }
+        // One more look finds the outputs that follow the first, such as an event after its row.
+        if was_complete || Instant::now() >= deadline || harness.instances.exits >= MAX_EXITS {
+            let inputs = probes.iter().map(|probe| (&probe.input, &probe.ids));
+            return Ok(choose_rules(inputs, &places));
+        }
+        was_complete = is_complete;
+    }
+}
+
+/// Where the ids of the probes are now, outside the inputs.
+async fn find_places(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<Vec<Place>> {
+    let ids: BTreeSet<String> = probes.iter().flat_map(|probe| probe.ids.clone()).collect();
+    let traffic = harness.environment.traffic().await?;
+    let written: BTreeSet<&str> = traffic
+        .batches
+        .iter()
+        .map(|batch| &*batch.partition.topic)
+        .collect();
+    let mut places = Vec::new();
+    for topic in written {
+        if !is_internal(topic) && !harness.plan.feed.topics.contains_key(topic) {
+            harness
+                .plan
+                .topics
+                .entry(topic.to_owned())
+                .or_insert(PARTITIONS);
+            places.extend(place_in_topic(
+                topic,
+                &harness.environment.last_records(topic).await?,
+                &ids,
+            ));
+        }
+    }
+    let mut by_table = BTreeMap::new();
+    for (column, found) in harness
+        .environment
+        .find_columns(&Vec::from_iter(ids))
+        .await?
+    {
+        by_table.entry(column.table.clone()).or_insert(Place {
+            side: Side::Column(column),
+            ids: found.into_iter().collect(),
+        });
+    }
+    places.extend(by_table.into_values());
+    Ok(places)
+}
+
+/// The table `[crash-test]` of `chronik.toml` with the feed's topics and the rules.
+pub(super) fn project_lines(plan: &CrashTestPlan) -> Vec<String> {
+    let list = |items: Vec<String>| {
+        serde_json::Value::from(items)
+            .to_string()
+            .replace("\",\"", "\", \"")
+    };
+    let mut lines = vec![String::from("[crash-test]")];
+    if plan.feed.topics.values().all(Vec::is_empty) {
+        lines.push(format!(
+            "feed = {}",
+            list(plan.feed.topics.keys().cloned().collect())
+        ));
+    }
+    lines.push(format!(
+        "expect = {}",
+        list(plan.options.rules.iter().map(ToString::to_string).collect())
+    ));
+    lines
+}
+
+/// A topic that no rule reads, and to which the service has first written after a fault.
+pub(super) fn late_output(recording: &Recording) -> Option<&str> {
+    let batches = &recording.traffic.batches;
+    let first_fetch = recording
+        .traffic
+        .fetches
+        .iter()
+        .find(|fetch| fetch.records > 0)?
+        .at;
+    let first_fault = recording
+        .traffic
+        .faults
+        .iter()
+        .find(|period| period.began > first_fetch)?
+        .began;
+    let is_regular = |topic: &str| {
+        batches
+            .iter()
+            .any(|batch| *batch.partition.topic == *topic && batch.sent < first_fault)
+    };
+    batches
+        .iter()
+        .filter(|batch| !recording.is_output(&batch.partition))
+        .map(|batch| &*batch.partition.topic)
+        .find(|topic| !is_internal(topic) && !is_regular(topic))
+}

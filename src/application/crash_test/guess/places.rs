@@ -1,0 +1,158 @@
+//! Finds known ids in records, and chooses the rules that fit them. It does no I/O.
+
+use std::collections::BTreeSet;
+
+use chronik_model::rule::{Rule, Side};
+use chronik_protocol::records::Record;
+use serde_json::Value;
+
+use crate::outcome::id_of;
+
+/// The words in the name of a topic or a table that holds rejected records.
+const DEAD_LETTER_WORDS: [&str; 7] = ["dead", "dlq", "dlt", "retry", "error", "errors", "failed"];
+/// The words in the name of a table whose rows a service deletes when it has sent them.
+const QUEUE_WORDS: [&str; 2] = ["outbox", "queue"];
+
+/// A key, a field or a column, with the known ids that it has.
+#[derive(Debug)]
+pub(super) struct Place {
+    pub side: Side,
+    pub ids: BTreeSet<String>,
+}
+
+/// The key or the JSON field that has the most of `known`. The key wins a tie. `None` if there is no such id.
+pub(super) fn place_in_topic(
+    topic: &str,
+    records: &[Record],
+    known: &BTreeSet<String>,
+) -> Option<Place> {
+    let mut paths = BTreeSet::from([topic.to_owned()]);
+    for value in records
+        .iter()
+        .filter_map(|record| serde_json::from_slice(record.value.as_ref()?).ok())
+    {
+        add_paths(topic, &value, &mut paths);
+    }
+    let with_ids = |path| {
+        let side = Side::Topic(path);
+        let ids = records
+            .iter()
+            .filter_map(|record| id_of(&side, topic, record));
+        let ids = ids.filter(|id| known.contains(id)).collect();
+        Place { side, ids }
+    };
+    paths
+        .into_iter()
+        .rev()
+        .map(with_ids)
+        .filter(|place| !place.ids.is_empty())
+        .max_by_key(|place| place.ids.len())
+}
+
+fn add_paths(prefix: &str, value: &Value, paths: &mut BTreeSet<String>) {
+    for (name, field) in value.as_object().into_iter().flatten() {
+        let path = format!("{prefix}.{name}");
+        add_paths(&path, field, paths);
+        paths.insert(path);
+    }
+}
+
+/// Returns one rule for each place that has all ids of an input. If no place has all, the input gets one rule with all
+/// places that have some. An input whose ids are only in dead letters gets none.
+///
+/// The test feeds all inputs the same numbers, so an output can show the losses of only one input. The first such input gets it.
+pub(super) fn choose_rules<'a>(
+    inputs: impl Iterator<Item = (&'a Side, &'a BTreeSet<String>)>,
+    places: &[Place],
+) -> Vec<Rule> {
+    let mut unused: Vec<&Place> = places
+        .iter()
+        .filter(|place| !(place.side.is_store() && has_word(&place.side, &QUEUE_WORDS)))
+        .collect();
+    let mut rules = Vec::new();
+    for (input, ids) in inputs {
+        let own: Vec<_> = unused
+            .extract_if(.., |place| !place.ids.is_disjoint(ids))
+            .collect();
+        let is_regular = |place: &&&Place| !has_word(&place.side, &DEAD_LETTER_WORDS);
+        let complete: Vec<_> = own
+            .iter()
+            .filter(is_regular)
+            .filter(|place| place.ids.is_superset(ids))
+            .collect();
+        let rule = |places: &[&Place]| {
+            Rule::at_least_once(
+                input.clone(),
+                places.iter().map(|place| place.side.clone()).collect(),
+            )
+        };
+        if complete.is_empty() && own.iter().any(|place| is_regular(&place)) {
+            rules.push(rule(&own));
+        }
+        rules.extend(complete.into_iter().map(|place| rule(&[place])));
+    }
+    rules
+}
+
+fn has_word(side: &Side, words: &[&str]) -> bool {
+    let name = side.to_string().to_lowercase();
+    name.split(|letter: char| !letter.is_alphanumeric())
+        .any(|word| words.contains(&word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ids(digits: &str) -> BTreeSet<String> {
+        digits.chars().map(String::from).collect()
+    }
+
+    fn rules(inputs: &[(&str, &str)], places: &[(&str, &str)]) -> Vec<String> {
+        let parse = |(side, digits): &(&str, &str)| Place {
+            side: side.parse().unwrap(),
+            ids: ids(digits),
+        };
+        let inputs: Vec<_> = inputs.iter().map(parse).collect();
+        let places: Vec<_> = places.iter().map(parse).collect();
+        let inputs = inputs.iter().map(|input| (&input.side, &input.ids));
+        choose_rules(inputs, &places)
+            .iter()
+            .map(ToString::to_string)
+            .collect()
+    }
+
+    #[test]
+    fn an_id_is_found_in_the_key_or_else_in_a_nested_field() {
+        let place = |key: &'static str| {
+            let record = Record {
+                offset: 0,
+                timestamp: 0,
+                key: Some(key.into()),
+                value: Some(r#"{"id":1,"order":{"id":"7"}}"#.into()),
+                headers: Vec::new(),
+            };
+            place_in_topic("out", &[record], &ids("7"))
+                .unwrap()
+                .side
+                .to_string()
+        };
+        assert_eq!([place("7"), place("customer")], ["out", "out.order.id"]);
+    }
+
+    #[test]
+    fn each_input_gets_the_outputs_that_have_its_ids() {
+        let one = [("a", "12")];
+        assert_eq!(
+            rules(&one, &[("x", "12"), ("y.id", "12"), ("z", "1")]),
+            ["a -> x", "a -> y.id"]
+        );
+        assert_eq!(rules(&one, &[("x", "1"), ("a-dlt", "2")]), ["a -> x|a-dlt"]);
+        assert!(rules(&one, &[("a-dlt", "12"), ("postgres:outbox.id", "12")]).is_empty());
+        let three = [("a", "1"), ("b", "2"), ("c", "3")];
+        assert_eq!(
+            rules(&three, &[("x", "13"), ("y", "2")]),
+            ["a -> x", "b -> y"]
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! The faults that make a service take its paths for errors, such as the one that writes a dead letter.
+
+use chronik_supervisor::{DependencyFault, ServiceFault};
+
+use super::messages::record_fault;
+use crate::crash_test::error::Outcome;
+use crate::crash_test::feed::{BadInput, Input};
+use crate::crash_test::harness::Harness;
+use crate::crash_test::profile::Trigger;
+
+/// A fault of the dependencies lasts until all holds are released.
+pub(crate) async fn provoke(harness: &mut Harness<'_>, trigger: Trigger) -> Outcome {
+    if let Trigger::BadInput(kind) = trigger {
+        return feed_bad_records(harness, kind).await;
+    }
+    for (dependency, relay) in harness.relays.iter().enumerate() {
+        if trigger == Trigger::ErrorResponses {
+            relay.reject_all();
+            record_fault(harness, dependency, DependencyFault::RejectAll).await?;
+        } else {
+            relay.cut_off();
+            record_fault(harness, dependency, DependencyFault::Down).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes a good record to each partition, and then a bad one.
+pub(crate) async fn feed_bad_records(harness: &mut Harness<'_>, kind: BadInput) -> Outcome {
+    harness.feed_and_wait(Input::OnePerPartition).await?;
+    harness.check().await?;
+    let starts = harness.checker.input_ends();
+
+    harness.feed_and_wait(Input::Bad(kind)).await?;
+    harness.check().await?;
+    // The bad records need no output.
+    for (partition, end) in harness.checker.input_ends() {
+        if let Some(start) = starts.get(&partition)
+            && harness.plan.feed.topics.contains_key(&*partition.topic)
+        {
+            let bad_inputs = &mut harness.checker.topics.bad_inputs;
+            bad_inputs.entry(partition).or_default().extend(*start..end);
+        }
+    }
+    harness.checker.topics.has_unreadable_input |= kind != BadInput::Repeated;
+
+    harness.record(ServiceFault::BadInput).await
+}

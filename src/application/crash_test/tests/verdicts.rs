@@ -1,0 +1,110 @@
+//! A verdict names what was recorded, and blames the service only if nothing else can explain the failure.
+
+use chronik_report::Conclusion;
+
+use super::client::Failure;
+use super::service::{Mistake, Output};
+use super::{AT_LEAST_ONCE, BALANCE, SINK, Subject, results, run_test};
+use crate::finding::FindingKind;
+use crate::report::ApplicationReport;
+
+fn assert_fails_with(report: &ApplicationReport, kind: FindingKind, words: &str) {
+    let finding = &report.findings[0];
+    assert_eq!(
+        (report.conclusion(), finding.kind),
+        (Conclusion::Fail, kind),
+        "{finding:?}"
+    );
+    assert!(format!("{finding:?}").contains(words), "{finding:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rounds_for_produce_requests_cause_the_fault_that_leads_to_a_dead_letter() {
+    for (cause, round) in [
+        (Failure::StoreUnreachable, "dependency-outage"),
+        (Failure::StoreError, "write-error"),
+    ] {
+        let correct = Subject {
+            output: Output::StoreOrDeadLetter(cause),
+            rule: "in.id -> out.id|exec:ids",
+            ..SINK
+        };
+        let report = correct.test(&[]).await;
+        assert_eq!(report.headline(), None, "{round}");
+        let faulty = correct.with(Mistake::CommitsBeforeDeadLetter);
+        let report = faulty.test(&[round, "kill-before-produce"]).await;
+        assert_eq!(results(&report), ["pass", "pass", "fail"], "{round}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_has_stopped_in_a_living_process_fails() {
+    let report = SINK
+        .with(Mistake::StopsPolling)
+        .test(&["failed-write"])
+        .await;
+    assert_fails_with(&report, FindingKind::StoppedConsumer, "poll loop");
+    let report = AT_LEAST_ONCE
+        .with(Mistake::ReadsFirstPartition)
+        .test(&[])
+        .await;
+    assert_fails_with(
+        &report,
+        FindingKind::StoppedConsumer,
+        "never fetched in/1 and in/2",
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn outputs_that_a_restart_has_removed_are_not_called_unwritten() {
+    let report = SINK
+        .with(Mistake::EmptiesStoreAtStart)
+        .test(&["kill-after-fetch"])
+        .await;
+    assert_fails_with(&report, FindingKind::MissingOutput, "have vanished");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_balance_that_is_too_high_or_too_low_fails() {
+    let report = BALANCE
+        .with(Mistake::AddsAgain)
+        .test(&["kill-before-offset-commit"])
+        .await;
+    assert_fails_with(&report, FindingKind::WrongAmount, "can come again");
+    let report = BALANCE
+        .with(Mistake::IgnoresFailedWrites)
+        .test(&["dependency-outage"])
+        .await;
+    assert_fails_with(&report, FindingKind::WrongAmount, "should change it by");
+}
+
+/// Tests a service whose store has the rows and the balance of an earlier test.
+async fn second_test(subject: Subject) -> ApplicationReport {
+    let service = subject.service();
+    service.cluster.lock().stored_ids = (1..500).map(|id: u32| id.to_string()).collect();
+    service.cluster.lock().balance = 499;
+    run_test(service, subject.plan(&["kill-after-write"]))
+        .await
+        .unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_data_neither_fails_a_correct_service_nor_hides_a_mistake() {
+    for correct in [SINK, BALANCE] {
+        assert_eq!(results(&second_test(correct).await), ["pass", "pass"]);
+    }
+    for faulty in [
+        SINK.with(Mistake::CommitsOnFetch),
+        BALANCE.with(Mistake::AddsAgain),
+    ] {
+        assert_eq!(results(&second_test(faulty).await), ["pass", "fail"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_that_old_data_could_explain_is_unknown() {
+    let report = second_test(SINK.with(Mistake::WritesNothing)).await;
+    assert_eq!(report.conclusion(), Conclusion::Unknown);
+    let doubt = report.recording.crash_test.unwrap().doubt.unwrap();
+    assert!(doubt.contains("--reset"), "{doubt}");
+}

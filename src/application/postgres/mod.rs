@@ -1,0 +1,220 @@
+//! Reads the tables that rules name. It connects to PostgreSQL directly, and never writes.
+
+mod tls;
+
+use std::error::Error;
+use std::fmt;
+use std::time::Duration;
+
+use chronik_model::rule::Column;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Config, SimpleQueryMessage};
+
+const QUERY_TIMEOUT: Duration = Duration::from_mins(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The parameters of a URL that say where and how to connect. Frameworks add others for their pools.
+const CONNECTION_PARAMETERS: [&str; 7] = [
+    "host", "port", "dbname", "user", "password", "options", "sslmode",
+];
+/// How JDBC, Prisma and pgx name the schema.
+const SCHEMA_PARAMETERS: [&str; 3] = ["currentSchema", "schema", "search_path"];
+/// The columns that can hold an id.
+const ID_COLUMNS: &str = "
+    select c.oid::regclass::text, a.attname
+    from pg_attribute a join pg_class c on c.oid = a.attrelid join pg_type t on t.oid = a.atttypid
+    where c.relkind in ('r', 'p') and not c.relispartition and a.attnum > 0 and not a.attisdropped
+      and c.relnamespace::regnamespace::text not in ('pg_catalog', 'information_schema')
+      and pg_table_is_visible(c.oid) and has_column_privilege(c.oid, a.attnum, 'select')
+      and t.typname in ('int4', 'int8', 'numeric', 'text', 'varchar', 'uuid')
+    order by 1, a.attnum";
+
+/// Where the tables of rules are, and what completes a URL that lacks a part.
+#[derive(Clone, Default)]
+pub struct PostgresSettings {
+    /// For the rules that have no URL of their own.
+    pub url: Option<String>,
+    pub user: Option<String>,
+    pub password: Option<String>,
+    /// As in `PGOPTIONS`.
+    pub options: Option<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PostgresError {
+    #[error("no URL of PostgreSQL is known")]
+    NoUrl,
+    #[error("{}", describe(.0))]
+    Driver(#[from] tokio_postgres::Error),
+    #[error("the query did not end within a minute")]
+    Timeout,
+}
+
+/// It hides the values, because they may contain a password.
+impl fmt::Debug for PostgresSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PostgresSettings").finish_non_exhaustive()
+    }
+}
+
+impl PostgresError {
+    pub(crate) fn is_missing_table(&self) -> bool {
+        matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE))
+    }
+}
+
+fn describe(error: &tokio_postgres::Error) -> String {
+    match (error.as_db_error(), error.source()) {
+        (Some(refusal), _) => refusal.message().to_owned(),
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
+    }
+}
+
+impl PostgresSettings {
+    /// Whether a text is a URL of PostgreSQL, also for JDBC or SQLAlchemy, or a list of libpq's keywords.
+    pub fn is_url(text: &str) -> bool {
+        text.trim_start_matches("jdbc:").starts_with("postgres") || text.contains("dbname=")
+    }
+
+    /// Returns each value of a column as text, except nulls. Cancel safe.
+    pub(crate) async fn read(&self, column: &Column) -> Result<Vec<String>, PostgresError> {
+        let table: Vec<_> = column.table.split('.').map(quoted).collect();
+        let query = format!("select {} from {}", quoted(&column.name), table.join("."));
+        Ok(self.query(&column.url, &query).await?.concat())
+    }
+
+    /// Returns the columns that hold any of `ids`, each with those ids. Looks only into tables on the search path.
+    pub(crate) async fn find(
+        &self,
+        ids: &[String],
+    ) -> Result<Vec<(Column, Vec<String>)>, PostgresError> {
+        let literals: Vec<_> = ids
+            .iter()
+            .map(|id| format!("'{}'", id.replace('\'', "''")))
+            .collect();
+        let literals = literals.join(",");
+        let columns = self.query("", ID_COLUMNS).await?;
+        let searches: Vec<_> = (0..)
+            .zip(&columns)
+            .map(|(index, row)| {
+                let name = quoted(&row[1]);
+                format!(
+                    "select {index}, {name}::text from {} where {name}::text in ({literals})",
+                    row[0]
+                )
+            })
+            .collect();
+        let hits = self.query("", &searches.join(" union ")).await?;
+        let with_hits = |(index, row): (usize, &Vec<String>)| {
+            let column = Column {
+                url: String::new(),
+                table: row[0].replace('"', ""),
+                name: row[1].clone(),
+            };
+            let own = hits.iter().filter(|hit| hit[0] == index.to_string());
+            (column, own.map(|hit| hit[1].clone()).collect::<Vec<_>>())
+        };
+        Ok(columns
+            .iter()
+            .enumerate()
+            .map(with_hits)
+            .filter(|(_, ids)| !ids.is_empty())
+            .collect())
+    }
+
+    /// Returns the values of each row, except nulls. Each query has its own connection, so dropping it leaves nothing open.
+    async fn query(&self, own_url: &str, query: &str) -> Result<Vec<Vec<String>>, PostgresError> {
+        let config = self.config(own_url)?;
+        let exchange = async {
+            let (client, connection) = config.connect(tls::unverified()).await?;
+            // The connection ends when the client is dropped.
+            let answered = async move { client.simple_query(query).await };
+            tokio::join!(answered, connection).0
+        };
+        let messages = tokio::time::timeout(QUERY_TIMEOUT, exchange)
+            .await
+            .map_err(|_| PostgresError::Timeout)??;
+        let values = |message| match message {
+            SimpleQueryMessage::Row(row) => Some(
+                (0..row.len())
+                    .filter_map(|index| row.get(index))
+                    .map(str::to_owned)
+                    .collect(),
+            ),
+            _ => None,
+        };
+        Ok(messages.into_iter().filter_map(values).collect())
+    }
+
+    fn config(&self, own_url: &str) -> Result<Config, PostgresError> {
+        let url = Some(own_url)
+            .filter(|url| !url.is_empty())
+            .or(self.url.as_deref());
+        let mut config: Config = for_driver(url.ok_or(PostgresError::NoUrl)?).parse()?;
+        if let (None, Some(user)) = (config.get_user(), &self.user) {
+            config.user(user);
+        }
+        if let (None, Some(password)) = (config.get_password(), &self.password) {
+            config.password(password);
+        }
+        if let (None, Some(options)) = (config.get_options(), &self.options) {
+            config.options(options);
+        }
+        config
+            .application_name("chronik-dev")
+            .connect_timeout(CONNECT_TIMEOUT);
+        Ok(config)
+    }
+}
+
+/// Removes what a framework has added to a URL.
+fn for_driver(url: &str) -> String {
+    let Some((_scheme, rest)) = url.split_once("://") else {
+        return url.to_owned();
+    };
+    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let parameters: Vec<_> = query
+        .split('&')
+        .filter_map(|parameter| match parameter.split_once('=')? {
+            (name, schema) if SCHEMA_PARAMETERS.contains(&name) => {
+                Some(format!("options=-csearch_path%3D{schema}"))
+            }
+            (name, _) => CONNECTION_PARAMETERS
+                .contains(&name)
+                .then(|| parameter.to_owned()),
+        })
+        .collect();
+    let separator = if parameters.is_empty() { "" } else { "?" };
+    format!("postgresql://{address}{separator}{}", parameters.join("&"))
+}
+
+/// A name counts exactly as it is written, so that `Order.orderId` finds the table of an ORM.
+fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_urls_of_frameworks_name_the_same_database() {
+        let settings = PostgresSettings {
+            user: Some("app".into()),
+            ..PostgresSettings::default()
+        };
+        for url in [
+            "postgres://app@db:5433/shop",
+            "postgresql+psycopg://app@db:5433/shop",
+            "jdbc:postgresql://db:5433/shop?user=app&reWriteBatchedInserts=true",
+            "postgresql://db:5433/shop?schema=public&connection_limit=5",
+            "host=db port=5433 dbname=shop",
+        ] {
+            assert!(PostgresSettings::is_url(url), "{url}");
+            let config = settings.config(url).unwrap();
+            let found = (config.get_user(), config.get_ports(), config.get_dbname());
+            assert_eq!(found, (Some("app"), &[5433][..], Some("shop")), "{url}");
+        }
+        assert!(matches!(settings.config(""), Err(PostgresError::NoUrl)));
+    }
+}

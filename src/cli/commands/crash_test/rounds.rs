@@ -1,0 +1,105 @@
+//! Runs the rounds, and shows how far the test has come.
+
+use std::time::Duration;
+
+use chronik_application::crash_test::{CrashTest, CrashTestError, Progress, Round};
+use chronik_application::report::ApplicationReport;
+use chronik_application::round::{RoundResult, RoundStatus};
+use chronik_report::Conclusion;
+use tokio::sync::watch;
+
+use crate::cli::output::printer::Printer;
+use crate::cli::output::render::Style;
+use crate::cli::output::render::progress::spinner;
+
+const SPINNER_FRAME: Duration = Duration::from_millis(100);
+
+pub(super) async fn run_rounds(
+    printer: &Printer,
+    mut test: CrashTest<'_>,
+) -> Result<ApplicationReport, CrashTestError> {
+    let mut waiting_for = test.waiting_for();
+    let guessed = with_live_line(printer, "start", &mut waiting_for, test.start()).await?;
+    for rule in guessed.unwrap_or_default() {
+        printer.print_progress(format!("assuming the rule '{rule}'"));
+    }
+    while let Some(round) = test.next_round() {
+        let title = title(round, test.progress());
+        let result =
+            with_live_line(printer, &title, &mut waiting_for, test.execute_round(round)).await?;
+        if !matches!(result.status, RoundStatus::NotApplicable(_)) {
+            printer.print_progress(result_line(&result, test.progress(), printer.stderr));
+        }
+    }
+    test.finish().await
+}
+
+/// On a terminal, shows what `work` waits for until it has ended.
+async fn with_live_line<T>(
+    printer: &Printer,
+    title: &str,
+    waiting_for: &mut watch::Receiver<String>,
+    work: impl Future<Output = T>,
+) -> T {
+    if !printer.draws_progress() {
+        return work.await;
+    }
+    let line = spinner();
+    line.enable_steady_tick(SPINNER_FRAME);
+    let mut work = std::pin::pin!(work);
+    loop {
+        line.set_message(format!(
+            "{title}: waiting for {}",
+            *waiting_for.borrow_and_update()
+        ));
+        tokio::select! {
+            result = &mut work => return result,
+            Ok(()) = waiting_for.changed() => {}
+        }
+    }
+}
+
+fn title(round: Round, progress: Option<Progress>) -> String {
+    match progress {
+        Some(progress) => format!(
+            "{}/{} {round}, {}",
+            progress.done + 1,
+            progress.total,
+            time_left(progress)
+        ),
+        None => round.to_string(),
+    }
+}
+
+fn time_left(progress: Progress) -> String {
+    match progress.remaining.as_secs() {
+        seconds @ ..90 => format!("about {} s left", seconds.max(1).next_multiple_of(5)),
+        seconds => format!("about {} min left", (seconds + 30) / 60),
+    }
+}
+
+fn result_line(result: &RoundResult, progress: Option<Progress>, style: Style) -> String {
+    let word = format!("{:<8}", result.status.name());
+    let word = match result.status.conclusion() {
+        Conclusion::Pass if result.status == RoundStatus::Passed => style.green(&word),
+        Conclusion::Fail => style.red(&word),
+        _ => style.yellow(&word),
+    };
+    let line = format!(
+        "  {word} {:<31} {:>5.1} s",
+        result.round,
+        result.took.as_secs_f64()
+    );
+    match progress.filter(|_| !result.took.is_zero()) {
+        Some(progress) if progress.done < progress.total && !result.status.ends_the_test() => {
+            format!(
+                "{line}   {}/{}, {}",
+                progress.done,
+                progress.total,
+                time_left(progress)
+            )
+        }
+        Some(progress) => format!("{line}   {}/{}", progress.done, progress.total),
+        None => line,
+    }
+}

@@ -11,7 +11,7 @@ pub(super) type Outcome<T = ()> = Result<T, RoundEnd>;
 #[derive(Debug)]
 pub(super) enum RoundEnd {
     Status(RoundStatus),
-    Error(CrashTestError),
+    Error(Box<CrashTestError>),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +86,7 @@ impl RoundEnd {
 
 impl<E: Into<CrashTestError>> From<E> for RoundEnd {
     fn from(error: E) -> Self {
-        Self::Error(error.into())
+        Self::Error(Box::new(error.into()))
     }
 }
 

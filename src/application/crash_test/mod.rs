@@ -275,7 +275,7 @@ fn into_status(outcome: Outcome) -> Result<RoundStatus, CrashTestError> {
     match outcome {
         Ok(()) => Ok(RoundStatus::Passed),
         Err(RoundEnd::Status(status)) => Ok(status),
-        Err(RoundEnd::Error(error)) => Err(error),
+        Err(RoundEnd::Error(error)) => Err(*error),
     }
 }
 

@@ -60,8 +60,8 @@ pub(super) struct PostgresSession {
     portals: HashSet<Option<String>>,
     is_dropping_until_sync: bool,
     drops_next_ready: bool,
-    has_declined_tls: bool,
-    has_logged_in: bool,
+    /// `None` unless the relay has declined TLS. It becomes true when the client has logged in.
+    works_without_tls: Option<bool>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -89,14 +89,14 @@ impl PostgresSession {
     }
 
     pub(super) fn works_without_tls(&self) -> Option<bool> {
-        self.has_declined_tls.then_some(self.has_logged_in)
+        self.works_without_tls
     }
 
     pub(super) fn request(&mut self, bytes: &[u8], interference: Interference) -> Forwarded {
         let mut forwarded = Forwarded::default();
         match self.phase {
             Phase::Startup if asks_for_encryption(bytes) && interference.declines_tls => {
-                self.has_declined_tls = true;
+                self.works_without_tls = Some(false);
                 forwarded.to_service = NO_ENCRYPTION;
             }
             Phase::Startup if asks_for_encryption(bytes) => {
@@ -104,12 +104,12 @@ impl PostgresSession {
                 forwarded.to_server = bytes.into();
             }
             Phase::AwaitingEncryptionResponse | Phase::Encrypted => {
-                forwarded.to_server = bytes.into()
+                forwarded.to_server = bytes.into();
             }
             Phase::Startup | Phase::Messages => {
                 self.from_client.extend_from_slice(bytes);
                 while let Some(message) = self.next_client_message() {
-                    self.forward(message, interference, &mut forwarded);
+                    self.forward(&message, interference, &mut forwarded);
                 }
             }
         }
@@ -126,7 +126,7 @@ impl PostgresSession {
 
     fn forward(
         &mut self,
-        message: BytesMut,
+        message: &BytesMut,
         interference: Interference,
         forwarded: &mut Forwarded,
     ) {
@@ -135,7 +135,7 @@ impl PostgresSession {
             return;
         }
         match self
-            .replacement(&message)
+            .replacement(message)
             .filter(|_| interference.rejects && !forwarded.is_rejected)
         {
             Some(query) => {
@@ -145,7 +145,7 @@ impl PostgresSession {
                 forwarded.is_rejected = true;
                 self.is_dropping_until_sync = message[0] == MESSAGE_TYPE_BYTE_EXECUTE;
             }
-            None => forwarded.to_server.extend_from_slice(&message),
+            None => forwarded.to_server.extend_from_slice(message),
         }
     }
 
@@ -194,7 +194,9 @@ impl PostgresSession {
         self.from_server.extend_from_slice(bytes);
         let mut to_client = BytesMut::new();
         while let Some(message) = take_message(&mut self.from_server, 1) {
-            self.has_logged_in |= message[0] == MESSAGE_TYPE_BYTE_READY_FOR_QUERY;
+            if let Some(works) = &mut self.works_without_tls {
+                *works |= message[0] == MESSAGE_TYPE_BYTE_READY_FOR_QUERY;
+            }
             if message[0] == MESSAGE_TYPE_BYTE_ERROR_RESPONSE {
                 self.drops_next_ready = String::from_utf8_lossy(&message).contains(EXECUTE_DETAIL);
             }

@@ -145,7 +145,7 @@ impl FedTopic {
     pub(super) fn records(&self, number: u64) -> Result<Vec<FedRecord>, EncodeError> {
         let Some(events) = in_turn(&self.samples, number) else {
             // The id is a string if the topic's schema allows no number.
-            let with_id = |id: Value| self.record(&self.generate(id, number), number, 0);
+            let with_id = |id: Value| self.record(&self.generate(&id, number), number, 0);
             let record = with_id(number.into())
                 .or_else(|first| with_id(number.to_string().into()).map_err(|_| first));
             return Ok(vec![record?]);
@@ -156,7 +156,7 @@ impl FedTopic {
             .collect()
     }
 
-    fn generate(&self, id: Value, number: u64) -> Sample {
+    fn generate(&self, id: &Value, number: u64) -> Sample {
         let json = Bytes::from(json!({ "id": id }).to_string());
         let with_amount = |json, path: &String| with_field(json, path, number % MAX_AMOUNT + 1);
         Sample::parse(&String::from_utf8_lossy(

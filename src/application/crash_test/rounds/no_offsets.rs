@@ -39,7 +39,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 async fn expire_inputs(harness: &Harness<'_>) -> Outcome {
     let ends = harness.checker.input_ends();
     harness.environment.delete_records(&ends).await?;
-    let partitions = Vec::from_iter(ends.keys());
+    let partitions: Vec<_> = ends.keys().collect();
     for group in harness.checker.topics.committed.keys() {
         harness
             .environment

@@ -63,14 +63,14 @@ def postgres():
             control("stop", "-m", "immediate")
 
 
-def crash_test(binary, url, sink, *options):
+def crash_test(binary, url, sink, *options, **variables):
     """Returns the exit code and the verdict."""
     packages = INSTALLED / "examples-postgres"
     install = [sys.executable, "-m", "pip", "install", "-r", SINKS / "requirements.txt", "--target"]
     once(packages, partial(run, *install))
     with tempfile.TemporaryDirectory(prefix="compat-") as report:
         words = [binary, "crash-test", "--json", "--report", report, *options, "--", sys.executable, f"{sink}.py"]
-        variables = os.environ | {"DATABASE_URL": url, "PYTHONPATH": str(packages)}
+        variables = os.environ | variables | {"DATABASE_URL": url, "PYTHONPATH": str(packages)}
         result = subprocess.run(words, cwd=SINKS, env=variables, capture_output=True, text=True, timeout=1200)
     data = json.loads(result.stdout)["data"]
     assert data, result.stdout + result.stderr
@@ -90,7 +90,19 @@ def gets_its_verdict(binary, sink):
         assert code == 0 and not data["partial"], data["text"]
 
 
+def dead_letters_need_a_rule(binary):
+    """A guessed rule does not know the table of dead letters, so it must not blame the service."""
+    with postgres() as url:
+        guess = ["--dependency=DATABASE_URL", "--only=write-error"]
+        code, data = crash_test(binary, url, "dead_letters", *guess, CHRONIK_PROJECT="none")
+        assert code == 7 and "postgres:failed." in data["text"], data["text"]
+        rule = "--expect=orders.id => postgres:invoices.order_id|postgres:failed.order_id"
+        code, data = crash_test(binary, url, "dead_letters", rule, "--only=write-error")
+        assert code == 0, data["text"]
+
+
 def cases(binary):
     for number in range(1, int(os.environ.get("RUNS", 1)) + 1):
         for sink in FAILING_ROUNDS:
             yield f"postgres/{sink} run {number}", partial(gets_its_verdict, binary, sink)
+        yield f"postgres/dead_letters run {number}", partial(dead_letters_need_a_rule, binary)

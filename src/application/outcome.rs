@@ -287,10 +287,18 @@ pub(crate) fn id_of(side: &Side, topic: &str, record: &Record) -> Option<String>
     };
     let mut json = std::str::from_utf8(record.value.as_ref()?).ok()?;
     for field in path.split('.') {
-        let fields: HashMap<String, &RawValue> = serde_json::from_str(json).ok()?;
-        json = fields.get(field)?.get();
+        json = member(json, field)?.get();
     }
     serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
+}
+
+/// The field of a JSON object with this name, or the element of an array with this index.
+pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a RawValue> {
+    if let Ok(elements) = serde_json::from_str::<Vec<&RawValue>>(json) {
+        return elements.get(name.parse::<usize>().ok()?).copied();
+    }
+    let fields: HashMap<String, &RawValue> = serde_json::from_str(json).ok()?;
+    fields.get(name).copied()
 }
 
 /// Converts a record key to text. A key that is not UTF-8 gets escapes such as `\xff`, so that different binary keys

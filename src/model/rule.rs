@@ -48,9 +48,8 @@ pub enum Side {
 /// A column of a PostgreSQL table: `postgres:TABLE.COLUMN`, or `URL#TABLE.COLUMN`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Column {
-    /// Empty if the rule has none.
-    #[serde(serialize_with = "serialize_without_passwords")]
-    pub url: String,
+    #[serde(serialize_with = "serialize_url")]
+    pub url: Option<String>,
     /// It may begin with its schema and a dot.
     pub table: String,
     pub name: String,
@@ -58,6 +57,11 @@ pub struct Column {
 
 fn serialize_without_passwords<S: Serializer>(text: &str, output: S) -> Result<S::Ok, S::Error> {
     output.serialize_str(&without_passwords(text))
+}
+
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn serialize_url<S: Serializer>(url: &Option<String>, output: S) -> Result<S::Ok, S::Error> {
+    url.as_deref().map(without_passwords).serialize(output)
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -168,17 +172,18 @@ impl FromStr for Side {
 
 impl Column {
     fn parse(text: &str) -> Option<Self> {
-        let (url, path) = if text.contains("://") {
-            text.rsplit_once('#')
-                .filter(|(url, _)| url.contains("postgres"))?
-        } else {
-            ("", text.strip_prefix("postgres:")?)
+        let (url, path) = match text.rsplit_once('#') {
+            Some((url, path)) if url.contains("://") && url.contains("postgres") => {
+                (Some(url.to_owned()), path)
+            }
+            _ if text.contains("://") => return None,
+            _ => (None, text.strip_prefix("postgres:")?),
         };
         let (table, name) = path.rsplit_once('.')?;
         path.split('.')
             .all(|part| !part.is_empty() && !part.contains('|'))
             .then(|| Self {
-                url: url.to_owned(),
+                url,
                 table: table.to_owned(),
                 name: name.to_owned(),
             })
@@ -235,12 +240,10 @@ impl fmt::Display for Side {
         match self {
             Self::Topic(text) => f.write_str(text),
             Self::Command(command) => write!(f, "exec:{}", without_passwords(command)),
-            Self::Column(Column { url, table, name }) if url.is_empty() => {
-                write!(f, "postgres:{table}.{name}")
-            }
-            Self::Column(Column { url, table, name }) => {
-                write!(f, "{}#{table}.{name}", without_passwords(url))
-            }
+            Self::Column(Column { url, table, name }) => match url {
+                Some(url) => write!(f, "{}#{table}.{name}", without_passwords(url)),
+                None => write!(f, "postgres:{table}.{name}"),
+            },
         }
     }
 }

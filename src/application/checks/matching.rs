@@ -37,7 +37,7 @@ impl<'a> RecordId<'a> {
     }
 }
 
-/// A record of a topic, or a line that a command has printed.
+/// A record of a topic, or an id in a store.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Occurrence<'a> {
     pub id: RecordId<'a>,
@@ -45,9 +45,9 @@ pub(crate) struct Occurrence<'a> {
     pub key: Option<&'a str>,
     /// Its ids for all rules.
     ids: &'a [Option<String>],
-    /// `None` for a line.
+    /// `None` for a store.
     pub partition: Option<&'a Partition>,
-    /// The number of a line, counted from 1.
+    /// For a store, the position in its list of ids, counted from 1.
     pub offset: i64,
 }
 

@@ -11,7 +11,6 @@
 
 mod checker;
 mod dependency;
-mod doubt;
 mod environment;
 mod error;
 mod feed;
@@ -19,6 +18,7 @@ mod guess;
 mod harness;
 mod instances;
 mod launcher;
+mod other_cause;
 mod profile;
 mod progress;
 mod round_choice;
@@ -39,11 +39,11 @@ use tokio::time::Instant;
 
 pub use self::dependency::{Dependency, DependencyError};
 use self::dependency::{DependencyRelay, RelayListener};
-use self::doubt::doubt;
 pub use self::error::CrashTestError;
 use self::error::{Outcome, RoundEnd, end_with, status_so_far};
 pub use self::feed::FeedPlan;
 use self::harness::{Harness, Testbed};
+use self::other_cause::other_cause;
 pub use self::progress::Progress;
 pub use self::round_choice::RoundChoice;
 use self::round_choice::{ServiceFacts, remaining};
@@ -100,6 +100,8 @@ pub struct CrashTest<'a> {
     results: Vec<RoundResult>,
     /// Whether `kill-before-produce` has been given a second turn.
     has_repeated_round: bool,
+    /// See [`CrashTestResult::doubt`].
+    doubt: Option<String>,
     _listeners: Vec<RelayListener>,
 }
 
@@ -123,6 +125,7 @@ impl<'a> CrashTest<'a> {
             harness: Harness::new(plan, testbed).await?,
             results: Vec::new(),
             has_repeated_round: false,
+            doubt: None,
             _listeners: Vec::new(),
         })
     }
@@ -176,8 +179,11 @@ impl<'a> CrashTest<'a> {
     async fn run_and_judge(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
         let began = Instant::now();
         let mut status = into_status(run_round(&mut self.harness, round).await)?;
+        if status.ends_the_test() {
+            self.doubt = other_cause(&self.harness, round).await;
+        }
         if let RoundStatus::Failed(why) = &status
-            && doubt(&self.harness, round).is_some()
+            && self.doubt.is_some()
         {
             status = RoundStatus::Undecided(why.clone());
         }
@@ -214,11 +220,7 @@ impl<'a> CrashTest<'a> {
                 .filter(|round| facts.obstacle(*round).is_none())
                 .collect(),
             messages: message_times(&self.harness),
-            doubt: self
-                .results
-                .last()
-                .filter(|last| last.status.ends_the_test())
-                .and_then(|last| doubt(&self.harness, last.round)),
+            doubt: self.doubt,
             guess: self
                 .harness
                 .plan
@@ -258,11 +260,11 @@ async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
         FaultApi::TxnOffsetCommit,
         FaultApi::EndTxn,
     ] {
-        if harness.has_step(step) && !steps_before.contains(&step) {
-            harness
-                .profile
-                .triggers
-                .extend(round.trigger().map(|trigger| (step, trigger)));
+        if let Some(trigger) = round.trigger()
+            && harness.has_step(step)
+            && !steps_before.contains(&step)
+        {
+            harness.profile.triggers.insert(step, trigger);
         }
     }
     if harness.instances.has_second() {

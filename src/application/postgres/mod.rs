@@ -18,15 +18,14 @@ const CONNECTION_PARAMETERS: [&str; 7] = [
 ];
 /// How JDBC, Prisma and pgx name the schema.
 const SCHEMA_PARAMETERS: [&str; 3] = ["currentSchema", "schema", "search_path"];
-/// The columns that can hold an id.
-const ID_COLUMNS: &str = "
-    select c.oid::regclass::text, a.attname
-    from pg_attribute a join pg_class c on c.oid = a.attrelid join pg_type t on t.oid = a.atttypid
-    where c.relkind in ('r', 'p') and not c.relispartition and a.attnum > 0 and not a.attisdropped
-      and c.relnamespace::regnamespace::text not in ('pg_catalog', 'information_schema')
-      and pg_table_is_visible(c.oid) and has_column_privilege(c.oid, a.attnum, 'select')
-      and t.typname in ('int4', 'int8', 'numeric', 'text', 'varchar', 'uuid')
-    order by 1, a.attnum";
+/// The user's tables on the search path that we may read.
+const TABLES: &str = "
+    select oid::regclass from pg_class
+    where relkind in ('r', 'p') and not relispartition
+      and relnamespace::regnamespace::text not in ('pg_catalog', 'information_schema')
+      and pg_table_is_visible(oid) and has_table_privilege(oid, 'select')";
+/// The types of the columns that can hold an id.
+const ID_TYPES: &str = "'{int4, int8, numeric, text, varchar, uuid}'::regtype[]";
 
 /// Where the tables of rules are, and what completes a URL that lacks a part.
 #[derive(Clone, Default)]
@@ -80,7 +79,7 @@ impl PostgresSettings {
     pub(crate) async fn read(&self, column: &Column) -> Result<Vec<String>, PostgresError> {
         let table: Vec<_> = column.table.split('.').map(quoted).collect();
         let query = format!("select {} from {}", quoted(&column.name), table.join("."));
-        Ok(self.query(&column.url, &query).await?.concat())
+        Ok(self.query(column.url.as_deref(), &query).await?.concat())
     }
 
     /// Returns the columns that hold any of `ids`, each with those ids. Looks only into tables on the search path.
@@ -88,12 +87,14 @@ impl PostgresSettings {
         &self,
         ids: &[String],
     ) -> Result<Vec<(Column, Vec<String>)>, PostgresError> {
-        let literals: Vec<_> = ids
-            .iter()
-            .map(|id| format!("'{}'", id.replace('\'', "''")))
-            .collect();
+        let literals: Vec<_> = ids.iter().map(|id| literal(id)).collect();
         let literals = literals.join(",");
-        let columns = self.query("", ID_COLUMNS).await?;
+        let id_columns = format!(
+            "select attrelid::regclass::text, attname from pg_attribute
+            where attrelid in ({TABLES}) and attnum > 0 and atttypid = any({ID_TYPES})
+            order by 1, attnum"
+        );
+        let columns = self.query(None, &id_columns).await?;
         let searches: Vec<_> = (0..)
             .zip(&columns)
             .map(|(index, row)| {
@@ -104,10 +105,10 @@ impl PostgresSettings {
                 )
             })
             .collect();
-        let hits = self.query("", &searches.join(" union ")).await?;
+        let hits = self.query(None, &searches.join(" union ")).await?;
         let with_hits = |(index, row): (usize, &Vec<String>)| {
             let column = Column {
-                url: String::new(),
+                url: None,
                 table: row[0].replace('"', ""),
                 name: row[1].clone(),
             };
@@ -122,8 +123,28 @@ impl PostgresSettings {
             .collect())
     }
 
+    /// Returns the tables on the search path that have `text` anywhere in a row, such as in a JSON document or in bytes.
+    pub(crate) async fn tables_with(&self, text: &str) -> Result<Vec<String>, PostgresError> {
+        let text = literal(text);
+        let as_bytes = format!("encode(convert_to({text}, 'UTF8'), 'hex')");
+        let search = |table: &String| {
+            format!(
+                "select {} from {table} as whole_row
+                where strpos(whole_row::text, {text}) > 0 or strpos(whole_row::text, {as_bytes}) > 0",
+                literal(table)
+            )
+        };
+        let tables = self.query(None, TABLES).await?.concat();
+        let searches: Vec<_> = tables.iter().map(search).collect();
+        Ok(self.query(None, &searches.join(" union ")).await?.concat())
+    }
+
     /// Returns the values of each row, except nulls. Each query has its own connection, so dropping it leaves nothing open.
-    async fn query(&self, own_url: &str, query: &str) -> Result<Vec<Vec<String>>, PostgresError> {
+    async fn query(
+        &self,
+        own_url: Option<&str>,
+        query: &str,
+    ) -> Result<Vec<Vec<String>>, PostgresError> {
         let config = self.config(own_url)?;
         let exchange = async {
             let (client, connection) = config.connect(tls::unverified()).await?;
@@ -146,10 +167,8 @@ impl PostgresSettings {
         Ok(messages.into_iter().filter_map(values).collect())
     }
 
-    fn config(&self, own_url: &str) -> Result<Config, PostgresError> {
-        let url = Some(own_url)
-            .filter(|url| !url.is_empty())
-            .or(self.url.as_deref());
+    fn config(&self, own_url: Option<&str>) -> Result<Config, PostgresError> {
+        let url = own_url.or(self.url.as_deref());
         let mut config: Config = for_driver(url.ok_or(PostgresError::NoUrl)?).parse()?;
         if let (None, Some(user)) = (config.get_user(), &self.user) {
             config.user(user);
@@ -193,6 +212,10 @@ fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
+fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,10 +234,10 @@ mod tests {
             "host=db port=5433 dbname=shop",
         ] {
             assert!(PostgresSettings::is_url(url), "{url}");
-            let config = settings.config(url).unwrap();
+            let config = settings.config(Some(url)).unwrap();
             let found = (config.get_user(), config.get_ports(), config.get_dbname());
             assert_eq!(found, (Some("app"), &[5433][..], Some("shop")), "{url}");
         }
-        assert!(matches!(settings.config(""), Err(PostgresError::NoUrl)));
+        assert!(matches!(settings.config(None), Err(PostgresError::NoUrl)));
     }
 }

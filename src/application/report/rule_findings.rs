@@ -70,17 +70,7 @@ pub(super) fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Fin
         }
         RuleProblem::OfAbortedInput(outputs) => of_aborted_input(matching, &outputs),
         RuleProblem::OutOfOrder { outputs, repair } => {
-            let examples = outputs
-                .iter()
-                .map(|[earlier, later]| format!("{later} does not follow {earlier}"));
-            about_inputs(
-                matching,
-                FindingKind::OutOfOrder,
-                outputs.len(),
-                "out of order",
-            )
-            .examples(examples)
-            .with_advice(repair.map(advice))
+            out_of_order(matching, &outputs).with_advice(repair.map(advice))
         }
         RuleProblem::EarlyCommit { inputs, first, by } => {
             let what = "committed before the output was acknowledged";
@@ -180,6 +170,19 @@ fn last_refusal(traffic: &Traffic, since: Duration) -> Option<String> {
             )),
             _ => None,
         })
+}
+
+fn out_of_order(matching: &Matching<'_>, outputs: &[[Occurrence<'_>; 2]]) -> Finding {
+    let examples = outputs
+        .iter()
+        .map(|[earlier, later]| format!("{later} does not follow {earlier}"));
+    about_inputs(
+        matching,
+        FindingKind::OutOfOrder,
+        outputs.len(),
+        "out of order",
+    )
+    .examples(examples)
 }
 
 fn wrong_amount(matching: &Matching<'_>, totals: Totals) -> Finding {

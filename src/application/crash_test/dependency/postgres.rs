@@ -162,18 +162,19 @@ impl PostgresSession {
             }
             MESSAGE_TYPE_BYTE_PARSE => {
                 let parse: Parse = decode(message)?;
-                self.statements.remove(&parse.name);
-                self.statements
-                    .extend(deadlock_instead_of(&parse.query).map(|_| parse.name));
+                if deadlock_instead_of(&parse.query).is_some() {
+                    self.statements.insert(parse.name);
+                } else {
+                    self.statements.remove(&parse.name);
+                }
             }
             MESSAGE_TYPE_BYTE_BIND => {
                 let bind: Bind = decode(message)?;
-                self.portals.remove(&bind.portal_name);
-                self.portals.extend(
-                    self.statements
-                        .get(&bind.statement_name)
-                        .map(|_| bind.portal_name),
-                );
+                if self.statements.contains(&bind.statement_name) {
+                    self.portals.insert(bind.portal_name);
+                } else {
+                    self.portals.remove(&bind.portal_name);
+                }
             }
             _ => {}
         }

@@ -70,6 +70,9 @@ pub(super) trait Environment {
     /// such database is known.
     async fn find_columns(&self, ids: &[String]) -> Result<Vec<(Column, Vec<String>)>>;
 
+    /// Returns the tables of the same database that have `text` anywhere in a row.
+    async fn tables_with(&self, text: &str) -> Result<Vec<String>>;
+
     /// Deletes the records before these offsets, as retention would.
     async fn delete_records(&self, before: &BTreeMap<Partition, i64>) -> Result;
 

@@ -163,10 +163,11 @@ impl Environment for RunningCluster<'_> {
     }
 
     async fn find_columns(&self, ids: &[String]) -> Result<Vec<(Column, Vec<String>)>> {
-        match self.reader.postgres.find(ids).await {
-            Err(PostgresError::NoUrl) => Ok(Vec::new()),
-            found => found.map_err(CrashTestError::Search),
-        }
+        or_empty_without_database(self.reader.postgres.find(ids).await)
+    }
+
+    async fn tables_with(&self, text: &str) -> Result<Vec<String>> {
+        or_empty_without_database(self.reader.postgres.tables_with(text).await)
     }
 
     async fn delete_records(&self, before: &BTreeMap<Partition, i64>) -> Result {
@@ -256,5 +257,14 @@ impl Environment for RunningCluster<'_> {
             refusal
         }
         .boxed())
+    }
+}
+
+fn or_empty_without_database<T>(
+    found: std::result::Result<Vec<T>, PostgresError>,
+) -> Result<Vec<T>> {
+    match found {
+        Err(PostgresError::NoUrl) => Ok(Vec::new()),
+        found => found.map_err(CrashTestError::Search),
     }
 }

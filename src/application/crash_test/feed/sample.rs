@@ -7,6 +7,8 @@ use chronik_client::json_record::InputRecord;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
+use crate::outcome::member;
+
 /// The last group of a UUID has this length. It also fits the ends of other long ids, such as a ULID.
 const RANDOM_TAIL: usize = 12;
 const MIN_RANDOM_ID: usize = 20;
@@ -15,8 +17,8 @@ const ENVELOPES: [&str; 5] = ["meta", "metadata", "header", "headers", "envelope
 
 pub(super) struct Sample {
     record: InputRecord,
-    /// The value, if it is a JSON object.
-    object: Option<Value>,
+    /// The value, if it is JSON.
+    json: Option<Value>,
 }
 
 /// The numbers of one record, and the fields that get them. The two differ only if a sample has several events.
@@ -59,7 +61,7 @@ impl Sample {
             });
         let value = serde_json::from_slice(record.value.as_deref().unwrap_or_default());
         Self {
-            object: value.ok().filter(Value::is_object),
+            json: value.ok(),
             record,
         }
     }
@@ -133,7 +135,7 @@ impl Sample {
 
     /// The fields that get the number although no rule names them.
     pub(super) fn event_id_paths(&self) -> Vec<String> {
-        self.object.as_ref().map(event_id_paths).unwrap_or_default()
+        self.json.as_ref().map(event_id_paths).unwrap_or_default()
     }
 
     /// The top-level fields whose value is the key.
@@ -144,14 +146,15 @@ impl Sample {
                 .map_or_else(|| field.to_string(), str::to_owned);
             self.key_text() == Some(&text)
         };
-        let fields = self.object.iter().filter_map(Value::as_object).flatten();
+        let fields = self.json.iter().filter_map(Value::as_object).flatten();
         fields
             .filter(move |(_, field)| is_key(field))
             .map(|(name, _)| name)
     }
 
     pub(super) fn field(&self, path: &str) -> Option<&Value> {
-        path.split('.').try_fold(self.object.as_ref()?, Value::get)
+        let json = self.json.as_ref()?;
+        json.pointer(&format!("/{}", path.replace('.', "/")))
     }
 
     fn text_at(&self, path: &str) -> Option<&str> {
@@ -163,9 +166,12 @@ impl Sample {
     }
 }
 
-/// Puts a number into a field. A value that is no JSON object stays as it is.
+/// Puts a number into a field. A value that cannot have that field stays as it is.
 pub(super) fn with_field(json: Bytes, path: &str, number: u64) -> Bytes {
-    numbered(&json, path, number).map_or(json, |changed| changed.to_string().into())
+    let changed = str::from_utf8(&json)
+        .ok()
+        .and_then(|text| numbered(text, path, number));
+    changed.map_or(json, |changed| changed.to_string().into())
 }
 
 /// The paths of the fields that identify the event. `id` often names an entity that the service looks up, so it counts
@@ -211,16 +217,21 @@ fn names_event_id(name: &[u8]) -> bool {
     .contains(&name.trim_start_matches('x'))
 }
 
-/// The other fields keep their text, so that no decimal is rounded. `None` unless the path leads through objects.
-fn numbered(json: &[u8], path: &str, number: u64) -> Option<Box<RawValue>> {
-    let mut object: BTreeMap<String, &RawValue> = serde_json::from_slice(json).ok()?;
+/// The other fields keep their text, so that no decimal is rounded. `None` unless the path leads through objects and
+/// existing elements of arrays.
+fn numbered(json: &str, path: &str, number: u64) -> Option<Box<RawValue>> {
     let (name, rest) = path.split_once('.').unwrap_or((path, ""));
-    let old = object.get(name).map_or("{}", |field| field.get());
+    let old = member(json, name).map_or("{}", RawValue::get);
     let new = match serde_json::from_str::<String>(old) {
-        _ if !rest.is_empty() => numbered(old.as_bytes(), rest, number)?,
+        _ if !rest.is_empty() => numbered(old, rest, number)?,
         Ok(id) => to_raw_value(&with_number(&id, number)).ok()?,
         Err(_) => to_raw_value(&number).ok()?,
     };
+    if let Ok(mut elements) = serde_json::from_str::<Vec<&RawValue>>(json) {
+        *elements.get_mut(name.parse::<usize>().ok()?)? = &new;
+        return to_raw_value(&elements).ok();
+    }
+    let mut object: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
     object.insert(name.to_owned(), &new);
     to_raw_value(&object).ok()
 }
@@ -280,6 +291,10 @@ mod tests {
                 &[]
             ),
             r#"{"meta":{"eventId":"7","id":1}}"#
+        );
+        assert_eq!(
+            value(r#"["Order",{"id":1}]"#, &["1.id", "2"]),
+            r#"["Order",{"id":7}]"#
         );
         assert_eq!(value("no JSON", &["id"]), "no JSON");
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
 use chronik_model::rule::{Rule, Side};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use self::places::{Place, choose_rules, place_in_topic};
@@ -244,10 +245,13 @@ async fn find_places(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<Vec
 
 /// The table `[crash-test]` of `chronik.toml` with the feed's topics and the rules.
 pub(super) fn project_lines(plan: &CrashTestPlan) -> Vec<String> {
+    // A JSON string is also a string of TOML.
     let list = |items: Vec<String>| {
-        serde_json::Value::from(items)
-            .to_string()
-            .replace("\",\"", "\", \"")
+        let strings: Vec<_> = items
+            .into_iter()
+            .map(|item| Value::from(item).to_string())
+            .collect();
+        format!("[{}]", strings.join(", "))
     };
     let mut lines = vec![String::from("[crash-test]")];
     if plan.feed.topics.values().all(Vec::is_empty) {

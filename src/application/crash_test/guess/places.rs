@@ -74,22 +74,19 @@ pub(super) fn choose_rules<'a>(
         let own: Vec<_> = unused
             .extract_if(.., |place| !place.ids.is_disjoint(ids))
             .collect();
-        let is_regular = |place: &&&Place| !has_word(&place.side, &DEAD_LETTER_WORDS);
-        let complete: Vec<_> = own
+        let mut regular = own.clone();
+        regular.retain(|place| !has_word(&place.side, &DEAD_LETTER_WORDS));
+        let complete: Vec<_> = regular
             .iter()
-            .filter(is_regular)
             .filter(|place| place.ids.is_superset(ids))
             .collect();
-        let rule = |places: &[&Place]| {
-            Rule::at_least_once(
-                input.clone(),
-                places.iter().map(|place| place.side.clone()).collect(),
-            )
-        };
-        if complete.is_empty() && own.iter().any(|place| is_regular(&place)) {
-            rules.push(rule(&own));
+        if complete.is_empty() && !regular.is_empty() {
+            let sides = own.iter().map(|place| place.side.clone()).collect();
+            rules.push(Rule::at_least_once(input.clone(), sides));
         }
-        rules.extend(complete.into_iter().map(|place| rule(&[place])));
+        for place in complete {
+            rules.push(Rule::at_least_once(input.clone(), vec![place.side.clone()]));
+        }
     }
     rules
 }

@@ -6,7 +6,7 @@ use chronik_supervisor::DependencyFault;
 use tokio::time::timeout;
 
 use super::shared::messages::{
-    RESPONSE_TIMEOUT, for_each_dependency, hit_messages_to, learn_idle_messages,
+    RESPONSE_TIMEOUT, for_each_dependency, hit_messages_to, learn_idle_messages, record_fault,
 };
 use crate::crash_test::dependency::Protocol;
 use crate::crash_test::error::{Outcome, RoundEnd};
@@ -37,6 +37,7 @@ async fn require_readable_protocol(harness: &mut Harness<'_>, dependency: usize)
     if relay.protocol() == Protocol::PostgresWithTls {
         // Most clients ask for TLS, and go on without it.
         relay.decline_tls();
+        record_fault(harness, dependency, DependencyFault::DeclineTls).await?;
         harness.redeploy().await?;
     }
     let why = match relay.protocol() {

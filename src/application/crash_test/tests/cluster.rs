@@ -37,7 +37,7 @@ pub(super) const POLL: Duration = Duration::from_millis(10);
 pub(super) struct ModelCluster {
     state: Arc<Mutex<ClusterState>>,
     properties: Arc<ClusterProperties>,
-    has_schema: bool,
+    pub has_schema: bool,
 }
 
 pub(super) struct ClusterState {
@@ -75,7 +75,7 @@ pub(super) fn leader_of(partition: &Partition) -> NodeId {
 }
 
 impl ModelCluster {
-    pub(super) fn new(has_schema: bool) -> Self {
+    pub(super) fn new() -> Self {
         let mut logs = BTreeMap::new();
         for topic in ["in", "out"] {
             for index in 0..PARTITIONS {
@@ -109,7 +109,7 @@ impl ModelCluster {
         Self {
             state: Arc::new(Mutex::new(state)),
             properties: Arc::new(properties),
-            has_schema,
+            has_schema: false,
         }
     }
 
@@ -280,6 +280,10 @@ impl Environment for ModelCluster {
     }
 
     async fn find_columns(&self, _: &[String]) -> Result<Vec<(Column, Vec<String>)>> {
+        Ok(Vec::new())
+    }
+
+    async fn tables_with(&self, _: &str) -> Result<Vec<String>> {
         Ok(Vec::new())
     }
 

@@ -98,7 +98,8 @@ impl Subject {
     }
 
     fn service(self) -> ModelService {
-        let cluster = ModelCluster::new(self.has_schema);
+        let mut cluster = ModelCluster::new();
+        cluster.has_schema = self.has_schema;
         ModelService {
             output: self.output,
             mistake: self.mistake,

@@ -34,6 +34,8 @@ pub enum DependencyFault {
     /// The message gets a deadlock error, or HTTP status 503.
     RejectMessage(u32),
     RejectAll,
+    /// A client that requires TLS then fails to connect once.
+    DeclineTls,
     HoldAll,
     Down,
     Up,
@@ -58,6 +60,7 @@ impl fmt::Display for DependencyFault {
             Self::LoseResponse(number) => write!(f, "lose response {number} from"),
             Self::RejectMessage(number) => write!(f, "error for message {number} to"),
             Self::RejectAll => f.write_str("error for all messages to"),
+            Self::DeclineTls => f.write_str("decline TLS to"),
             Self::HoldAll => f.write_str("hold all messages to"),
             Self::Down => f.write_str("cut off"),
             Self::Up => f.write_str("restore"),

@@ -3,24 +3,26 @@
 use chronik_supervisor::FaultApi;
 
 use super::Round;
+use super::error::CrashTestError;
 use super::guess::late_output;
 use super::harness::Harness;
+use crate::checks::matching::{Matching, Occurrence};
 use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
 
 /// Why a failure of this round may not be the service's mistake, and what would decide that.
-pub(super) fn doubt(harness: &Harness<'_>, round: Round) -> Option<String> {
-    if harness.plan.has_guessed_rules {
-        doubt_about_guess(harness, round)
-    } else {
-        doubt_about_old_data(harness, round).or_else(|| doubt_about_amount(harness))
+pub(super) async fn other_cause(harness: &Harness<'_>, round: Round) -> Option<String> {
+    if !harness.plan.has_guessed_rules {
+        return old_data(harness, round).or_else(|| dead_letters_beside_amount(harness));
     }
-}
-
-fn doubt_about_guess(harness: &Harness<'_>, round: Round) -> Option<String> {
     if !round.has_fault() {
         return Some("the guessed rule does not hold even without a fault, so it may be wrong; give the rule with --expect".into());
     }
+    let in_table = dead_letter_table(harness).await;
+    dead_letter_topic(harness).or(in_table.unwrap_or_else(|error| Some(error.to_string())))
+}
+
+fn dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
     let topic = late_output(&harness.checker.recording)?;
     let rule = &harness.plan.options.rules[0];
     Some(format!(
@@ -30,7 +32,28 @@ fn doubt_about_guess(harness: &Harness<'_>, round: Round) -> Option<String> {
     ))
 }
 
-fn doubt_about_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
+/// Looks for a table that has a lost id, but lacks an id that has arrived.
+async fn dead_letter_table(harness: &Harness<'_>) -> Result<Option<String>, CrashTestError> {
+    for rule in &harness.plan.options.rules {
+        let matching = Matching::new(rule, &harness.checker.recording);
+        let inputs = matching.inputs.committed.values().flatten();
+        let (arrived, lost): (Vec<&Occurrence<'_>>, _) =
+            inputs.partition(|input| matching.outputs.committed.contains_key(&input.id));
+        let Some((arrived, lost)) = arrived.first().zip(lost.first()) else {
+            continue;
+        };
+        let regular = harness.environment.tables_with(arrived.id_text).await?;
+        let with_lost_id = harness.environment.tables_with(lost.id_text).await?;
+        if let Some(table) = with_lost_id.iter().find(|table| !regular.contains(table)) {
+            return Ok(Some(format!(
+                "the table {table} has a missing id, so it may hold dead letters; if so, use --expect '{rule}|postgres:{table}.COLUMN'"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+fn old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
     // A service that commits nothing may keep its offsets in the store, and meet the old ones only after a restart.
     let may_have_old_offsets = harness.has_step(FaultApi::Fetch) && !harness.has_committed();
     let has_old_data = harness.plan.reset.is_none() && harness.may_have_old_data();
@@ -40,7 +63,7 @@ fn doubt_about_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
 }
 
 /// An amount has only one store, so it cannot count dead letters.
-fn doubt_about_amount(harness: &Harness<'_>) -> Option<String> {
+fn dead_letters_beside_amount(harness: &Harness<'_>) -> Option<String> {
     let report = ApplicationReport::new(harness.checker.recording.clone());
     let topic = late_output(&report.recording)?;
     (report.findings.first()?.kind == FindingKind::WrongAmount).then(|| {

@@ -84,7 +84,7 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         return (traffic.now.saturating_sub(changed_at) < QUIET)
             .then_some(RuleProblem::Pending(uncommitted));
     }
-    Some(match waiting::classify(matching, uncommitted) {
+    Some(match waiting::classify(matching, uncommitted).pop()? {
         // A service that keeps its offsets elsewhere looks stuck when it is done.
         RuleProblem::Stuck { .. } if traffic.commits.is_empty() => RuleProblem::WrongAmount(totals),
         other => other,

@@ -43,18 +43,19 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     if let Some(doubt) = doubt(matching).filter(|_| !lost.is_empty() || !waiting.is_empty()) {
         return vec![RuleProblem::Undecided(doubt)];
     }
-    [
-        non_empty(lost).map(|inputs| loss(matching, inputs)),
-        non_empty(waiting).map(|inputs| waiting::classify(matching, inputs)),
-        non_empty(in_transaction).map(RuleProblem::InOpenTransaction),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+    let mut problems = losses(matching, lost);
+    if !waiting.is_empty() {
+        problems.extend(waiting::classify(matching, waiting));
+    }
+    problems.extend(non_empty(in_transaction).map(RuleProblem::InOpenTransaction));
+    problems
 }
 
 /// Tells inputs whose outputs were never written from those whose outputs a store has lost.
-pub(super) fn loss<'a>(matching: &Matching<'a>, inputs: Vec<Occurrence<'a>>) -> RuleProblem<'a> {
+pub(super) fn losses<'a>(
+    matching: &Matching<'a>,
+    inputs: Vec<Occurrence<'a>>,
+) -> Vec<RuleProblem<'a>> {
     let vanished: HashMap<_, _> = matching
         .rule
         .outputs
@@ -66,16 +67,15 @@ pub(super) fn loss<'a>(matching: &Matching<'a>, inputs: Vec<Occurrence<'a>>) -> 
     let (gone, unwritten): (Vec<_>, Vec<_>) = inputs
         .into_iter()
         .partition(|input| vanished.contains_key(&input.id));
-    match gone.first() {
-        Some(first) => RuleProblem::Vanished {
-            at: vanished[&first.id],
-            inputs: gone,
-        },
-        None => RuleProblem::Lost {
-            repair: repair(matching, unwritten[0]),
-            inputs: unwritten,
-        },
-    }
+    let gone = non_empty(gone).map(|inputs| RuleProblem::Vanished {
+        at: vanished[&inputs[0].id],
+        inputs,
+    });
+    let unwritten = non_empty(unwritten).map(|inputs| RuleProblem::Lost {
+        repair: repair(matching, inputs[0]),
+        inputs,
+    });
+    gone.into_iter().chain(unwritten).collect()
 }
 
 /// With `=>`, each input needs an output of its own.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_model::defaults::STUCK_AFTER;
 
 use super::matching::{Matching, Occurrence};
-use super::missing_output::loss;
+use super::missing_output::losses;
 use super::problem::RuleProblem;
 use super::stuck;
 
@@ -14,19 +14,19 @@ use super::stuck;
 pub(super) fn classify<'a>(
     matching: &Matching<'a>,
     inputs: Vec<Occurrence<'a>>,
-) -> RuleProblem<'a> {
+) -> Vec<RuleProblem<'a>> {
     if let Some(rebalances) = rebalance_loop(matching, inputs[0]) {
-        return RuleProblem::RebalanceLoop { inputs, rebalances };
+        return vec![RuleProblem::RebalanceLoop { inputs, rebalances }];
     }
     match stall(matching, &inputs) {
         Some(_) if inputs.iter().all(|input| is_skipped(matching, *input)) => {
-            loss(matching, inputs)
+            losses(matching, inputs)
         }
-        Some(time) => RuleProblem::Stuck { inputs, time },
+        Some(time) => vec![RuleProblem::Stuck { inputs, time }],
         None if let Some(time) = time_without_progress(matching, inputs[0]) => {
-            RuleProblem::Stopped { inputs, time }
+            vec![RuleProblem::Stopped { inputs, time }]
         }
-        None => RuleProblem::Pending(inputs),
+        None => vec![RuleProblem::Pending(inputs)],
     }
 }
 

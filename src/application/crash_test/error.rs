@@ -51,8 +51,10 @@ pub enum CrashTestError {
     Search(PostgresError),
     #[error("the service connected, but fetched no topic within {} s", .0.as_secs())]
     NoInputFound(Duration),
-    #[error("the service seems to reject the records that the test has written to {}", .0.join(" and "))]
+    #[error("the service has exited at the records that the test has written to {}", .0.join(" and "))]
     RejectedInput(Vec<String>),
+    #[error("the test cannot tell which field of the samples for {0} is their id")]
+    NoIdField(String),
     #[error("the service has read the records of {}, but their ids came out nowhere that the test can see", .0.join(" and "))]
     NoOutputFound(Vec<String>),
     #[error("cannot feed the service: {0}")]

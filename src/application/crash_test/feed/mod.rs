@@ -206,8 +206,10 @@ pub(super) fn likely_id_field(topic: &str, lines: &[String]) -> Option<String> {
     let entities = topic
         .split(['.', '-', '_'])
         .map(|word| word.trim_end_matches('s').to_lowercase());
-    let of_entities = entities.flat_map(|entity| [format!("{entity}Id"), format!("{entity}_id")]);
-    ["eventId", "event_id", "id"]
+    let of_entities = entities.flat_map(|entity| {
+        ["Id", "_id", "Uuid", "_uuid", "_uid"].map(|ending| format!("{entity}{ending}"))
+    });
+    ["eventId", "event_id", "id", "uuid"]
         .map(String::from)
         .into_iter()
         .chain(of_entities)

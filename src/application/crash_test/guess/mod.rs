@@ -28,6 +28,16 @@ const INTERNAL_ENDINGS: [&str; 2] = ["-changelog", "-repartition"];
 const RETRY_WORDS: [&str; 3] = ["retry", "dlt", "dlq"];
 /// How long a service may collect a batch, unless it commits before that.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// A service that has asked for a new topic, and fetches nothing for this long, seems to have given up.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How the first start of a service has ended.
+enum Start {
+    Fetches,
+    /// The service needs a restart. A client may exit at a missing topic, or look for it again only after minutes.
+    LackedTopic,
+    TimedOut,
+}
 
 /// The records that one input has got.
 struct Probe {
@@ -38,44 +48,62 @@ struct Probe {
 }
 
 /// Starts the service, and adds the topics that it fetches to the plan's feed.
-///
-/// The test creates each topic that the service asks for, and then restarts the service. A client may exit at a missing
-/// topic, or look for it again only after minutes.
 pub(super) async fn start_and_find_inputs(harness: &mut Harness<'_>) -> Outcome {
-    let limit = harness.plan.timeout;
-    let deadline = Instant::now() + limit;
-    let mut began = Instant::now();
-    harness.spawn().await?;
     harness
         .waiting_for
         .send_replace("the service to fetch a topic".into());
-    while Instant::now() < deadline {
-        let had_fetched = !fetched_inputs(harness).is_empty();
-        let running = harness.pass_time(Load::Idle, MOMENT).await;
-        if create_requested_topics(harness).await? {
-            harness.stop().await?;
-            began = Instant::now();
-            harness.spawn().await?;
-            continue;
-        }
-        running?;
-        if had_fetched {
-            harness.profile.start_time = Some(began.elapsed());
-            for topic in fetched_inputs(harness) {
-                harness
-                    .plan
-                    .topics
-                    .entry(topic.clone())
-                    .or_insert(PARTITIONS);
-                harness.plan.feed.topics.insert(topic, Vec::new());
+    for _ in 0..MAX_EXITS {
+        let began = Instant::now();
+        harness.spawn().await?;
+        match watch_start(harness).await? {
+            Start::LackedTopic => harness.stop().await?,
+            Start::TimedOut => break,
+            Start::Fetches => {
+                harness.profile.start_time = Some(began.elapsed());
+                for topic in fetched_inputs(harness) {
+                    harness
+                        .plan
+                        .topics
+                        .entry(topic.clone())
+                        .or_insert(PARTITIONS);
+                    harness.plan.feed.topics.insert(topic, Vec::new());
+                }
+                return Ok(());
             }
-            return Ok(());
         }
     }
+    let limit = harness.plan.timeout;
     Err(RoundEnd::from(match harness.activity.connections {
         0 => CrashTestError::NotConnected(limit),
         _ => CrashTestError::NoInputFound(limit),
     }))
+}
+
+/// Creates each topic that the service asks for, until it fetches one.
+async fn watch_start(harness: &mut Harness<'_>) -> Outcome<Start> {
+    let deadline = Instant::now() + harness.plan.timeout;
+    let mut asked_at = None;
+    while Instant::now() < deadline {
+        // One more look finds the other inputs.
+        let had_fetched = !fetched_inputs(harness).is_empty();
+        let running = harness.pass_time(Load::Idle, MOMENT).await;
+        let known = harness.plan.topics.len();
+        if create_requested_topics(harness).await? {
+            return Ok(Start::LackedTopic);
+        }
+        if harness.plan.topics.len() > known {
+            // The broker has created the topic, but its first response was an error.
+            asked_at = Some(Instant::now());
+        }
+        if running.is_ok() && had_fetched {
+            return Ok(Start::Fetches);
+        }
+        if asked_at.is_some_and(|at| running.is_err() || at.elapsed() > SUBSCRIBE_TIMEOUT) {
+            return Ok(Start::LackedTopic);
+        }
+        running?;
+    }
+    Ok(Start::TimedOut)
 }
 
 /// The topics that the newest instance has fetched, without those that it fills itself.
@@ -125,18 +153,10 @@ pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
         probes.push(feed_probe(harness, topic, &samples, &mut next_number).await?);
     }
     let rules = watch_outputs(harness, &probes).await?;
-    let plan = &mut harness.plan;
     if rules.is_empty() {
-        let topics = plan.feed.topics.keys().cloned().collect();
-        let has_committed = harness.activity.commits > 0;
-        return Err(RoundEnd::from(
-            if harness.instances.exits > 0 || !has_committed {
-                CrashTestError::RejectedInput(topics)
-            } else {
-                CrashTestError::NoOutputFound(topics)
-            },
-        ));
+        return Err(without_outputs(harness).into());
     }
+    let plan = &mut harness.plan;
     for unused in probes
         .iter()
         .filter(|probe| rules.iter().all(|rule| rule.input != probe.input))
@@ -146,6 +166,22 @@ pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     plan.options.rules = rules;
     plan.has_guessed_rules = true;
     Ok(next_number)
+}
+
+/// The likeliest reason why no id has come out.
+fn without_outputs(harness: &Harness<'_>) -> CrashTestError {
+    let inputs = &harness.plan.feed.topics;
+    let topics = inputs.keys().cloned().collect();
+    if harness.instances.exits > 0 {
+        return CrashTestError::RejectedInput(topics);
+    }
+    let without_id = inputs
+        .iter()
+        .find(|(topic, samples)| !samples.is_empty() && likely_id_field(topic, samples).is_none());
+    match without_id {
+        Some((topic, _)) => CrashTestError::NoIdField(topic.clone()),
+        None => CrashTestError::NoOutputFound(topics),
+    }
 }
 
 async fn feed_probe(

@@ -25,7 +25,10 @@ pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic
     };
     let failure =
         Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string()).hint(hint);
+    // A service that has fetched records has overcome the refusals at its start.
+    let has_fetched = traffic.fetches.iter().any(|fetch| fetch.records > 0);
     refusals(traffic)
+        .filter(|_| !has_fetched)
         .chain(log_excerpt(log))
         .fold(failure, Failure::fact)
 }
@@ -55,10 +58,13 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "name its input with --feed TOPIC, or feed it through another way with --feed-command"
         }
         CrashTestError::RejectedInput(_) => {
-            "put a record that it accepts into a file, and add --feed TOPIC=FILE"
+            "put a record that it accepts into a file, and name that with --feed TOPIC=FILE"
+        }
+        CrashTestError::NoIdField(_) => {
+            "name that field and the output, as in --expect 'TOPIC.FIELD -> OUTPUT'; an output is TOPIC.FIELD, postgres:TABLE.COLUMN or exec:COMMAND"
         }
         CrashTestError::NoOutputFound(_) if log_has_error(log) => {
-            "if it rejects the record {\"id\": N}, put one that it accepts into a file, and add --feed TOPIC=FILE"
+            "if it rejects the records, put one that it accepts into a file, and name that with --feed TOPIC=FILE; if it has stored them, name the place with --expect"
         }
         CrashTestError::NoOutputFound(_) => {
             "name the output with --expect, such as 'TOPIC -> postgres:TABLE.COLUMN' or 'TOPIC -> exec:COMMAND'"
@@ -92,7 +98,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "let it connect to $KAFKA_BOOTSTRAP_SERVERS, or for a fixed address stop the cluster that has it and use --port-base 9092; for a slow start, raise --timeout"
         }
         CrashTestError::NotFetching(_) => {
-            "does it subscribe to the topic of --feed, with the security protocol of the cluster? --topic creates other topics that it needs, and --timeout waits longer"
+            "does it subscribe to the input topic of the test, with the security protocol of the cluster? --topic creates other topics that it needs, and --timeout waits longer"
         }
     })
 }

@@ -47,6 +47,7 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("second-instance", AT_LEAST_ONCE.with(DropsBatchOnRevoke)),
         ("second-instance", single_instance.with(DropsBatchOnRevoke)),
         ("frozen-instance", SINK.with(SelectsThenInserts)),
+        ("frozen-instance", AT_LEAST_ONCE.with(BreaksAfterPause)),
         ("leader-kill", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
         ("no-offsets", AT_LEAST_ONCE.with(StartsAtLatestOffset)),
         ("retention", AT_LEAST_ONCE.with(StartsAtLatestOffset)),

@@ -25,6 +25,7 @@ use crate::outcome::BatchState;
 /// How long the service collects a batch.
 const LINGER: Duration = Duration::from_millis(150);
 const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
+const LEASE: Duration = Duration::from_millis(350);
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// Where the service writes.
@@ -64,6 +65,8 @@ pub(super) enum Mistake {
     StopsPolling,
     ReadsFirstPartition,
     EmptiesStoreAtStart,
+    /// It discards all records once it has stood still for longer than [`LEASE`], as if a lock had expired.
+    BreaksAfterPause,
     /// It discards all records once a request has failed in this way. This stands for any mistake in a path for errors.
     BreaksAfter(Failure),
     /// It discards all records once a kill has hit at this point. This stands for any mistake in its recovery.
@@ -147,7 +150,14 @@ impl ServiceInstance {
         }
         self.abort_transaction();
         while !sigterm.is_cancelled() {
-            if let Err(failure) = self.poll().await {
+            let lease_end = self.positions.is_some().then(|| Instant::now() + LEASE);
+            let polled = self.poll().await;
+            if self.has(Mistake::BreaksAfterPause)
+                && lease_end.is_some_and(|end| Instant::now() > end)
+            {
+                self.service.disk.is_broken.store(true, Ordering::Relaxed);
+            }
+            if let Err(failure) = polled {
                 if self.has(Mistake::StopsPolling) {
                     return sigterm.cancelled().await;
                 }

@@ -445,14 +445,17 @@ async fn is_compacted(broker: &Admin, topic: &str) -> Result<bool, Unmet> {
         .is_some_and(|policy| policy.contains("compact")))
 }
 
-/// The last line of a program's output that names an error, and is no stack frame.
+/// The last line of a program's output that names an error, and is neither a stack frame nor of a harmless log level.
 pub fn last_error<'a>(mut lines: impl DoubleEndedIterator<Item = &'a str>) -> Option<&'a str> {
     lines.rfind(|line| {
         let lowercase = line.to_lowercase();
         let names_error = ["error", "exception", "fatal", "panic"]
             .iter()
             .any(|word| lowercase.contains(word));
-        names_error && !line.starts_with(char::is_whitespace)
+        let is_harmless = line
+            .split_whitespace()
+            .any(|word| ["INFO", "DEBUG"].contains(&word));
+        names_error && !is_harmless && !line.starts_with(char::is_whitespace)
     })
 }
 

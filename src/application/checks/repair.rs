@@ -84,14 +84,16 @@ fn repair_of_consumer(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<
     let Some(fetch) = matching.times.fetches(input).last() else {
         return Some(Repair::StartOffset);
     };
-    // The instance that has committed the input has never fetched it.
+    // The instance that has passed the input has never fetched it.
     let committed = matching
         .times
         .first_commit_past(input)
         .map(|commit| commit.at);
+    let never_commits = matching.times.traffic.commits.is_empty();
     let mut faults = matching.times.faults_after(fetch);
     if faults.any(|period| {
-        period.fault == Fault::Application(ServiceFault::Kill) && Some(period.began) < committed
+        period.fault == Fault::Application(ServiceFault::Kill)
+            && (never_commits || Some(period.began) < committed)
     }) {
         return Some(Repair::StartOffset);
     }

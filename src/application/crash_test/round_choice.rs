@@ -7,6 +7,7 @@ use chronik_supervisor::FaultApi;
 use super::dependency::DependencyRelay;
 use super::harness::Harness;
 use super::rounds::{Precondition, Round, Selection};
+use crate::finding::FindingKind;
 use crate::round::{RoundResult, RoundStatus};
 
 /// The rounds that the user has named.
@@ -24,6 +25,7 @@ pub(super) struct ServiceFacts {
     pub steps: BTreeSet<FaultApi>,
     pub input: InputKind,
     pub has_one_partition: bool,
+    pub allows_aborted_input: bool,
     pub dependencies: DependencyUse,
 }
 
@@ -116,6 +118,11 @@ impl ServiceFacts {
             steps: harness.activity.steps.clone(),
             has_one_partition: !inputs.is_empty()
                 && inputs.keys().all(|partition| partition.index == 0),
+            allows_aborted_input: harness
+                .plan
+                .options
+                .allowed
+                .contains(&FindingKind::AbortedInput),
             input: match harness.plan.feed.command {
                 Some(_) => InputKind::Command,
                 None if harness.feed.has_schema() => InputKind::WithSchema,
@@ -157,6 +164,9 @@ impl ServiceFacts {
             Precondition::SeveralPartitions if self.has_one_partition => {
                 NotTested("the input has one partition; give it more with --topic NAME:3".into())
             }
+            Precondition::TransactionalInput if self.allows_aborted_input => {
+                NotApplicable("--allow aborted-input is set".into())
+            }
             Precondition::Dependency => match &self.dependencies {
                 DependencyUse::NoneNamed => NotTested("it needs --dependency".into()),
                 DependencyUse::Bypassed(address) => Missed(format!(
@@ -181,6 +191,16 @@ mod tests {
             steps: [FaultApi::JoinGroup, FaultApi::Fetch, FaultApi::OffsetCommit].into(),
             ..ServiceFacts::default()
         }
+    }
+
+    #[test]
+    fn allowing_aborted_inputs_skips_their_round() {
+        let facts = ServiceFacts {
+            allows_aborted_input: true,
+            ..sink()
+        };
+        let status = facts.obstacle("aborted-input".parse().unwrap());
+        assert!(matches!(status, Some(RoundStatus::NotApplicable(_))));
     }
 
     /// The result of each chosen round, if all pass that can run.

@@ -9,6 +9,7 @@ use crate::finding::{Finding, FindingKind};
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
 use crate::{LOG_MARK, last_error};
 use chronik_model::rule::Side;
+use chronik_supervisor::ServiceFault;
 
 /// A line of the service's log is cut after this many characters.
 const MAX_LOG_LINE: usize = 200;
@@ -67,7 +68,7 @@ pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
     };
     let stores = test.untested_stores.iter().map(|side| {
         finding(format!(
-            "no fault was seen to hit a write to the database or files of {side}"
+            "the faults may have missed the writes to this store: {side}"
         ))
         .detail(remedy)
     });
@@ -94,15 +95,44 @@ pub(super) fn unused_output(side: &Side) -> Finding {
         .detail("give --feed TOPIC=FILE a sample for each output of the rule")
 }
 
-/// The last error that the service has printed in the last round.
+/// The last error that the service has printed in the last round. If the service has exited, the start of its next
+/// instance does not count.
 pub(super) fn last_logged_error(test: &CrashTestResult) -> Option<String> {
-    let begins_round = |line: &String| line.starts_with(LOG_MARK) && line.contains(ROUND_MARK);
-    let lines = test
+    let is_mark = |line: &str, event: &str| line.starts_with(LOG_MARK) && line.contains(event);
+    let round = test
         .output
-        .rsplit(begins_round)
-        .next()?
-        .iter()
-        .map(String::as_str);
-    let error = last_error(lines.filter(|line| !line.starts_with(LOG_MARK)))?;
-    Some(error.chars().take(MAX_LOG_LINE).collect())
+        .rsplit(|line| is_mark(line, ROUND_MARK))
+        .next()?;
+    let exit = ServiceFault::Exit.to_string();
+    let last_exit = round.iter().rposition(|line| is_mark(line, &exit));
+    let error_in = |lines: &[String]| {
+        let own = lines
+            .iter()
+            .map(String::as_str)
+            .filter(|line| !line.starts_with(LOG_MARK));
+        Some(last_error(own)?.chars().take(MAX_LOG_LINE).collect())
+    };
+    last_exit
+        .and_then(|end| error_in(&round[..end]))
+        .or_else(|| error_in(round))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_logged_error_is_the_last_one_before_an_exit() {
+        let output = [
+            "ERROR duplicate key",
+            "12:00 INFO stopped bean errorLogger",
+            "--- chronik-dev 1.00 s: app-exit",
+            "harmless KeyError at each start",
+        ];
+        let test = CrashTestResult {
+            output: output.map(String::from).into(),
+            ..CrashTestResult::default()
+        };
+        assert_eq!(last_logged_error(&test).unwrap(), output[0]);
+    }
 }

@@ -234,7 +234,8 @@ fn of_aborted_input(matching: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Find
     };
     without_input(matching, kind, outputs)
         .detail("the input is in an aborted transaction: set isolation.level=read_committed")
-        .detail("kafka-go ignores that, and kafka-python 2.0 lacks it; if no producer uses transactions, --allow aborted-input")
+        .detail("some clients cannot do that, such as kafka-go and kafka-python 2.0")
+        .detail("if no producer of the input uses transactions, add --allow aborted-input")
 }
 
 fn without_input(

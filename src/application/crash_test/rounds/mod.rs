@@ -70,6 +70,8 @@ pub(super) enum Precondition {
     OwnFeed,
     InputSchema,
     SeveralPartitions,
+    /// The user has not ruled out that a producer of the input uses transactions.
+    TransactionalInput,
     /// The service uses a relay of `--dependency`.
     Dependency,
 }

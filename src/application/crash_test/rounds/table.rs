@@ -2,7 +2,9 @@
 
 use chronik_supervisor::FaultApi::{Fetch, JoinGroup};
 
-use super::Precondition::{Commits, Dependency, InputSchema, OwnFeed, SeveralPartitions, Step};
+use super::Precondition::{
+    Commits, Dependency, InputSchema, OwnFeed, SeveralPartitions, Step, TransactionalInput,
+};
 use super::RoundFunction::{AtEachStep, Once};
 use super::{
     RoundKind, Selection, aborted_input, bad_input, dependency_outage, failed_write,
@@ -20,7 +22,7 @@ pub(super) const KILL_BEFORE_PRODUCE_SECONDS: u64 = 12;
 pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "no-fault",
-        description: "None, so the rule or the service is wrong.",
+        description: "No fault was injected. Either the rule or the service is wrong.",
         needs: &[],
         selection: Selection::Always,
         seconds: 2,
@@ -128,8 +130,8 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "aborted-input",
-        description: "The input had records of an aborted transaction.",
-        needs: &[Step(Fetch), OwnFeed],
+        description: "The input had an aborted transaction: its records, and a control record that some old clients take for data.",
+        needs: &[Step(Fetch), TransactionalInput, OwnFeed],
         selection: Selection::Default,
         seconds: 2,
         trigger: None,

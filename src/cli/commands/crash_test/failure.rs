@@ -46,7 +46,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             source: PostgresError::NoUrl,
             ..
         }) => {
-            "name the variable that has the URL with --dependency, or write the rule with URL#TABLE.COLUMN"
+            "name the variable that has the URL with --dependency, or put the URL into the rule, as in postgresql://app@localhost/shop#invoices.order_id"
         }
         CrashTestError::Store(_) => {
             "check the URL and the names in the rule; upper and lower case differ. exec:COMMAND reads any other store"

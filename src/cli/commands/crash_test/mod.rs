@@ -68,7 +68,7 @@ pub(crate) struct Args {
     /// A shell command that writes $FEED_COUNT records, numbered from $FEED_FIRST
     #[arg(long, value_name = "COMMAND", conflicts_with = "feed")]
     feed_command: Option<String>,
-    /// Create this topic too, or with other than 3 partitions. Needed for an output with a dot in its name
+    /// Create this topic too, or with other than 3 partitions. An output with a dot in its name needs this, unless the service creates it
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = topic)]
     topic: Vec<(String, u32)>,
     /// Run only these rounds after the first

@@ -47,7 +47,7 @@ pub(crate) const DEPENDENCY_ROUNDS: &[RoundEvidence] = &[
     ("failed-write", "fail message 1"),
     ("lost-write-response", "lose response 1"),
     ("dependency-outage", "cut off"),
-    ("write-error", "error for message 1"),
+    ("write-error", "error response from"),
 ];
 
 /// Returns the exit code and the JSON envelope.

@@ -179,13 +179,11 @@ impl<'a> CrashTest<'a> {
     async fn run_and_judge(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
         let began = Instant::now();
         let mut status = into_status(run_round(&mut self.harness, round).await)?;
-        if status.ends_the_test() {
+        if let RoundStatus::Failed(why) = &status {
             self.doubt = other_cause(&self.harness, round).await;
-        }
-        if let RoundStatus::Failed(why) = &status
-            && self.doubt.is_some()
-        {
-            status = RoundStatus::Undecided(why.clone());
+            if self.doubt.is_some() {
+                status = RoundStatus::Undecided(why.clone());
+            }
         }
         Ok(RoundResult {
             round,

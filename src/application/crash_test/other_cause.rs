@@ -6,6 +6,7 @@ use super::Round;
 use super::error::CrashTestError;
 use super::guess::late_output;
 use super::harness::Harness;
+use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
 use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
@@ -62,11 +63,25 @@ fn old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
     })
 }
 
-/// An amount has only one store, so it cannot count dead letters.
+/// An amount has only one store, so it is too low if some inputs have become dead letters.
 fn dead_letters_beside_amount(harness: &Harness<'_>) -> Option<String> {
     let report = ApplicationReport::new(harness.checker.recording.clone());
-    let topic = late_output(&report.recording)?;
-    (report.findings.first()?.kind == FindingKind::WrongAmount).then(|| {
-        format!("the service has also written to {topic}, and an amount cannot count dead letters; choose other rounds with --only")
-    })
+    let recording = &report.recording;
+    let matchings: Vec<_> = recording
+        .options
+        .rules
+        .iter()
+        .map(|rule| Matching::new(rule, recording))
+        .collect();
+    let is_too_low = |matching: &Matching<'_>| {
+        matching.rule.amount.is_some()
+            && Totals::of(matching).is_ok_and(|totals| totals.done() < totals.inputs)
+    };
+    let uses_alternatives = |matching: &Matching<'_>| {
+        matching.rule.outputs.len() > 1 && matching.unused_outputs().next().is_none()
+    };
+    let may_have_dead_letters =
+        late_output(recording).is_some() || matchings.iter().any(uses_alternatives);
+    (report.findings.first()?.kind == FindingKind::WrongAmount && may_have_dead_letters && matchings.iter().any(is_too_low))
+        .then(|| "the service may have written dead letters, which an amount cannot count; choose other rounds with --only".into())
 }

@@ -81,9 +81,16 @@ impl RoundChoice {
             Selection::Default | Selection::DefaultWith(_) => !lacks_option,
             Selection::OnRequest => false,
         };
-        (is_default && self.only.is_empty())
-            || self.only.contains(&round)
-            || self.also.contains(&round)
+        let is_needed =
+            self.only.is_empty() || (round.causes_dead_letters() && self.waits_for_produce(facts));
+        (is_default && is_needed) || self.only.contains(&round) || self.also.contains(&round)
+    }
+
+    /// Whether a round of `--only` needs a produce request, and the service has sent none yet.
+    fn waits_for_produce(&self, facts: &ServiceFacts) -> bool {
+        let mut needs = self.only.iter().flat_map(|round| round.preconditions());
+        needs.any(|need| need == Precondition::Step(FaultApi::Produce))
+            && !facts.steps.contains(&FaultApi::Produce)
     }
 
     /// A round of `--only` must run, or the verdict is unknown.

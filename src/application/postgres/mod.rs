@@ -16,6 +16,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECTION_PARAMETERS: [&str; 7] = [
     "host", "port", "dbname", "user", "password", "options", "sslmode",
 ];
+/// The values of `sslmode` that our driver lacks, each with the nearest one that it has.
+const TLS_MODES: [(&str, &str); 4] = [
+    ("allow", "prefer"),
+    ("no-verify", "require"),
+    ("verify-ca", "require"),
+    ("verify-full", "require"),
+];
 /// How JDBC, Prisma and pgx name the schema.
 const SCHEMA_PARAMETERS: [&str; 3] = ["currentSchema", "schema", "search_path"];
 /// The user's tables on the search path that we may read.
@@ -25,7 +32,7 @@ const TABLES: &str = "
       and relnamespace::regnamespace::text not in ('pg_catalog', 'information_schema')
       and pg_table_is_visible(oid) and has_table_privilege(oid, 'select')";
 /// The types of the columns that can hold an id.
-const ID_TYPES: &str = "'{int4, int8, numeric, text, varchar, uuid}'::regtype[]";
+const ID_TYPES: &str = "'{int4, int8, numeric, text, varchar, bpchar, uuid}'::regtype[]";
 
 /// Where the tables of rules are, and what completes a URL that lacks a part.
 #[derive(Clone, Default)]
@@ -78,7 +85,7 @@ impl PostgresSettings {
     /// Returns each value of a column as text, except nulls. Cancel safe.
     pub(crate) async fn read(&self, column: &Column) -> Result<Vec<String>, PostgresError> {
         let table: Vec<_> = column.table.split('.').map(quoted).collect();
-        let query = format!("select {} from {}", quoted(&column.name), table.join("."));
+        let query = format!("select {} from {}", as_text(&column.name), table.join("."));
         Ok(self.query(column.url.as_deref(), &query).await?.concat())
     }
 
@@ -98,9 +105,9 @@ impl PostgresSettings {
         let searches: Vec<_> = (0..)
             .zip(&columns)
             .map(|(index, row)| {
-                let name = quoted(&row[1]);
+                let value = as_text(&row[1]);
                 format!(
-                    "select {index}, {name}::text from {} where {name}::text in ({literals})",
+                    "select {index}, {value} from {} where {value} in ({literals})",
                     row[0]
                 )
             })
@@ -146,10 +153,12 @@ impl PostgresSettings {
         query: &str,
     ) -> Result<Vec<Vec<String>>, PostgresError> {
         let config = self.config(own_url)?;
+        // A view may call a function that writes.
+        let query = format!("begin read only; {query}");
         let exchange = async {
             let (client, connection) = config.connect(tls::unverified()).await?;
             // The connection ends when the client is dropped.
-            let answered = async move { client.simple_query(query).await };
+            let answered = async move { client.simple_query(&query).await };
             tokio::join!(answered, connection).0
         };
         let messages = tokio::time::timeout(QUERY_TIMEOUT, exchange)
@@ -169,7 +178,11 @@ impl PostgresSettings {
 
     fn config(&self, own_url: Option<&str>) -> Result<Config, PostgresError> {
         let url = own_url.or(self.url.as_deref());
-        let mut config: Config = for_driver(url.ok_or(PostgresError::NoUrl)?).parse()?;
+        let url = for_driver(url.ok_or(PostgresError::NoUrl)?);
+        let known_modes = TLS_MODES.iter().fold(url, |url, (mode, known)| {
+            url.replace(&format!("sslmode={mode}"), &format!("sslmode={known}"))
+        });
+        let mut config: Config = known_modes.parse()?;
         if let (None, Some(user)) = (config.get_user(), &self.user) {
             config.user(user);
         }
@@ -212,6 +225,14 @@ fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
+/// An expression for the value of a column, without the spaces or the zeros with which its type pads an id.
+fn as_text(column: &str) -> String {
+    let name = quoted(column);
+    format!(
+        "case when pg_typeof({name}) = 'numeric'::regtype then regexp_replace({name}::text, '[.]0+$', '') else {name}::text end"
+    )
+}
+
 fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
@@ -227,7 +248,7 @@ mod tests {
             ..PostgresSettings::default()
         };
         for url in [
-            "postgres://app@db:5433/shop",
+            "postgres://app@db:5433/shop?sslmode=verify-full",
             "postgresql+psycopg://app@db:5433/shop",
             "jdbc:postgresql://db:5433/shop?user=app&reWriteBatchedInserts=true",
             "postgresql://db:5433/shop?schema=public&connection_limit=5",

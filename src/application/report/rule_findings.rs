@@ -198,6 +198,10 @@ fn wrong_amount(matching: &Matching<'_>, totals: Totals) -> Finding {
     );
     let advice = if totals.done() == 0 {
         Some("it has not followed any input: are the store and the sign of the rule right?")
+    } else if matching.times.traffic.faults.is_empty() {
+        Some(
+            "the rule adds up the values in the store; to check one row for each record, use a rule with =>",
+        )
     } else {
         let is_too_much = totals.found / totals.expected > 1.0;
         is_too_much.then_some("a record can come again: change the amount only in the transaction that first stores its id")

@@ -12,7 +12,9 @@ use std::sync::LazyLock;
 pub(super) use listener::RelayListener;
 pub(super) use protocol::Protocol;
 use regex::Regex;
-pub(super) use relay::{DependencyRelay, HeldMessage, HeldResponse, HoldScope};
+pub(super) use relay::{
+    DependencyRelay, HeldMessage, HeldRejection, HeldResponse, HoldScope, Statement,
+};
 
 const LOCALHOST: &str = "localhost";
 const LOOPBACK: &str = "127.0.0.1";
@@ -82,7 +84,11 @@ impl Dependency {
         if !is_name {
             return Self::of_ports(text).ok_or(DependencyError::Syntax);
         }
-        let value = lookup(text).ok_or_else(|| DependencyError::Unset(text.into()))?;
+        let mut value = lookup(text).ok_or_else(|| DependencyError::Unset(text.into()))?;
+        if value.contains("dbname=") && !value.contains("port=") && !value.contains("://") {
+            // The keywords of libpq may leave out the port.
+            value.push_str(" port=5432");
+        }
         Self::of_variable(text, &value).ok_or_else(|| DependencyError::NoAddress(text.into()))
     }
 

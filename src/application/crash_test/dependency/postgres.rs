@@ -6,13 +6,14 @@
 //!
 //! The source is the chapter "Frontend/Backend Protocol" of PostgreSQL's manual.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use bytes::{Buf, BytesMut};
 use pgwire::messages::extendedquery::{
-    Bind, Execute, MESSAGE_TYPE_BYTE_BIND, MESSAGE_TYPE_BYTE_EXECUTE, MESSAGE_TYPE_BYTE_PARSE,
-    MESSAGE_TYPE_BYTE_SYNC, Parse,
+    Bind, Close, Execute, MESSAGE_TYPE_BYTE_BIND, MESSAGE_TYPE_BYTE_CLOSE,
+    MESSAGE_TYPE_BYTE_EXECUTE, MESSAGE_TYPE_BYTE_PARSE, MESSAGE_TYPE_BYTE_SYNC, Parse,
+    TARGET_TYPE_BYTE_STATEMENT,
 };
 use pgwire::messages::response::{
     MESSAGE_TYPE_BYTE_ERROR_RESPONSE, MESSAGE_TYPE_BYTE_READY_FOR_QUERY,
@@ -30,14 +31,14 @@ const EXECUTE_DETAIL: &str = "injected by chronik-dev for a prepared statement";
 /// The response of a server that does not encrypt.
 const NO_ENCRYPTION: &[u8] = b"N";
 
-/// A statement, after comments and an optional BEGIN, that takes locks in the user's tables.
+/// A statement, after comments and any BEGIN, SET or SAVEPOINT, that takes locks in the user's tables.
 static STATEMENT: LazyLock<Regex> = LazyLock::new(|| {
     let comments = r"(?:\s|/\*.*?\*/|--[^\n]*\n)*";
-    let begin = r"(?<begin>(?:begin|start\s+transaction)\b[^;]*;)?";
+    let preamble = r"(?:begin|start\s+transaction|set|savepoint|release)\b[^;]*;";
     let write = r"(?:insert|update|delete|merge|with|call|copy|lock|truncate|execute)\b";
     let select = r"(?<select>select\b.*(?:\bfrom\b|\())";
     Regex::new(&format!(
-        "(?is)^{comments}{begin}{comments}(?:{write}|{select})"
+        "(?is)^(?<preamble>(?:{comments}{preamble})*){comments}(?:{write}|{select})"
     ))
     .expect("the pattern is valid")
 });
@@ -55,9 +56,9 @@ pub(super) struct PostgresSession {
     /// The incomplete message of each side.
     from_client: BytesMut,
     from_server: BytesMut,
-    /// The names of the prepared statements and of the portals that a deadlock can hit. `None` is the unnamed one.
-    statements: HashSet<Option<String>>,
-    portals: HashSet<Option<String>>,
+    /// The text of each prepared statement and of each portal, by its name. `None` is the unnamed one.
+    statements: HashMap<Option<String>, String>,
+    portals: HashMap<Option<String>, String>,
     is_dropping_until_sync: bool,
     drops_next_ready: bool,
     /// `None` unless the relay has declined TLS. It becomes true when the client has logged in.
@@ -92,7 +93,7 @@ impl PostgresSession {
         self.works_without_tls
     }
 
-    pub(super) fn request(&mut self, bytes: &[u8], interference: Interference) -> Forwarded {
+    pub(super) fn request(&mut self, bytes: &[u8], interference: Interference<'_>) -> Forwarded {
         let mut forwarded = Forwarded::default();
         match self.phase {
             Phase::Startup if asks_for_encryption(bytes) && interference.declines_tls => {
@@ -109,7 +110,7 @@ impl PostgresSession {
             Phase::Startup | Phase::Messages => {
                 self.from_client.extend_from_slice(bytes);
                 while let Some(message) = self.next_client_message() {
-                    self.forward(&message, interference, &mut forwarded);
+                    self.forward(&message, interference.rejects, &mut forwarded.to_server);
                 }
             }
         }
@@ -127,54 +128,51 @@ impl PostgresSession {
     fn forward(
         &mut self,
         message: &BytesMut,
-        interference: Interference,
-        forwarded: &mut Forwarded,
+        rejects: &mut dyn FnMut(&str) -> bool,
+        to_server: &mut BytesMut,
     ) {
         self.is_dropping_until_sync &= message[0] != MESSAGE_TYPE_BYTE_SYNC;
         if self.is_dropping_until_sync {
             return;
         }
-        match self
-            .replacement(message)
-            .filter(|_| interference.rejects && !forwarded.is_rejected)
-        {
-            Some(query) => {
-                Query::new(query)
-                    .encode(&mut forwarded.to_server)
-                    .expect("the query is short");
-                forwarded.is_rejected = true;
-                self.is_dropping_until_sync = message[0] == MESSAGE_TYPE_BYTE_EXECUTE;
-            }
-            None => forwarded.to_server.extend_from_slice(message),
+        let replacement = self
+            .executed_statement(message)
+            .and_then(|statement| deadlock_instead_of(&statement).filter(|_| rejects(&statement)));
+        let Some(mut query) = replacement else {
+            return to_server.extend_from_slice(message);
+        };
+        if message[0] == MESSAGE_TYPE_BYTE_EXECUTE {
+            query = deadlock(EXECUTE_DETAIL);
+            self.is_dropping_until_sync = true;
         }
+        Query::new(query)
+            .encode(to_server)
+            .expect("the query is short");
     }
 
-    /// Notes the prepared statements. Returns the query that can replace this message; `None` if no deadlock can hit it.
-    fn replacement(&mut self, message: &BytesMut) -> Option<String> {
+    /// Notes the prepared statements. Returns the text of the statement that this message executes.
+    fn executed_statement(&mut self, message: &BytesMut) -> Option<String> {
         match message[0] {
-            MESSAGE_TYPE_BYTE_QUERY => {
-                return deadlock_instead_of(&decode::<Query>(message)?.query);
-            }
-            MESSAGE_TYPE_BYTE_EXECUTE
-                if self.portals.contains(&decode::<Execute>(message)?.name) =>
-            {
-                return Some(deadlock(EXECUTE_DETAIL));
+            MESSAGE_TYPE_BYTE_QUERY => return Some(decode::<Query>(message)?.query),
+            MESSAGE_TYPE_BYTE_EXECUTE => {
+                return self.portals.get(&decode::<Execute>(message)?.name).cloned();
             }
             MESSAGE_TYPE_BYTE_PARSE => {
                 let parse: Parse = decode(message)?;
-                if deadlock_instead_of(&parse.query).is_some() {
-                    self.statements.insert(parse.name);
-                } else {
-                    self.statements.remove(&parse.name);
-                }
+                self.statements.insert(parse.name, parse.query);
             }
             MESSAGE_TYPE_BYTE_BIND => {
                 let bind: Bind = decode(message)?;
-                if self.statements.contains(&bind.statement_name) {
-                    self.portals.insert(bind.portal_name);
-                } else {
-                    self.portals.remove(&bind.portal_name);
-                }
+                let statement = self.statements.get(&bind.statement_name).cloned();
+                self.portals
+                    .insert(bind.portal_name, statement.unwrap_or_default());
+            }
+            MESSAGE_TYPE_BYTE_CLOSE => {
+                let close: Close = decode(message)?;
+                match close.target_type {
+                    TARGET_TYPE_BYTE_STATEMENT => self.statements.remove(&close.name),
+                    _ => self.portals.remove(&close.name),
+                };
             }
             _ => {}
         }
@@ -235,14 +233,13 @@ fn deadlock(detail: &str) -> String {
     )
 }
 
-/// `None` if no deadlock can hit the statement. A BEGIN before it stays, so that the error aborts that transaction.
+/// `None` if no deadlock can hit the statement. A BEGIN or a SAVEPOINT before it stays, so that the error aborts that transaction.
 fn deadlock_instead_of(statement: &str) -> Option<String> {
     let parts = STATEMENT.captures(statement)?;
     if parts.name("select").is_some() && CATALOG.is_match(statement) {
         return None;
     }
-    let begin = parts.name("begin").map_or("", |begin| begin.as_str());
-    Some(format!("{begin}{}", deadlock(DETAIL)))
+    Some(format!("{}{}", &parts["preamble"], deadlock(DETAIL)))
 }
 
 #[cfg(test)]
@@ -254,10 +251,15 @@ mod tests {
     const STARTUP: &[u8] = b"\0\0\0\x10\0\x03\0\0user\0a\0\0";
     const SSL_REQUEST: &[u8] = b"\0\0\0\x08\x04\xd2\x16\x2f";
     const READY: &[u8] = b"Z\0\0\0\x05E";
-    const REJECT: Interference = Interference {
-        declines_tls: true,
-        rejects: true,
-    };
+
+    /// Declines TLS, and rejects each statement.
+    fn send(session: &mut PostgresSession, bytes: &[u8]) -> Forwarded {
+        let interference = Interference {
+            declines_tls: true,
+            rejects: &mut |_| true,
+        };
+        session.request(bytes, interference)
+    }
 
     fn encoded(message: &impl Message) -> Vec<u8> {
         let mut bytes = BytesMut::new();
@@ -299,15 +301,18 @@ mod tests {
             assert_eq!(deadlock_instead_of(statement), None, "{statement}");
         }
         assert_eq!(
-            deadlock_instead_of("BEGIN; delete from t; COMMIT"),
-            Some(format!("BEGIN;{}", deadlock(DETAIL)))
+            deadlock_instead_of("BEGIN; set local a = 1; savepoint s; delete from t; COMMIT"),
+            Some(format!(
+                "BEGIN; set local a = 1; savepoint s;{}",
+                deadlock(DETAIL)
+            ))
         );
     }
 
     #[test]
     fn a_replaced_execute_skips_the_rest_of_its_batch_and_gets_one_ready_for_query() {
         let mut session = PostgresSession::default();
-        session.request(STARTUP, REJECT);
+        send(&mut session, STARTUP);
         let execute = encoded(&Execute::new(None, 0));
         let sync = encoded(&Sync::new());
         let before = [
@@ -327,7 +332,7 @@ mod tests {
 
         let sent: Vec<u8> = batch
             .chunks(7)
-            .flat_map(|part| session.request(part, REJECT).to_server)
+            .flat_map(|part| send(&mut session, part).to_server)
             .collect();
         assert_eq!(
             sent,
@@ -343,20 +348,19 @@ mod tests {
     #[test]
     fn the_relay_declines_tls_only_on_request_and_notes_whether_the_client_goes_on() {
         let mut declined = PostgresSession::default();
-        assert_eq!(
-            declined.request(SSL_REQUEST, REJECT).to_service,
-            NO_ENCRYPTION
-        );
+        assert_eq!(send(&mut declined, SSL_REQUEST).to_service, NO_ENCRYPTION);
         assert_eq!(declined.works_without_tls(), Some(false));
-        declined.request(STARTUP, REJECT);
+        send(&mut declined, STARTUP);
         declined.response(READY);
         assert_eq!(declined.works_without_tls(), Some(true));
 
+        let passive = Interference {
+            declines_tls: false,
+            rejects: &mut |_| false,
+        };
         let mut encrypted = PostgresSession::default();
         assert_eq!(
-            encrypted
-                .request(SSL_REQUEST, Interference::default())
-                .to_server,
+            encrypted.request(SSL_REQUEST, passive).to_server,
             SSL_REQUEST
         );
         encrypted.response(b"S");

@@ -18,10 +18,10 @@ pub(crate) enum Protocol {
 }
 
 /// What the test wants of the next bytes of the service.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Interference {
+pub(super) struct Interference<'a> {
     pub declines_tls: bool,
-    pub rejects: bool,
+    /// Gets each SQL statement and each HTTP request line that an error can hit. Returns whether the error must hit it.
+    pub rejects: &'a mut dyn FnMut(&str) -> bool,
 }
 
 /// What the relay does with some bytes of the service.
@@ -30,8 +30,6 @@ pub(super) struct Forwarded {
     pub to_server: BytesMut,
     /// The relay's own response.
     pub to_service: &'static [u8],
-    /// Whether a request among these bytes gets an error.
-    pub is_rejected: bool,
 }
 
 #[derive(Default)]
@@ -56,18 +54,19 @@ impl Conversation {
         }
     }
 
-    pub(super) fn request(&mut self, bytes: &[u8], interference: Interference) -> Forwarded {
+    pub(super) fn request(&mut self, bytes: &[u8], interference: Interference<'_>) -> Forwarded {
         if matches!(self, Self::New) {
             *self = Self::of_first_bytes(bytes);
         }
         match self {
             Self::Postgres(session) => session.request(bytes, interference),
             Self::RejectedHttp => Forwarded::default(),
-            Self::Http if interference.rejects && begins_http_request(bytes) => {
+            Self::Http
+                if http_request_line(bytes).is_some_and(|line| (interference.rejects)(&line)) =>
+            {
                 *self = Self::RejectedHttp;
                 Forwarded {
                     to_service: UNAVAILABLE,
-                    is_rejected: true,
                     ..Forwarded::default()
                 }
             }
@@ -97,7 +96,7 @@ impl Conversation {
     fn of_first_bytes(bytes: &[u8]) -> Self {
         if PostgresSession::begins_with(bytes) {
             Self::Postgres(PostgresSession::default())
-        } else if begins_http_request(bytes) {
+        } else if http_request_line(bytes).is_some() {
             Self::Http
         } else {
             Self::Other
@@ -105,42 +104,40 @@ impl Conversation {
     }
 }
 
-fn begins_http_request(bytes: &[u8]) -> bool {
+/// The method and the path, if these bytes begin a request.
+fn http_request_line(bytes: &[u8]) -> Option<String> {
     let mut request = httparse::Request::new(&mut []);
     // It fails at the first header, because it has no room for any. The request line is enough.
     let _ = request.parse(bytes);
-    request.version.is_some()
+    request.version?;
+    Some(format!("{} {}", request.method?, request.path?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const REJECT: Interference = Interference {
-        declines_tls: false,
-        rejects: true,
-    };
+    fn send(conversation: &mut Conversation, bytes: &[u8], rejected: &str) -> Forwarded {
+        let interference = Interference {
+            declines_tls: false,
+            rejects: &mut |line| line == rejected,
+        };
+        conversation.request(bytes, interference)
+    }
 
     #[test]
     fn a_rejected_http_request_gets_503_and_never_reaches_the_server() {
         let mut conversation = Conversation::default();
         let head = b"POST /orders HTTP/1.1\r\nContent-Length: 2\r\n\r\n";
+        assert_eq!(send(&mut conversation, head, "GET /").to_server, &head[..]);
         assert_eq!(
-            conversation
-                .request(head, Interference::default())
-                .to_server,
-            &head[..]
+            send(&mut conversation, b"{}", "POST /orders").to_server,
+            "{}"
         );
-        assert!(!conversation.request(b"{}", REJECT).is_rejected);
 
-        let rejected = conversation.request(head, REJECT);
-        assert!(rejected.is_rejected && rejected.to_server.is_empty());
-        assert!(
-            conversation
-                .request(b"{}", Interference::default())
-                .to_server
-                .is_empty()
-        );
+        let rejected = send(&mut conversation, head, "POST /orders");
+        assert!(rejected.to_server.is_empty());
+        assert!(send(&mut conversation, b"{}", "GET /").to_server.is_empty());
         let mut headers = [httparse::EMPTY_HEADER; 4];
         let mut response = httparse::Response::new(&mut headers);
         let body = response.parse(rejected.to_service).unwrap().unwrap();
@@ -159,7 +156,7 @@ mod tests {
             b"\x16\x03\x01\x02\x00\x01\x00\x01",
         ] {
             let mut conversation = Conversation::default();
-            assert_eq!(conversation.request(bytes, REJECT).to_server, bytes);
+            assert_eq!(send(&mut conversation, bytes, "GET key").to_server, bytes);
             assert_eq!(conversation.protocol(), Some(Protocol::Other));
         }
     }

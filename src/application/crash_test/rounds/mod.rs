@@ -135,6 +135,11 @@ impl Round {
         self.kind.name == table::KILL_BEFORE && self.step == Some(FaultApi::Produce)
     }
 
+    /// Whether the round makes a service write its dead letters, if it has any.
+    pub(super) fn causes_dead_letters(self) -> bool {
+        [table::DEPENDENCY_OUTAGE, table::WRITE_ERROR].contains(&self.kind.name)
+    }
+
     pub(crate) fn is_kill_after_write(self) -> bool {
         self.kind.name == table::KILL_AFTER_WRITE
     }

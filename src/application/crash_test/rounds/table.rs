@@ -15,6 +15,8 @@ use super::{
 use crate::crash_test::feed::BadInput;
 use crate::crash_test::profile::Trigger;
 
+pub(super) const DEPENDENCY_OUTAGE: &str = "dependency-outage";
+pub(super) const WRITE_ERROR: &str = "write-error";
 pub(super) const KILL_AFTER_WRITE: &str = "kill-after-write";
 pub(super) const KILL_BEFORE: &str = "kill-before-{step}";
 pub(super) const KILL_BEFORE_PRODUCE_SECONDS: u64 = 12;
@@ -66,7 +68,7 @@ pub(super) static KINDS: &[RoundKind] = &[
         run: Once(|harness| Box::pin(lost_write_response::run(harness))),
     },
     RoundKind {
-        name: "dependency-outage",
+        name: DEPENDENCY_OUTAGE,
         description: "The dependency was unreachable for some seconds.",
         needs: &[Dependency],
         selection: Selection::Default,
@@ -75,7 +77,7 @@ pub(super) static KINDS: &[RoundKind] = &[
         run: Once(|harness| Box::pin(dependency_outage::run(harness))),
     },
     RoundKind {
-        name: "write-error",
+        name: WRITE_ERROR,
         description: "The dependency answered one message with an error: a deadlock, or HTTP status 503.",
         needs: &[Dependency],
         selection: Selection::DefaultWith("failed-write"),

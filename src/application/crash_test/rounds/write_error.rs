@@ -1,52 +1,142 @@
-//! `write-error`: the dependency answers one message with an error. PostgreSQL raises a deadlock, and HTTP gives status 503.
+//! `write-error`: the dependency answers one statement with an error. PostgreSQL raises a deadlock, and HTTP gives status 503.
 //!
-//! The failed request has no effect. The service may retry it, exit, or write a dead letter.
+//! The failed statement has no effect. The service may retry it, exit, or write a dead letter. The idle service gets one
+//! record after the other, and each time the error hits a statement that it has not hit yet.
+
+use std::collections::HashSet;
 
 use chronik_supervisor::DependencyFault;
-use tokio::time::timeout;
+use tokio::sync::oneshot;
 
 use super::shared::messages::{
-    RESPONSE_TIMEOUT, for_each_dependency, hit_messages_to, learn_idle_messages, record_fault,
+    MAX_MESSAGES, MAX_SAMPLES, for_each_dependency, learn_idle_messages, record_fault,
 };
-use crate::crash_test::dependency::Protocol;
+use crate::crash_test::dependency::{HeldRejection, Protocol, Statement};
 use crate::crash_test::error::{Outcome, RoundEnd};
-use crate::crash_test::harness::Harness;
+use crate::crash_test::feed::Input;
+use crate::crash_test::harness::{Harness, Load};
+use crate::crash_test::wait_limits::MOMENT;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for_each_dependency(harness, async |harness, dependency| {
         require_readable_protocol(harness, dependency).await?;
         learn_idle_messages(harness).await?;
         harness.wait_for_rules().await?;
-        hit_messages_to(harness, dependency, &async |harness, message, position| {
-            let is_rejected = timeout(RESPONSE_TIMEOUT, message.reject()).await == Ok(Ok(()));
-            if is_rejected {
-                position
-                    .record(harness, DependencyFault::RejectMessage)
-                    .await?;
-            }
-            Ok(is_rejected)
-        })
-        .await
+        let samples = harness.feed.sample_count();
+        let mut most = 0;
+        for sample in 0..samples.min(MAX_SAMPLES) {
+            most = reject_each_statement(harness, dependency, sample).await?.max(most);
+        }
+        if !reject_within_batch(harness, dependency, most).await? && most == 0 {
+            return Err(not_tested(harness, dependency, "the records caused no statement that an error can hit"));
+        }
+        if samples > MAX_SAMPLES || most == MAX_MESSAGES {
+            return Err(RoundEnd::not_tested(format!(
+                "errors hit only the first {MAX_MESSAGES} statements of the first {MAX_SAMPLES} samples; give --feed one small sample of each kind"
+            )));
+        }
+        Ok(())
     })
     .await
+}
+
+/// Returns the number of statements that the records of this sample have caused.
+async fn reject_each_statement(
+    harness: &mut Harness<'_>,
+    dependency: usize,
+    sample: u64,
+) -> Outcome<u32> {
+    let mut rejected = HashSet::new();
+    for count in 0..MAX_MESSAGES {
+        let known = rejected.clone();
+        let held =
+            harness.relays[dependency].reject_first(move |statement| !known.contains(statement));
+        harness.feed(Input::Sample(sample))?;
+        harness.wait_for_rules_or(|| !held.is_empty()).await?;
+        // Statements can follow the output, such as the one that marks it as sent.
+        harness
+            .wait(Load::Idle, 2 * MOMENT, |_| !held.is_empty())
+            .await?;
+        let Some(statement) = release_error(harness, dependency, held).await? else {
+            return Ok(count);
+        };
+        rejected.insert(statement);
+        harness.catch_up().await?;
+    }
+    Ok(MAX_MESSAGES)
+}
+
+/// Lets the statements of one record pass, and hits the next one under load. Returns whether that has come.
+async fn reject_within_batch(
+    harness: &mut Harness<'_>,
+    dependency: usize,
+    per_record: u32,
+) -> Outcome<bool> {
+    let mut passed = 0..per_record;
+    let held = harness.relays[dependency].reject_first(move |_| passed.next().is_none());
+    harness.feed(Input::Burst)?;
+    let within = (3 * harness.profile.commit_interval).max(harness.plan.options.settle);
+    harness
+        .wait(Load::Steady, within, |_| !held.is_empty())
+        .await?;
+    let is_hit = release_error(harness, dependency, held).await?.is_some();
+    harness.catch_up().await?;
+    Ok(is_hit)
+}
+
+/// Records the fault before the service can react to it. Returns `None` if no statement was chosen.
+async fn release_error(
+    harness: &Harness<'_>,
+    dependency: usize,
+    mut held: oneshot::Receiver<HeldRejection>,
+) -> Outcome<Option<Statement>> {
+    harness.relays[dependency].heal();
+    let Ok(rejection) = held.try_recv() else {
+        return Ok(None);
+    };
+    record_fault(harness, dependency, DependencyFault::RejectStatement).await?;
+    Ok(Some(rejection.statement))
 }
 
 /// Ends the round unless the relay can read the messages to a dependency.
 async fn require_readable_protocol(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
     let relay = harness.relays[dependency].clone();
     if relay.protocol() == Protocol::PostgresWithTls {
-        // Most clients ask for TLS, and go on without it.
-        relay.decline_tls();
-        record_fault(harness, dependency, DependencyFault::DeclineTls).await?;
-        harness.redeploy().await?;
+        try_without_tls(harness, dependency).await?;
     }
     let why = match relay.protocol() {
         Protocol::Postgres | Protocol::Http => return Ok(()),
         Protocol::PostgresWithTls => "it requires TLS; to test them, allow sslmode=prefer",
         Protocol::Other => "that needs PostgreSQL, or HTTP/1 without TLS",
     };
+    Err(not_tested(harness, dependency, why))
+}
+
+fn not_tested(harness: &Harness<'_>, dependency: usize, why: &str) -> RoundEnd {
     let address = harness.plan.dependencies[dependency].address();
-    Err(RoundEnd::not_tested(format!(
+    RoundEnd::not_tested(format!(
         "error responses of {address} were not tested, because {why}"
-    )))
+    ))
+}
+
+/// Most clients ask for TLS, and go on without it. One that requires TLS fails to connect, so it gets another start.
+async fn try_without_tls(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
+    let relay = harness.relays[dependency].clone();
+    harness.stop().await?;
+    relay.decline_tls();
+    record_fault(harness, dependency, DependencyFault::DeclineTls).await?;
+    harness.spawn().await?;
+    let has_tried = |harness: &Harness<'_>| harness.has_started() || relay.requires_tls();
+    harness
+        .wait_for("the service to start", Load::Idle, has_tried)
+        .await?;
+    if !relay.requires_tls() {
+        // The service may connect only for its first record.
+        harness.feed(Input::Burst)?;
+        harness.wait_for_rules_or(|| relay.requires_tls()).await?;
+    }
+    if relay.requires_tls() {
+        harness.redeploy().await?;
+    }
+    Ok(())
 }

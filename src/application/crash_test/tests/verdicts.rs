@@ -32,8 +32,9 @@ async fn the_rounds_for_produce_requests_cause_the_fault_that_leads_to_a_dead_le
         let report = correct.test(&[]).await;
         assert_eq!(report.headline(), None, "{round}");
         let faulty = correct.with(Mistake::CommitsBeforeDeadLetter);
-        let report = faulty.test(&[round, "kill-before-produce"]).await;
-        assert_eq!(results(&report), ["pass", "pass", "fail"], "{round}");
+        let report = faulty.test(&["kill-before-produce"]).await;
+        assert!(results(&report).ends_with(&["pass", "fail"]), "{round}");
+        assert!(report.headline().unwrap().contains("kill-before-produce"));
     }
 }
 

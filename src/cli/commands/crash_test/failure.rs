@@ -49,7 +49,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "name the variable that has the URL with --dependency, or put the URL into the rule, as in postgresql://app@localhost/shop#invoices.order_id"
         }
         CrashTestError::Store(_) => {
-            "check the URL and the names in the rule; upper and lower case differ. exec:COMMAND reads any other store"
+            "check the URL and the names in the rule, which are case-sensitive; PGUSER and PGPASSWORD complete a URL"
         }
         CrashTestError::Search(_) => {
             "name the output with --expect 'TOPIC -> postgres:TABLE.COLUMN'"

@@ -31,8 +31,8 @@ pub enum DependencyFault {
     HoldResponse(u32),
     FailMessage(u32),
     LoseResponse(u32),
-    /// The message gets a deadlock error, or HTTP status 503.
-    RejectMessage(u32),
+    /// One SQL statement gets a deadlock error, or one HTTP request gets status 503.
+    RejectStatement,
     RejectAll,
     /// A client that requires TLS then fails to connect once.
     DeclineTls,
@@ -58,7 +58,7 @@ impl fmt::Display for DependencyFault {
             Self::HoldResponse(number) => write!(f, "hold response {number} from"),
             Self::FailMessage(number) => write!(f, "fail message {number} to"),
             Self::LoseResponse(number) => write!(f, "lose response {number} from"),
-            Self::RejectMessage(number) => write!(f, "error for message {number} to"),
+            Self::RejectStatement => f.write_str("error response from"),
             Self::RejectAll => f.write_str("error for all messages to"),
             Self::DeclineTls => f.write_str("decline TLS to"),
             Self::HoldAll => f.write_str("hold all messages to"),

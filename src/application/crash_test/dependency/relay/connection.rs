@@ -9,8 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::{
-    Decision, DependencyRelay, HeldMessage, HeldResponse, HoldScope, RelayMode, RelayState,
-    TlsPolicy, lock,
+    DependencyRelay, HeldMessage, HeldResponse, HoldScope, RelayMode, RelayState, TlsPolicy, lock,
 };
 use crate::crash_test::dependency::protocol::{Conversation, Forwarded, Interference};
 
@@ -32,8 +31,12 @@ struct Connection {
     worked_at: Option<Instant>,
     /// The hold that was open at the last such message.
     worked_in_hold: Option<u64>,
-    /// What the test wants for the present message.
-    decision: Option<Decision>,
+    /// Whether a record has caused the present message.
+    is_counted: bool,
+    /// Set if the test waits for the response to the present message.
+    response_hold: Option<oneshot::Sender<HeldResponse>>,
+    /// Closes when the test releases the error for the present bytes.
+    rejection_hold: Option<oneshot::Receiver<()>>,
 }
 
 impl DependencyRelay {
@@ -83,12 +86,16 @@ impl DependencyRelay {
             if lock(connection).begins_message() {
                 drop(self.is_paused.subscribe().wait_for(|paused| !paused).await);
                 let held = self.count(&bytes, &mut lock(connection));
-                if let Some(decision) = held {
-                    let decision = decision.await.map_err(io::Error::other)?;
-                    lock(connection).decision = Some(decision);
+                if let Some(delivery) = held {
+                    let response_hold = delivery.await.map_err(io::Error::other)?;
+                    lock(connection).response_hold = Some(response_hold);
                 }
             }
             let forwarded = lock(connection).request(&bytes, &mut lock(&self.state));
+            let rejection_hold = lock(connection).rejection_hold.take();
+            if let Some(released) = rejection_hold {
+                drop(released.await);
+            }
             if !forwarded.to_service.is_empty() {
                 respond
                     .send(forwarded.to_service)
@@ -104,12 +111,12 @@ impl DependencyRelay {
         Ok(())
     }
 
-    /// If the test waits for this message, returns the channel of its decision.
+    /// If the test waits for this message, returns a channel that gets a value if the test delivers it.
     fn count(
         &self,
         message: &[u8],
         connection: &mut Connection,
-    ) -> Option<oneshot::Receiver<Decision>> {
+    ) -> Option<oneshot::Receiver<oneshot::Sender<HeldResponse>>> {
         let mut state = lock(&self.state);
         state.message_count += 1;
         if state.message_times.len() < MAX_MESSAGE_TIMES {
@@ -118,8 +125,9 @@ impl DependencyRelay {
         if matches!(state.mode, RelayMode::LearnIdle) {
             state.idle.get_or_insert_default().insert(message);
         }
-        connection.decision = None;
-        if !connection.is_for_a_record(message, &state) {
+        connection.response_hold = None;
+        connection.is_counted = connection.is_for_a_record(message, &state);
+        if !connection.is_counted {
             return None;
         }
         match std::mem::take(&mut state.mode) {
@@ -128,10 +136,10 @@ impl DependencyRelay {
                 scope,
                 reply,
             } => {
-                let (decide, decision) = oneshot::channel();
+                let (deliver, delivery) = oneshot::channel();
                 self.is_paused
                     .send_replace(scope == HoldScope::AllConnections);
-                return reply.send(HeldMessage(decide)).ok().map(|()| decision);
+                return reply.send(HeldMessage(deliver)).ok().map(|()| delivery);
             }
             RelayMode::Count { left, scope, reply } => {
                 state.mode = RelayMode::Count {
@@ -149,8 +157,10 @@ impl DependencyRelay {
 impl Connection {
     /// The rest of a message whose response the test waits for must pass, however late it is.
     fn begins_message(&self) -> bool {
-        let is_awaited =
-            matches!(&self.decision, Some(Decision::HoldResponse(reply)) if !reply.is_closed());
+        let is_awaited = self
+            .response_hold
+            .as_ref()
+            .is_some_and(|reply| !reply.is_closed());
         !is_awaited && !is_recent(self.unanswered_at)
     }
 
@@ -175,28 +185,25 @@ impl Connection {
         {
             state.tls = TlsPolicy::Decline;
         }
-        let is_chosen =
-            matches!(&self.decision, Some(Decision::Reject(reply)) if !reply.is_closed());
+        let mut rejects = |statement: &str| match &mut state.mode {
+            RelayMode::RejectAll => true,
+            RelayMode::RejectOne(pending) if self.is_counted && self.rejection_hold.is_none() => {
+                self.rejection_hold = pending.offer(statement);
+                self.rejection_hold.is_some()
+            }
+            _ => false,
+        };
         let interference = Interference {
             declines_tls: matches!(state.tls, TlsPolicy::TryToDecline | TlsPolicy::Decline),
-            rejects: is_chosen || matches!(state.mode, RelayMode::RejectAll),
+            rejects: &mut rejects,
         };
         let forwarded = self.conversation.request(bytes, interference);
         state.protocol = self.conversation.protocol().unwrap_or(state.protocol);
-        if forwarded.is_rejected
-            && let Some(Decision::Reject(reply)) = self.decision.take()
-        {
-            // This fails only if the test has stopped waiting.
-            let _ = reply.send(());
-        }
         forwarded
     }
 
     fn note_response(&mut self) {
         self.unanswered_at = None;
-        // The server has answered the message, so no error has applied to it.
-        self.decision
-            .take_if(|decision| matches!(decision, Decision::Reject(_)));
         if self.is_working {
             self.worked_at = Some(Instant::now());
         }
@@ -204,10 +211,7 @@ impl Connection {
 
     /// If the test waits for this response, returns a channel that closes when the test resets the connection.
     fn hand_over_response(&mut self) -> Option<oneshot::Receiver<()>> {
-        let is_wanted = |decision: &mut Decision| matches!(decision, Decision::HoldResponse(_));
-        let Decision::HoldResponse(reply) = self.decision.take_if(is_wanted)? else {
-            return None;
-        };
+        let reply = self.response_hold.take()?;
         let (held, dropped) = oneshot::channel();
         reply
             .send(HeldResponse {

@@ -10,6 +10,7 @@
 //! ```
 
 mod connection;
+mod rejection;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -17,6 +18,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::rejection::PendingRejection;
+pub(crate) use self::rejection::{HeldRejection, Statement};
 use super::idle_messages::IdleMessages;
 use super::protocol::Protocol;
 
@@ -34,14 +37,7 @@ pub(crate) enum HoldScope {
     AllConnections,
 }
 
-pub(crate) struct HeldMessage(oneshot::Sender<Decision>);
-
-/// What the test does with a held message.
-enum Decision {
-    HoldResponse(oneshot::Sender<HeldResponse>),
-    /// The channel gets a value if an error can apply to the message.
-    Reject(oneshot::Sender<()>),
-}
+pub(crate) struct HeldMessage(oneshot::Sender<oneshot::Sender<HeldResponse>>);
 
 pub(crate) struct HeldResponse {
     _reset_on_drop: oneshot::Sender<()>,
@@ -70,6 +66,7 @@ enum RelayMode {
     LearnIdle,
     Down,
     RejectAll,
+    RejectOne(PendingRejection),
     Count {
         left: u32,
         scope: HoldScope,
@@ -149,6 +146,21 @@ impl DependencyRelay {
         }
     }
 
+    /// Whether a connection has failed after [`Self::decline_tls`].
+    pub(crate) fn requires_tls(&self) -> bool {
+        lock(&self.state).tls == TlsPolicy::Required
+    }
+
+    /// The first statement for which `is_target` is true gets an error. The statements of an idle service do not count.
+    pub(crate) fn reject_first(
+        &self,
+        is_target: impl FnMut(&Statement) -> bool + Send + 'static,
+    ) -> oneshot::Receiver<HeldRejection> {
+        let (pending, held) = PendingRejection::new(is_target);
+        lock(&self.state).mode = RelayMode::RejectOne(pending);
+        held
+    }
+
     /// Until [`Self::heal`], each request gets an error, if its protocol allows that.
     pub(crate) fn reject_all(&self) {
         lock(&self.state).mode = RelayMode::RejectAll;
@@ -176,16 +188,8 @@ impl HeldMessage {
     /// Delivers the message, and holds its response. The channel closes if the connection ends without one.
     pub(crate) fn forward(self) -> oneshot::Receiver<HeldResponse> {
         let (reply, response) = oneshot::channel();
-        drop(self.0.send(Decision::HoldResponse(reply)));
+        drop(self.0.send(reply));
         response
-    }
-
-    /// Answers the message with an error. The channel gets a value when that has happened. If no error can apply, as to a
-    /// COMMIT, the message is delivered, and the channel closes at its response.
-    pub(crate) fn reject(self) -> oneshot::Receiver<()> {
-        let (reply, rejected) = oneshot::channel();
-        drop(self.0.send(Decision::Reject(reply)));
-        rejected
     }
 
     /// Delivers the message and its response.

@@ -25,7 +25,7 @@ pub(crate) const MAX_SAMPLES: u64 = 8;
 /// Pings that are rarer than this seldom fall among the messages of a record.
 const IDLE_WATCH: Duration = Duration::from_millis(1200);
 /// A message may have no response, or wait for a lock of a connection that is held.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Which message is held.
 #[derive(Clone, Copy)]
@@ -77,7 +77,7 @@ pub(crate) async fn for_each_dependency(
 }
 
 /// Like [`at_each_message`], for one dependency. The idle messages must be known.
-pub(crate) async fn hit_messages_to(
+async fn hit_messages_to(
     harness: &mut Harness<'_>,
     dependency: usize,
     inject: &impl AsyncFn(&mut Harness<'_>, HeldMessage, MessagePosition) -> Outcome<bool>,

@@ -50,26 +50,19 @@ fn time_without_progress(matching: &Matching<'_>, input: Occurrence<'_>) -> Opti
     Some(traffic.now.saturating_sub(since)).filter(|time| *time >= STUCK_AFTER)
 }
 
-/// Whether the consumer is past this input, and no committed offset waits for it.
+/// Whether a later input of the partition has its output, and no committed offset waits for this one.
 fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
-    let is_fetched = matching.times.fetches(input).next().is_some();
-    let has_offset = matching
+    let is_awaited = matching
         .topics
         .committed
         .values()
         .flat_map(BTreeMap::keys)
-        .any(|partition| Some(partition) == input.partition);
-    let has_later_output = matching
-        .pairs()
-        .any(|(done, _)| done[0].partition == input.partition && done[0].offset > input.offset);
-    if is_fetched {
-        return has_later_output && !has_offset;
-    }
-    let fetches = &matching.times.traffic.fetches;
-    let last_fetch = fetches
-        .iter()
-        .rfind(|fetch| Some(&fetch.partition) == input.partition);
-    has_later_output || last_fetch.is_some_and(|fetch| fetch.offsets.start > input.offset)
+        .any(|partition| Some(partition) == input.partition)
+        && matching.times.fetches(input).next().is_some();
+    !is_awaited
+        && matching
+            .pairs()
+            .any(|(done, _)| done[0].partition == input.partition && done[0].offset > input.offset)
 }
 
 fn rebalance_loop(matching: &Matching<'_>, waiting: Occurrence<'_>) -> Option<usize> {

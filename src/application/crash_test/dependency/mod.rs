@@ -69,7 +69,7 @@ pub enum DependencyError {
     Syntax,
     #[error("the variable {0} is not set")]
     Unset(String),
-    #[error("the variable {0} has no URL with one host, no HOST:PORT and no port")]
+    #[error("the variable {0} must hold a URL with one host, HOST:PORT, or a port")]
     NoAddress(String),
 }
 

@@ -35,7 +35,7 @@ const NO_ENCRYPTION: &[u8] = b"N";
 static STATEMENT: LazyLock<Regex> = LazyLock::new(|| {
     let comments = r"(?:\s|/\*.*?\*/|--[^\n]*\n)*";
     let preamble = r"(?:begin|start\s+transaction|set|savepoint|release)\b[^;]*;";
-    let write = r"(?:insert|update|delete|merge|with|call|copy|lock|truncate|execute)\b";
+    let write = r"(?:insert|update|delete|merge|with|call|do|copy|lock|truncate|execute)\b";
     let select = r"(?<select>select\b.*(?:\bfrom\b|\())";
     Regex::new(&format!(
         "(?is)^(?<preamble>(?:{comments}{preamble})*){comments}(?:{write}|{select})"
@@ -283,6 +283,7 @@ mod tests {
             "/* a */ update t set a = now()",
             "select a from t for update",
             "select bill($1, now())",
+            "DO $$ begin insert into t values (1); end $$",
         ] {
             assert_eq!(
                 deadlock_instead_of(statement),

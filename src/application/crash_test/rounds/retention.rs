@@ -7,7 +7,8 @@ use chronik_supervisor::{FaultApi, ServiceFault};
 use super::shared::requests::missed;
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
-use crate::crash_test::harness::Harness;
+use crate::crash_test::harness::{Harness, Load};
+use crate::crash_test::wait_limits::MOMENT;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     harness.stop().await?;
@@ -27,5 +28,6 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     if !harness.start().await? {
         return Err(missed(FaultApi::Fetch));
     }
-    Ok(())
+    // A consumer that jumps to the end gets these records, and so shows that it has skipped the others.
+    harness.pass_time(Load::Steady, 3 * MOMENT).await
 }

@@ -87,7 +87,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::crash_test::dependency::HoldScope;
+    use crate::crash_test::dependency::{HoldScope, HoldTarget};
 
     struct Ends {
         client: TcpStream,
@@ -129,7 +129,7 @@ mod tests {
         let (relay, mut ends) = connected().await;
         relay.learn_idle_messages();
         ends.round_trip(b'p').await;
-        let held = relay.hold_message(2, HoldScope::AllConnections);
+        let held = relay.hold_message(HoldTarget::Number(2), HoldScope::AllConnections);
         for byte in *b"pp1" {
             ends.round_trip(byte).await;
         }
@@ -145,7 +145,7 @@ mod tests {
     #[tokio::test]
     async fn a_forwarded_message_arrives_and_its_response_does_not() {
         let (relay, mut ends) = connected().await;
-        let held = relay.hold_message(1, HoldScope::AllConnections);
+        let held = relay.hold_message(HoldTarget::Number(1), HoldScope::AllConnections);
         ends.client.write_u8(1).await.unwrap();
         let response = held.await.unwrap().forward();
         assert_eq!(ends.server.read_u8().await.unwrap(), 1);

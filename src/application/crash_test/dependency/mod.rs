@@ -13,7 +13,8 @@ pub(super) use listener::RelayListener;
 pub(super) use protocol::Protocol;
 use regex::Regex;
 pub(super) use relay::{
-    DependencyRelay, HeldMessage, HeldRejection, HeldResponse, HoldScope, Statement,
+    DependencyRelay, HeldMessage, HeldRejection, HeldResponse, HoldScope, HoldTarget, MessageId,
+    Statement,
 };
 
 const LOCALHOST: &str = "localhost";

@@ -2,7 +2,7 @@
 //! its committed offsets. A [`Mistake`] changes one of these steps.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -52,6 +52,8 @@ pub(super) enum Mistake {
     InsertsAgain,
     /// It marks a record as seen, and writes it with a second request.
     MarksAsSeenFirst,
+    /// Like `MarksAsSeenFirst`. Its first two instances send one more message before that, so the positions shift.
+    MarksAsSeenAfterCheck,
     SelectsThenInserts,
     DropsBatchOnSigterm,
     DropsBatchOnRevoke,
@@ -89,6 +91,7 @@ pub(super) struct ModelService {
 pub(super) struct ServiceDisk {
     unanswered: Arc<Mutex<Option<Unanswered>>>,
     is_broken: AtomicBool,
+    starts: AtomicU32,
     /// By the number of the instance, which is its transactional id: the records of its open transaction.
     transactions: Mutex<BTreeMap<u32, Vec<(Partition, i64)>>>,
 }
@@ -111,6 +114,7 @@ impl ServiceInstance {
         number: u32,
         is_frozen: watch::Receiver<bool>,
     ) -> Self {
+        service.disk.starts.fetch_add(1, Ordering::Relaxed);
         let unanswered = Arc::clone(&service.disk.unanswered);
         let killed_at = unanswered.lock().unwrap().take();
         if killed_at.is_some_and(|point| service.mistake == Some(Mistake::BreaksIfKilledAt(point)))
@@ -307,8 +311,15 @@ impl ServiceInstance {
 
     async fn write_to_store(&mut self, batch: &[Fetched]) -> Result<(), Failure> {
         for id in batch.iter().filter_map(|fetched| id_of(&fetched.record)) {
+            if self.has(Mistake::MarksAsSeenAfterCheck)
+                && self.service.disk.starts.load(Ordering::Relaxed) <= 2
+            {
+                self.call_store("select", "connection-check").await?;
+            }
             let is_due = match self.service.mistake {
-                Some(Mistake::MarksAsSeenFirst) => self.call_store("mark-seen", &id).await?,
+                Some(Mistake::MarksAsSeenFirst | Mistake::MarksAsSeenAfterCheck) => {
+                    self.call_store("mark-seen", &id).await?
+                }
                 Some(Mistake::SelectsThenInserts) => self.call_store("select", &id).await?,
                 _ => true,
             };

@@ -109,3 +109,18 @@ async fn a_failure_that_old_data_could_explain_is_unknown() {
     let doubt = report.recording.crash_test.unwrap().doubt.unwrap();
     assert!(doubt.contains("--reset"), "{doubt}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_message_is_hit_although_its_position_shifts() {
+    let report = SINK
+        .with(Mistake::MarksAsSeenAfterCheck)
+        .test(&["kill-before-write"])
+        .await;
+    assert_eq!(results(&report), ["pass", "fail"]);
+    let faults = &report.recording.traffic.faults;
+    let holds = faults
+        .iter()
+        .map(|period| period.fault.to_string())
+        .filter(|fault| fault.starts_with("hold message 2"));
+    assert_eq!(holds.count(), 2);
+}

@@ -9,7 +9,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::{
-    DependencyRelay, HeldMessage, HeldResponse, HoldScope, RelayMode, RelayState, TlsPolicy, lock,
+    DependencyRelay, HeldMessage, HeldResponse, HoldScope, HoldTarget, MessageId, RelayMode,
+    RelayState, TlsPolicy, lock,
 };
 use crate::crash_test::dependency::protocol::{Conversation, Forwarded, Interference};
 
@@ -130,25 +131,30 @@ impl DependencyRelay {
         if !connection.is_counted {
             return None;
         }
-        match std::mem::take(&mut state.mode) {
-            RelayMode::Count {
-                left: ..=1,
-                scope,
-                reply,
-            } => {
-                let (deliver, delivery) = oneshot::channel();
-                self.is_paused
-                    .send_replace(scope == HoldScope::AllConnections);
-                return reply.send(HeldMessage(deliver)).ok().map(|()| delivery);
-            }
-            RelayMode::Count { left, scope, reply } => {
-                state.mode = RelayMode::Count {
-                    left: left - 1,
-                    scope,
-                    reply,
-                }
-            }
-            other => state.mode = other,
+        let RelayMode::Count { target, .. } = state.mode else {
+            return None;
+        };
+        let length = message.len();
+        let earlier = state
+            .counted
+            .iter()
+            .filter(|id| id.length == length)
+            .count();
+        let id = MessageId { length, earlier };
+        state.counted.push(id);
+        let is_target = match target {
+            HoldTarget::Number(number) => state.counted.len() >= number as usize,
+            HoldTarget::Like(wanted) => id == wanted,
+        };
+        if is_target && let RelayMode::Count { scope, reply, .. } = std::mem::take(&mut state.mode)
+        {
+            let (deliver, delivery) = oneshot::channel();
+            self.is_paused
+                .send_replace(scope == HoldScope::AllConnections);
+            return reply
+                .send(HeldMessage { id, deliver })
+                .ok()
+                .map(|()| delivery);
         }
         None
     }

@@ -37,7 +37,26 @@ pub(crate) enum HoldScope {
     AllConnections,
 }
 
-pub(crate) struct HeldMessage(oneshot::Sender<oneshot::Sender<HeldResponse>>);
+/// Recognizes a message of one record among those of the next, even if they are encrypted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct MessageId {
+    length: usize,
+    /// How many messages of this length the record has caused before.
+    earlier: usize,
+}
+
+/// Chooses among the messages from now on, without those of an idle service.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum HoldTarget {
+    /// Counted from 1.
+    Number(u32),
+    Like(MessageId),
+}
+
+pub(crate) struct HeldMessage {
+    pub id: MessageId,
+    deliver: oneshot::Sender<oneshot::Sender<HeldResponse>>,
+}
 
 pub(crate) struct HeldResponse {
     _reset_on_drop: oneshot::Sender<()>,
@@ -55,6 +74,8 @@ struct RelayState {
     tls: TlsPolicy,
     /// Identifies the present hold, until its record has its output.
     open_hold: Option<u64>,
+    /// The messages that the latest hold has counted.
+    counted: Vec<MessageId>,
     message_count: u64,
     message_times: Vec<Instant>,
 }
@@ -68,7 +89,7 @@ enum RelayMode {
     RejectAll,
     RejectOne(PendingRejection),
     Count {
-        left: u32,
+        target: HoldTarget,
         scope: HoldScope,
         reply: oneshot::Sender<HeldMessage>,
     },
@@ -109,21 +130,26 @@ impl DependencyRelay {
         lock(&self.state).idle.is_some()
     }
 
-    /// Holds the message with this number, counted from 1 and from now on, without those of an idle service.
     pub(crate) fn hold_message(
         &self,
-        number: u32,
+        target: HoldTarget,
         scope: HoldScope,
     ) -> oneshot::Receiver<HeldMessage> {
         let (reply, held) = oneshot::channel();
         let mut state = lock(&self.state);
+        state.counted.clear();
         state.open_hold = Some(state.message_count);
         state.mode = RelayMode::Count {
-            left: number,
+            target,
             scope,
             reply,
         };
         held
+    }
+
+    /// The messages that the latest [`Self::hold_message`] has counted.
+    pub(crate) fn counted_messages(&self) -> Vec<MessageId> {
+        lock(&self.state).counted.clone()
     }
 
     /// Ends the period in which all messages of a working connection count, even those that look like pings. That period
@@ -188,7 +214,7 @@ impl HeldMessage {
     /// Delivers the message, and holds its response. The channel closes if the connection ends without one.
     pub(crate) fn forward(self) -> oneshot::Receiver<HeldResponse> {
         let (reply, response) = oneshot::channel();
-        drop(self.0.send(reply));
+        drop(self.deliver.send(reply));
         response
     }
 

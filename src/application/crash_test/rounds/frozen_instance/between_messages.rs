@@ -13,9 +13,8 @@ use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::rounds::shared::instances::{
     has_started_or_exited, join_timeout, spawn_second,
 };
-use crate::crash_test::rounds::shared::messages::{
-    MAX_MESSAGES, MAX_SAMPLES, MessagePosition, hold_message_of, learn_idle_messages,
-};
+use crate::crash_test::rounds::shared::message_sweep::MessageSweep;
+use crate::crash_test::rounds::shared::messages::{MAX_MESSAGES, MAX_SAMPLES, learn_idle_messages};
 use crate::crash_test::wait_limits::MOMENT;
 
 /// A service that polls its database never pauses.
@@ -51,18 +50,15 @@ async fn freeze_at_each_message(
 ) -> Outcome {
     // Before its first message, the service can only have looked into another dependency.
     let first = if harness.relays.len() > 1 { 1 } else { 2 };
-    for number in first..=MAX_MESSAGES {
+    let mut sweep = MessageSweep::new(dependency, sample, first);
+    loop {
         // After a start, a pool opens its connections in the background. Those messages are not the record's.
         wait_for_last_message(harness).await?;
-        let position = MessagePosition {
-            dependency,
-            number,
-            load: Load::Idle,
+        let Some(message) = sweep.hold_next(harness).await? else {
+            break;
         };
-        let Some(message) = hold_message_of(harness, sample, position).await? else {
-            return Ok(());
-        };
-        position
+        sweep
+            .position
             .record(harness, DependencyFault::HoldMessage)
             .await?;
         let has_second_started = freeze_beside_second(harness, message).await?;
@@ -72,6 +68,9 @@ async fn freeze_at_each_message(
                 "a second instance did not start while the first was frozen in a write; if it migrates the schema, move that to --reset",
             ));
         }
+    }
+    if sweep.length.is_some() {
+        return Ok(());
     }
     Err(RoundEnd::not_tested(format!(
         "freezes hit only the first {MAX_MESSAGES} messages of a record"

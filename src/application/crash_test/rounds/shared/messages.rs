@@ -1,17 +1,19 @@
 //! Aims faults at the messages between the service and its dependencies.
 //!
-//! The idle service gets one record, and the fault hits the first message that this causes. The next record gets it at
-//! the second message, and so on, until a record is done with fewer. Each sample has its turn, because the service may
-//! handle each in another way. A last attempt hits a batch of records.
+//! The fault hits each message that a single record causes. Each sample has its turn, because the service may handle each
+//! in another way. A last attempt hits a batch of records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_model::rule::Side;
 use chronik_supervisor::{DependencyFault, ServiceFault};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use crate::crash_test::dependency::{DependencyRelay, HeldMessage, HeldResponse, HoldScope};
+use super::message_sweep::MessageSweep;
+use crate::crash_test::dependency::{
+    DependencyRelay, HeldMessage, HeldResponse, HoldScope, HoldTarget,
+};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
@@ -85,27 +87,24 @@ async fn hit_messages_to(
     let samples = harness.feed.sample_count();
     let mut is_complete = samples <= MAX_SAMPLES;
     let mut has_hit = false;
-    let mut position = MessagePosition {
-        dependency,
-        number: 1,
-        load: Load::Idle,
-    };
+    let mut last_length = 0;
     for sample in 0..samples.min(MAX_SAMPLES) {
-        for number in 1..=MAX_MESSAGES {
-            position.number = number;
-            let Some(message) = hold_message_of(harness, sample, position).await? else {
-                break;
-            };
+        let mut sweep = MessageSweep::new(dependency, sample, 1);
+        while let Some(message) = sweep.hold_next(harness).await? {
             harness.relays.iter().for_each(DependencyRelay::pause);
-            has_hit |= inject(harness, message, position).await?;
+            has_hit |= inject(harness, message, sweep.position).await?;
             harness.release_all().await?;
             harness.catch_up().await?;
-            is_complete &= number < MAX_MESSAGES;
         }
+        is_complete &= sweep.length.is_some();
+        last_length = sweep.length.unwrap_or(MAX_MESSAGES);
     }
     // A later message than those of the last record falls into the middle of a batch.
-    position.number += 1;
-    position.load = Load::Steady;
+    let position = MessagePosition {
+        dependency,
+        number: last_length + 2,
+        load: Load::Steady,
+    };
     let Some(message) = hold_message_of_batch(harness, position).await? else {
         return Err(missed_dependency(harness, dependency));
     };
@@ -140,38 +139,16 @@ pub(crate) async fn learn_idle_messages(harness: &mut Harness<'_>) -> Outcome {
     harness.release_all().await
 }
 
-/// Feeds one record of a sample, and holds one of its messages. Returns `None` if the record causes fewer messages.
-pub(crate) async fn hold_message_of(
-    harness: &mut Harness<'_>,
-    sample: u64,
-    position: MessagePosition,
-) -> Outcome<Option<HeldMessage>> {
-    let relay = &harness.relays[position.dependency];
-    let mut held = relay.hold_message(position.number, HoldScope::AllConnections);
-    let fed = Instant::now();
-    harness.feed(Input::Sample(sample))?;
-    harness.wait_for_rules_or(|| !held.is_empty()).await?;
-    harness.relays[position.dependency].note_record_done();
-    // Messages can follow the output, such as the one that marks it as sent.
-    let after_output = (2 * MOMENT).saturating_sub(fed.elapsed()).max(MOMENT);
-    harness
-        .wait(Load::Idle, after_output, |_| !held.is_empty())
-        .await?;
-    held.close();
-    let message = held.try_recv().ok();
-    if message.is_none() {
-        harness.release_all().await?;
-    }
-    Ok(message)
-}
-
 /// Holds a message in the middle of many records. Returns `None` if too few messages come.
 async fn hold_message_of_batch(
     harness: &mut Harness<'_>,
     position: MessagePosition,
 ) -> Outcome<Option<HeldMessage>> {
     let relay = &harness.relays[position.dependency];
-    let mut held = relay.hold_message(position.number, HoldScope::OneConnection);
+    let mut held = relay.hold_message(
+        HoldTarget::Number(position.number),
+        HoldScope::OneConnection,
+    );
     // Under load a connection always works on some record, so its pings would count for ever.
     relay.note_record_done();
     harness.feed(Input::Burst)?;

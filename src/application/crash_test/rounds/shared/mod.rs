@@ -1,6 +1,7 @@
 //! The parts that several rounds have in common.
 
 pub(super) mod instances;
+pub(super) mod message_sweep;
 pub(super) mod messages;
 pub(super) mod requests;
 pub(super) mod triggers;

@@ -27,7 +27,7 @@ use super::protocol::{Forwarded, Interference, Protocol};
 
 const DETAIL: &str = "injected by chronik-dev";
 /// The relay recognizes the error of a replaced Execute by this.
-const EXECUTE_DETAIL: &str = "injected by chronik-dev for a prepared statement";
+const EXECUTE_DETAIL: &str = "injected by chronik-dev, for a prepared statement";
 /// The response of a server that does not encrypt.
 const NO_ENCRYPTION: &[u8] = b"N";
 
@@ -339,7 +339,7 @@ mod tests {
             sent,
             [before, encoded(&Query::new(deadlock(EXECUTE_DETAIL))), sync].concat()
         );
-        let error = [&b"E\0\0\0\x37D"[..], EXECUTE_DETAIL.as_bytes(), b"\0\0"].concat();
+        let error = [&b"E\0\0\0\x38D"[..], EXECUTE_DETAIL.as_bytes(), b"\0\0"].concat();
         assert_eq!(
             session.response(&[&error, READY, READY].concat()),
             [&error, READY].concat()

@@ -94,9 +94,13 @@ impl PostgresSession {
     }
 
     pub(super) fn request(&mut self, bytes: &[u8], interference: Interference<'_>) -> Forwarded {
+        let Interference {
+            declines_tls,
+            rejects,
+        } = interference;
         let mut forwarded = Forwarded::default();
         match self.phase {
-            Phase::Startup if asks_for_encryption(bytes) && interference.declines_tls => {
+            Phase::Startup if asks_for_encryption(bytes) && declines_tls => {
                 self.works_without_tls = Some(false);
                 forwarded.to_service = NO_ENCRYPTION;
             }
@@ -110,7 +114,7 @@ impl PostgresSession {
             Phase::Startup | Phase::Messages => {
                 self.from_client.extend_from_slice(bytes);
                 while let Some(message) = self.next_client_message() {
-                    self.forward(&message, interference.rejects, &mut forwarded.to_server);
+                    self.forward(&message, rejects, &mut forwarded.to_server);
                 }
             }
         }

@@ -10,6 +10,7 @@ mod command;
 pub mod crash_test;
 pub mod fault;
 pub mod finding;
+mod late_output;
 mod outcome;
 mod postgres;
 pub mod report;

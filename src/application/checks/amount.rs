@@ -58,6 +58,11 @@ impl Totals {
         (self.found - self.expected).abs() < self.tolerance
     }
 
+    /// Whether the store has changed by less than the inputs ask for.
+    pub(crate) fn is_too_low(self) -> bool {
+        !self.agree() && self.found / self.expected < 1.0
+    }
+
     /// About how many inputs the store has counted.
     pub(crate) fn done(self) -> u64 {
         let share = if self.agree() {

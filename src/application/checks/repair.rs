@@ -84,7 +84,7 @@ fn repair_of_consumer(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<
     let Some(fetch) = matching.times.fetches(input).last() else {
         return Some(Repair::StartOffset);
     };
-    // The instance that has passed the input has never fetched it.
+    // After a kill, the next instance started beyond this input.
     let committed = matching
         .times
         .first_commit_past(input)

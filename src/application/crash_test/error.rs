@@ -51,7 +51,7 @@ pub enum CrashTestError {
     Search(PostgresError),
     #[error("the service connected, but fetched no topic within {} s", .0.as_secs())]
     NoInputFound(Duration),
-    #[error("the service has exited at the records that the test has written to {}", .0.join(" and "))]
+    #[error("the service exited after the test wrote records to {}", .0.join(" and "))]
     RejectedInput(Vec<String>),
     #[error("the test cannot tell which field of the samples for {0} is their id")]
     NoIdField(String),

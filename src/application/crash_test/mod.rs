@@ -11,6 +11,7 @@
 
 mod checker;
 mod dependency;
+mod doubt;
 mod environment;
 mod error;
 mod feed;
@@ -18,7 +19,6 @@ mod guess;
 mod harness;
 mod instances;
 mod launcher;
-mod other_cause;
 mod profile;
 mod progress;
 mod round_choice;
@@ -39,11 +39,11 @@ use tokio::time::Instant;
 
 pub use self::dependency::{Dependency, DependencyError};
 use self::dependency::{DependencyRelay, RelayListener};
+use self::doubt::find_doubt;
 pub use self::error::CrashTestError;
 use self::error::{Outcome, RoundEnd, end_with, status_so_far};
 pub use self::feed::FeedPlan;
 use self::harness::{Harness, Testbed};
-use self::other_cause::other_cause;
 pub use self::progress::Progress;
 pub use self::round_choice::RoundChoice;
 use self::round_choice::{ServiceFacts, remaining};
@@ -179,11 +179,13 @@ impl<'a> CrashTest<'a> {
     async fn run_and_judge(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
         let began = Instant::now();
         let mut status = into_status(run_round(&mut self.harness, round).await)?;
-        if let RoundStatus::Failed(why) = &status {
-            self.doubt = other_cause(&self.harness, round).await;
-            if self.doubt.is_some() {
-                status = RoundStatus::Undecided(why.clone());
-            }
+        if status.ends_the_test() {
+            self.doubt = find_doubt(&self.harness, round).await;
+        }
+        if let RoundStatus::Failed(why) = &status
+            && self.doubt.is_some()
+        {
+            status = RoundStatus::Undecided(why.clone());
         }
         Ok(RoundResult {
             round,

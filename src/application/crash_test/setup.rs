@@ -152,7 +152,7 @@ async fn prepare_feed(harness: &mut Harness<'_>, mut first: u64) -> Outcome {
         let old_ids = list_old_ids(&*harness.environment, store).await?;
         topics.listings.entry(store.clone()).or_default().old_ids = old_ids;
     }
-    if harness.may_have_old_data() {
+    if harness.may_have_old_data() || harness.has_uncleaned_store() {
         let old_ids = harness
             .checker
             .topics

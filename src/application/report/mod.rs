@@ -195,6 +195,7 @@ impl ApplicationReport {
             let mut own: Vec<_> = check_rule(&matching)
                 .into_iter()
                 .map(|problem| rule_findings::describe(&matching, problem))
+                .map(|finding| rule_findings::with_dead_letter_hint(finding, &recording))
                 .collect();
             own.dedup_by(|later, first| later.message == first.message);
             rules.push(RuleSummary::new(&matching, &own));

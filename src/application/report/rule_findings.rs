@@ -10,6 +10,7 @@ use chronik_supervisor::{Fault, ServiceFault};
 
 use super::STUCK_ADVICE;
 use super::format::{describe_time, format_count, format_seconds, format_thousands};
+use crate::Recording;
 use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
 use crate::checks::problem::{Doubt, Repair, RuleProblem};
@@ -96,6 +97,17 @@ fn lost(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> Finding {
         marks: commits.map(|commit| commit.at).collect(),
         ..about_inputs(matching, FindingKind::MissingOutput, inputs.len(), &what)
             .examples(inputs.iter().map(|input| story(times, *input)))
+    }
+}
+
+/// A record that seems lost may be in a topic of dead letters that the rule does not name.
+pub(super) fn with_dead_letter_hint(finding: Finding, recording: &Recording) -> Finding {
+    let is_loss = finding.kind == FindingKind::MissingOutput;
+    match is_loss.then(|| recording.late_output()).flatten() {
+        Some(topic) => finding.detail(format!(
+            "after a fault, the service has also written to {topic}; if that topic has its dead letters, add |{topic} to the rule"
+        )),
+        None => finding,
     }
 }
 
@@ -200,7 +212,7 @@ fn wrong_amount(matching: &Matching<'_>, totals: Totals) -> Finding {
         Some("it has not followed any input: are the store and the sign of the rule right?")
     } else if matching.times.traffic.faults.is_empty() {
         Some(
-            "the rule adds up the values in the store; to check one row for each record, use a rule with =>",
+            "the amount is wrong even without a fault; this rule sums the column, so use => if you expect one row for each record",
         )
     } else {
         let is_too_much = totals.found / totals.expected > 1.0;

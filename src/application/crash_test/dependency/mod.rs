@@ -44,6 +44,10 @@ static ADDRESS_FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
     .map(|form| Regex::new(form).expect("the pattern is valid"))
 });
 
+/// A TCP host among the keywords of libpq, which may leave out the port. Any other host means a Unix socket.
+static LIBPQ_HOST: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(?:^|\s)host=\w").expect("the pattern is valid"));
+
 /// It has no `Debug`, because the value of a variable may contain a password.
 #[derive(Clone)]
 pub struct Dependency {
@@ -86,8 +90,7 @@ impl Dependency {
             return Self::of_ports(text).ok_or(DependencyError::Syntax);
         }
         let mut value = lookup(text).ok_or_else(|| DependencyError::Unset(text.into()))?;
-        if value.contains("dbname=") && !value.contains("port=") && !value.contains("://") {
-            // The keywords of libpq may leave out the port.
+        if LIBPQ_HOST.is_match(&value) && value.contains("dbname=") && !value.contains("port=") {
             value.push_str(" port=5432");
         }
         Self::of_variable(text, &value).ok_or_else(|| DependencyError::NoAddress(text.into()))

@@ -42,13 +42,16 @@ static STATEMENT: LazyLock<Regex> = LazyLock::new(|| {
     ))
     .expect("the pattern is valid")
 });
-/// Drivers ask these questions when they connect. No deadlock can hit them.
-static CATALOG: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(
-        r"(?i)\b(?:pg_|information_schema|select\s+(?:version|current_\w+|set_config|now)\()",
-    )
-    .expect("the pattern is valid")
+/// The first table that a SELECT reads.
+static FIRST_TABLE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#"(?i)\bfrom[\s("]+(?<name>\w+)"#).expect("the pattern is valid"));
+/// The functions that drivers call when they connect.
+static SESSION_FUNCTION: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?i)\bselect\s+(?:pg_catalog\.)?(?:version|current_\w+|set_config|now|pg_backend_pid|pg_is_in_recovery)\(")
+        .expect("the pattern is valid")
 });
+/// Portals and statements also end without a Close message, so the session forgets all names at this number.
+const MAX_NAMES: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct PostgresSession {
@@ -142,13 +145,14 @@ impl PostgresSession {
         let replacement = self
             .executed_statement(message)
             .and_then(|statement| deadlock_instead_of(&statement).filter(|_| rejects(&statement)));
-        let Some(mut query) = replacement else {
-            return to_server.extend_from_slice(message);
+        let query = match replacement {
+            None => return to_server.extend_from_slice(message),
+            Some(_) if message[0] == MESSAGE_TYPE_BYTE_EXECUTE => {
+                self.is_dropping_until_sync = true;
+                deadlock(EXECUTE_DETAIL)
+            }
+            Some(query) => query,
         };
-        if message[0] == MESSAGE_TYPE_BYTE_EXECUTE {
-            query = deadlock(EXECUTE_DETAIL);
-            self.is_dropping_until_sync = true;
-        }
         Query::new(query)
             .encode(to_server)
             .expect("the query is short");
@@ -163,13 +167,16 @@ impl PostgresSession {
             }
             MESSAGE_TYPE_BYTE_PARSE => {
                 let parse: Parse = decode(message)?;
-                self.statements.insert(parse.name, parse.query);
+                remember(&mut self.statements, parse.name, parse.query);
             }
             MESSAGE_TYPE_BYTE_BIND => {
                 let bind: Bind = decode(message)?;
                 let statement = self.statements.get(&bind.statement_name).cloned();
-                self.portals
-                    .insert(bind.portal_name, statement.unwrap_or_default());
+                remember(
+                    &mut self.portals,
+                    bind.portal_name,
+                    statement.unwrap_or_default(),
+                );
             }
             MESSAGE_TYPE_BYTE_CLOSE => {
                 let close: Close = decode(message)?;
@@ -214,6 +221,13 @@ impl PostgresSession {
     }
 }
 
+fn remember(texts: &mut HashMap<Option<String>, String>, name: Option<String>, text: String) {
+    if texts.len() >= MAX_NAMES {
+        texts.clear();
+    }
+    texts.insert(name, text);
+}
+
 fn asks_for_encryption(bytes: &[u8]) -> bool {
     bytes.len() == 8
         && (SslRequest::is_ssl_request_packet(bytes)
@@ -240,10 +254,21 @@ fn deadlock(detail: &str) -> String {
 /// `None` if no deadlock can hit the statement. A BEGIN or a SAVEPOINT before it stays, so that the error aborts that transaction.
 fn deadlock_instead_of(statement: &str) -> Option<String> {
     let parts = STATEMENT.captures(statement)?;
-    if parts.name("select").is_some() && CATALOG.is_match(statement) {
+    if parts.name("select").is_some() && is_query_of_driver(statement) {
         return None;
     }
     Some(format!("{}{}", &parts["preamble"], deadlock(DETAIL)))
+}
+
+/// Whether a SELECT reads only the catalog or the state of the session. No deadlock can hit it.
+fn is_query_of_driver(select: &str) -> bool {
+    match FIRST_TABLE.captures(select) {
+        Some(table) => {
+            let name = table["name"].to_lowercase();
+            name.starts_with("pg_") || name == "information_schema"
+        }
+        None => SESSION_FUNCTION.is_match(select),
+    }
 }
 
 #[cfg(test)]
@@ -286,6 +311,8 @@ mod tests {
             "INSERT INTO t VALUES (1)",
             "/* a */ update t set a = now()",
             "select a from t for update",
+            "select now(), a from t for update",
+            "select pg_advisory_xact_lock($1)",
             "select bill($1, now())",
             "DO $$ begin insert into t values (1); end $$",
         ] {
@@ -300,6 +327,7 @@ mod tests {
             "commit",
             "SELECT 1",
             "select pg_catalog.version()",
+            "SELECT t.oid FROM pg_catalog.pg_type t",
             "set search_path = a",
             "",
         ] {

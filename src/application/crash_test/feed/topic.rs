@@ -10,7 +10,7 @@ use chronik_supervisor::traffic::Partition;
 use serde_json::{Value, json};
 
 use super::sample::{Numbering, Sample, with_field};
-use super::{BadInput, FedRecord, TopicFormat};
+use super::{BadInput, FedRecord, TopicFormat, likely_id_field};
 
 /// No JSON, no Protobuf, and without the magic byte of the Schema Registry.
 const MALFORMED: &[u8] = br#"{"id": "#;
@@ -55,8 +55,12 @@ impl FedTopic {
                 .map(str::to_owned)
                 .collect()
         };
-        let ids = fields(&others);
+        let mut ids = fields(&others);
         let repeats_keys = rules.iter().any(|rule| rule.in_order) && ids.len() == others.len();
+        if ids.is_empty() && rules.iter().any(|rule| rule.amount.is_some()) {
+            // A service can count each record once only if it can tell the records apart.
+            ids.extend(likely_id_field(name, lines));
+        }
         let entity_fields = entity_fields(&samples, &ids);
         let mut topic = Self {
             name: name.to_owned(),
@@ -271,5 +275,13 @@ mod tests {
         let rule = "sum(in.price) == exec:total";
         assert_eq!(seventh(&[r#"{"price":2.5}"#], rule), [r#"7 {"price":2.5}"#]);
         assert_eq!(seventh(&[], rule), [r#"7 {"id":7,"price":8}"#]);
+    }
+
+    #[test]
+    fn a_rule_for_an_amount_numbers_the_likely_id() {
+        let line = r#"{"id":1001,"price":2.5}"#;
+        for rule in ["sum(in.price) == exec:total", "count(in) == exec:total"] {
+            assert_eq!(seventh(&[line], rule), [r#"7 {"id":7,"price":2.5}"#]);
+        }
     }
 }

@@ -19,11 +19,9 @@ use super::feed::{Feed, Input, likely_id_field};
 use super::harness::{Harness, Load};
 use super::wait_limits::{MAX_EXITS, MOMENT};
 use super::{CrashTestPlan, PARTITIONS};
-use crate::Recording;
+use crate::late_output::is_internal;
 use crate::outcome::id_of;
 
-/// The endings of topics that a framework fills for itself, and that no other service writes to.
-const INTERNAL_ENDINGS: [&str; 2] = ["-changelog", "-repartition"];
 /// A service may read the records that it has set aside. These words mark such a topic.
 const RETRY_WORDS: [&str; 3] = ["retry", "dlt", "dlq"];
 /// How long a service may collect a batch, unless it commits before that.
@@ -31,12 +29,24 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// A service that has asked for a new topic, and fetches nothing for this long, seems to have given up.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// A service may need one start for each of its topics. The limit stops one that invents a new name each time.
+const MAX_STARTS: u32 = 50;
+
 /// How the first start of a service has ended.
-enum Start {
+enum StartOutcome {
     Fetches,
     /// The service needs a restart. A client may exit at a missing topic, or look for it again only after minutes.
     LackedTopic,
     TimedOut,
+}
+
+/// The topics that a service has requested since the last look.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum NewTopics {
+    None,
+    /// The broker has created them, but its first response was an error.
+    CreatedByBroker,
+    CreatedByTest,
 }
 
 /// The records that one input has got.
@@ -52,13 +62,13 @@ pub(super) async fn start_and_find_inputs(harness: &mut Harness<'_>) -> Outcome 
     harness
         .waiting_for
         .send_replace("the service to fetch a topic".into());
-    for _ in 0..MAX_EXITS {
+    for _ in 0..MAX_STARTS {
         let began = Instant::now();
         harness.spawn().await?;
         match watch_start(harness).await? {
-            Start::LackedTopic => harness.stop().await?,
-            Start::TimedOut => break,
-            Start::Fetches => {
+            StartOutcome::LackedTopic => harness.stop().await?,
+            StartOutcome::TimedOut => break,
+            StartOutcome::Fetches => {
                 harness.profile.start_time = Some(began.elapsed());
                 for topic in fetched_inputs(harness) {
                     harness
@@ -80,30 +90,27 @@ pub(super) async fn start_and_find_inputs(harness: &mut Harness<'_>) -> Outcome 
 }
 
 /// Creates each topic that the service asks for, until it fetches one.
-async fn watch_start(harness: &mut Harness<'_>) -> Outcome<Start> {
+async fn watch_start(harness: &mut Harness<'_>) -> Outcome<StartOutcome> {
     let deadline = Instant::now() + harness.plan.timeout;
     let mut asked_at = None;
     while Instant::now() < deadline {
         // One more look finds the other inputs.
         let had_fetched = !fetched_inputs(harness).is_empty();
         let running = harness.pass_time(Load::Idle, MOMENT).await;
-        let known = harness.plan.topics.len();
-        if create_requested_topics(harness).await? {
-            return Ok(Start::LackedTopic);
-        }
-        if harness.plan.topics.len() > known {
-            // The broker has created the topic, but its first response was an error.
-            asked_at = Some(Instant::now());
+        match create_requested_topics(harness).await? {
+            NewTopics::CreatedByTest => return Ok(StartOutcome::LackedTopic),
+            NewTopics::CreatedByBroker => asked_at = Some(Instant::now()),
+            NewTopics::None => {}
         }
         if running.is_ok() && had_fetched {
-            return Ok(Start::Fetches);
+            return Ok(StartOutcome::Fetches);
         }
         if asked_at.is_some_and(|at| running.is_err() || at.elapsed() > SUBSCRIBE_TIMEOUT) {
-            return Ok(Start::LackedTopic);
+            return Ok(StartOutcome::LackedTopic);
         }
         running?;
     }
-    Ok(Start::TimedOut)
+    Ok(StartOutcome::TimedOut)
 }
 
 /// The topics that the newest instance has fetched, without those that it fills itself.
@@ -124,23 +131,20 @@ fn fetched_inputs(harness: &Harness<'_>) -> Vec<String> {
         .collect()
 }
 
-fn is_internal(topic: &str) -> bool {
-    topic.starts_with('_')
-        || INTERNAL_ENDINGS
-            .iter()
-            .any(|ending| topic.ends_with(ending))
-}
-
-/// Returns whether a topic was missing.
-async fn create_requested_topics(harness: &mut Harness<'_>) -> Outcome<bool> {
-    let mut has_created = false;
+async fn create_requested_topics(harness: &mut Harness<'_>) -> Outcome<NewTopics> {
+    let mut new = NewTopics::None;
     for topic in harness.environment.activity().await?.requested_topics {
         if !is_internal(&topic) && !harness.plan.topics.contains_key(&topic) {
-            has_created |= harness.environment.create_topic(&topic, PARTITIONS).await?;
+            let was_missing = harness.environment.create_topic(&topic, PARTITIONS).await?;
+            new = new.max(if was_missing {
+                NewTopics::CreatedByTest
+            } else {
+                NewTopics::CreatedByBroker
+            });
             harness.plan.topics.insert(topic, PARTITIONS);
         }
     }
-    Ok(has_created)
+    Ok(new)
 }
 
 /// Feeds the inputs of the plan, and adds a rule for each whose ids come out. Removes the other inputs from the feed.
@@ -148,13 +152,14 @@ async fn create_requested_topics(harness: &mut Harness<'_>) -> Outcome<bool> {
 pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     let mut next_number =
         first_unused(UNIX_EPOCH.elapsed().unwrap_or_default(), std::iter::empty());
+    let earlier_exits = harness.instances.exits;
     let mut probes = Vec::new();
     for (topic, samples) in harness.plan.feed.topics.clone() {
         probes.push(feed_probe(harness, topic, &samples, &mut next_number).await?);
     }
     let rules = watch_outputs(harness, &probes).await?;
     if rules.is_empty() {
-        return Err(without_outputs(harness).into());
+        return Err(explain_missing_outputs(harness, earlier_exits).into());
     }
     let plan = &mut harness.plan;
     for unused in probes
@@ -168,11 +173,11 @@ pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     Ok(next_number)
 }
 
-/// The likeliest reason why no id has come out.
-fn without_outputs(harness: &Harness<'_>) -> CrashTestError {
+/// The likeliest reason why no id has come out. `earlier_exits` counts the exits before the first record.
+fn explain_missing_outputs(harness: &Harness<'_>, earlier_exits: u32) -> CrashTestError {
     let inputs = &harness.plan.feed.topics;
     let topics = inputs.keys().cloned().collect();
-    if harness.instances.exits > 0 {
+    if harness.instances.exits > earlier_exits {
         return CrashTestError::RejectedInput(topics);
     }
     let without_id = inputs
@@ -301,31 +306,4 @@ pub(super) fn project_lines(plan: &CrashTestPlan) -> Vec<String> {
         list(plan.options.rules.iter().map(ToString::to_string).collect())
     ));
     lines
-}
-
-/// A topic that no rule reads, and to which the service has first written after a fault.
-pub(super) fn late_output(recording: &Recording) -> Option<&str> {
-    let batches = &recording.traffic.batches;
-    let first_fetch = recording
-        .traffic
-        .fetches
-        .iter()
-        .find(|fetch| fetch.records > 0)?
-        .at;
-    let first_fault = recording
-        .traffic
-        .faults
-        .iter()
-        .find(|period| period.began > first_fetch)?
-        .began;
-    let is_regular = |topic: &str| {
-        batches
-            .iter()
-            .any(|batch| *batch.partition.topic == *topic && batch.sent < first_fault)
-    };
-    batches
-        .iter()
-        .filter(|batch| !recording.is_output(&batch.partition))
-        .map(|batch| &*batch.partition.topic)
-        .find(|topic| !is_internal(topic) && !is_regular(topic))
 }

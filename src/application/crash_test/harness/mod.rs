@@ -265,6 +265,12 @@ impl<'a> Harness<'a> {
         self.checker.has_old_data() || (has_unseen_store && self.plan.reset.is_none())
     }
 
+    /// Whether the service has a store that `--reset` has not emptied. Even if the rules find it empty, the service may
+    /// remember ids elsewhere, such as in a table of processed events.
+    pub(super) fn has_uncleaned_store(&self) -> bool {
+        self.plan.reset.is_none() && !self.checker.topics.listings.is_empty()
+    }
+
     pub(super) fn has_committed(&self) -> bool {
         self.has_step(FaultApi::OffsetCommit) || self.has_step(FaultApi::TxnOffsetCommit)
     }

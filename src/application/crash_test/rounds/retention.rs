@@ -28,6 +28,6 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     if !harness.start().await? {
         return Err(missed(FaultApi::Fetch));
     }
-    // A consumer that jumps to the end gets these records, and so shows that it has skipped the others.
+    // Feed more records. If the consumer has jumped to the end, their outputs prove that it skipped the earlier records.
     harness.pass_time(Load::Steady, 3 * MOMENT).await
 }

@@ -78,7 +78,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: WRITE_ERROR,
-        description: "The dependency answered one message with an error: a deadlock, or HTTP status 503.",
+        description: "The dependency answered one statement or request with an error: a deadlock, or HTTP status 503.",
         needs: &[Dependency],
         selection: Selection::DefaultWith("failed-write"),
         seconds: 4,
@@ -132,7 +132,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "aborted-input",
-        description: "The input had an aborted transaction: its records, and a control record that some old clients take for data.",
+        description: "The input had records of an aborted transaction, followed by an abort marker.",
         needs: &[Step(Fetch), TransactionalInput, OwnFeed],
         selection: Selection::Default,
         seconds: 2,

@@ -9,7 +9,8 @@ use chronik_supervisor::DependencyFault;
 use tokio::sync::oneshot;
 
 use super::shared::messages::{
-    MAX_MESSAGES, MAX_SAMPLES, for_each_dependency, learn_idle_messages, record_fault,
+    MAX_MESSAGES, MAX_SAMPLES, batch_timeout, for_each_dependency, learn_idle_messages,
+    record_fault, sweep_was_cut,
 };
 use crate::crash_test::dependency::{HeldRejection, Protocol, Statement};
 use crate::crash_test::error::{Outcome, RoundEnd};
@@ -18,26 +19,28 @@ use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
-    for_each_dependency(harness, async |harness, dependency| {
-        require_readable_protocol(harness, dependency).await?;
-        learn_idle_messages(harness).await?;
-        harness.wait_for_rules().await?;
-        let samples = harness.feed.sample_count();
-        let mut most = 0;
-        for sample in 0..samples.min(MAX_SAMPLES) {
-            most = reject_each_statement(harness, dependency, sample).await?.max(most);
-        }
-        if !reject_within_batch(harness, dependency, most).await? && most == 0 {
-            return Err(not_tested(harness, dependency, "the records caused no statement that an error can hit"));
-        }
-        if samples > MAX_SAMPLES || most == MAX_MESSAGES {
-            return Err(RoundEnd::not_tested(format!(
-                "errors hit only the first {MAX_MESSAGES} statements of the first {MAX_SAMPLES} samples; give --feed one small sample of each kind"
-            )));
-        }
-        Ok(())
-    })
-    .await
+    for_each_dependency(harness, test_dependency).await
+}
+
+async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
+    require_readable_protocol(harness, dependency).await?;
+    learn_idle_messages(harness).await?;
+    harness.wait_for_rules().await?;
+    let samples = harness.feed.sample_count();
+    let mut max_statements = 0;
+    for sample in 0..samples.min(MAX_SAMPLES) {
+        let statements = reject_each_statement(harness, dependency, sample).await?;
+        max_statements = max_statements.max(statements);
+    }
+    let has_hit_batch = reject_within_batch(harness, dependency, max_statements).await?;
+    if !has_hit_batch && max_statements == 0 {
+        let why = "the records caused no statement that an error can hit";
+        return Err(not_tested(harness, dependency, why));
+    }
+    if samples > MAX_SAMPLES || max_statements == MAX_MESSAGES {
+        return Err(sweep_was_cut("statements"));
+    }
+    Ok(())
 }
 
 /// Returns the number of statements that the records of this sample have caused.
@@ -66,7 +69,7 @@ async fn reject_each_statement(
     Ok(MAX_MESSAGES)
 }
 
-/// Lets the statements of one record pass, and hits the next one under load. Returns whether that has come.
+/// Lets the statements of one record pass, and hits the next one under load. Returns whether a statement got the error.
 async fn reject_within_batch(
     harness: &mut Harness<'_>,
     dependency: usize,
@@ -75,7 +78,7 @@ async fn reject_within_batch(
     let mut passed = 0..per_record;
     let held = harness.relays[dependency].reject_first(move |_| passed.next().is_none());
     harness.feed(Input::Burst)?;
-    let within = (3 * harness.profile.commit_interval).max(harness.plan.options.settle);
+    let within = batch_timeout(harness);
     harness
         .wait(Load::Steady, within, |_| !held.is_empty())
         .await?;
@@ -106,8 +109,12 @@ async fn require_readable_protocol(harness: &mut Harness<'_>, dependency: usize)
     }
     let why = match relay.protocol() {
         Protocol::Postgres | Protocol::Http => return Ok(()),
-        Protocol::PostgresWithTls => "it requires TLS; to test them, allow sslmode=prefer",
-        Protocol::Other => "that needs PostgreSQL, or HTTP/1 without TLS",
+        Protocol::PostgresWithTls => {
+            "the connection requires TLS; if the server also works without TLS, set sslmode=prefer"
+        }
+        Protocol::Other => {
+            "the test can inject errors only into PostgreSQL, and into HTTP/1 without TLS"
+        }
     };
     Err(not_tested(harness, dependency, why))
 }

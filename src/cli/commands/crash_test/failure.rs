@@ -49,7 +49,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "name the variable that has the URL with --dependency, or put the URL into the rule, as in postgresql://app@localhost/shop#invoices.order_id"
         }
         CrashTestError::Store(_) => {
-            "check the URL and the names in the rule, which are case-sensitive; PGUSER and PGPASSWORD complete a URL"
+            "check the URL and the names in the rule, which are case-sensitive; if the URL has no user or password, set PGUSER and PGPASSWORD"
         }
         CrashTestError::Search(_) => {
             "name the output with --expect 'TOPIC -> postgres:TABLE.COLUMN'"
@@ -58,7 +58,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "name its input with --feed TOPIC, or feed it through another way with --feed-command"
         }
         CrashTestError::RejectedInput(_) => {
-            "put a record that it accepts into a file, and name that with --feed TOPIC=FILE"
+            "put a record that it accepts into a file, and name that with --feed TOPIC=FILE; if it rejects ids of nine digits, give --expect and --reset"
         }
         CrashTestError::NoIdField(_) => {
             "name that field and the output, as in --expect 'TOPIC.FIELD -> OUTPUT'; an output is TOPIC.FIELD, postgres:TABLE.COLUMN or exec:COMMAND"

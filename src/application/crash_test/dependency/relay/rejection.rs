@@ -22,7 +22,7 @@ pub(crate) struct Statement {
     occurrence: u32,
 }
 
-/// A statement whose error is delayed until this is dropped.
+/// Delays the error of a statement until this value is dropped.
 pub(crate) struct HeldRejection {
     pub statement: Statement,
     _release_on_drop: oneshot::Sender<()>,

@@ -1,8 +1,9 @@
-//! Holds each message that a record causes, one for each record.
+//! Feeds one record at a time, and holds a different message each time.
 //!
 //! The idle service gets one record, and its first message is held. With the next record it is the second message, and so
 //! on, until a record is done with fewer. The positions shift if a driver prepares a statement, or a pool checks a
-//! connection. So the sweep ends with those messages of that last record that look unlike any that it has held.
+//! connection, and a shift can skip a message. So the sweep compares the last record's messages with the held ones, and
+//! then holds each skipped message.
 
 use tokio::time::Instant;
 
@@ -16,13 +17,18 @@ use crate::crash_test::wait_limits::MOMENT;
 pub(crate) struct MessageSweep {
     sample: u64,
     first_number: u32,
-    /// That of the message that was held last.
+    /// The position of the last held message.
     pub position: MessagePosition,
     /// The number of messages of a whole record. It stays `None` if there are too many.
     pub length: Option<u32>,
     held: Vec<MessageId>,
-    /// The messages that the count has stepped over, with their numbers.
-    skipped: Vec<(u32, MessageId)>,
+    skipped: Vec<SkippedMessage>,
+}
+
+/// A message of the last record that looks unlike all held ones.
+struct SkippedMessage {
+    number: u32,
+    id: MessageId,
 }
 
 impl MessageSweep {
@@ -61,12 +67,16 @@ impl MessageSweep {
             self.skipped = (1..)
                 .zip(all)
                 .filter(|(number, id)| *number >= self.first_number && !self.held.contains(id))
+                .map(|(number, id)| SkippedMessage { number, id })
                 .collect();
         }
-        while let Some((number, id)) = self.skipped.pop() {
+        while let Some(SkippedMessage { number, id }) = self.skipped.pop() {
             self.position.number = number;
-            if let Some(message) = self.hold(harness, HoldTarget::Like(id)).await? {
-                return Ok(Some(message));
+            // A message whose length varies can only be found by its position.
+            for target in [HoldTarget::Like(id), HoldTarget::Number(number)] {
+                if let Some(message) = self.hold(harness, target).await? {
+                    return Ok(Some(message));
+                }
             }
         }
         Ok(None)

@@ -87,7 +87,7 @@ async fn hit_messages_to(
     let samples = harness.feed.sample_count();
     let mut is_complete = samples <= MAX_SAMPLES;
     let mut has_hit = false;
-    let mut last_length = 0;
+    let mut messages_per_record = 0;
     for sample in 0..samples.min(MAX_SAMPLES) {
         let mut sweep = MessageSweep::new(dependency, sample, 1);
         while let Some(message) = sweep.hold_next(harness).await? {
@@ -97,15 +97,15 @@ async fn hit_messages_to(
             harness.catch_up().await?;
         }
         is_complete &= sweep.length.is_some();
-        last_length = sweep.length.unwrap_or(MAX_MESSAGES);
+        messages_per_record = sweep.length.unwrap_or(MAX_MESSAGES);
     }
-    // A later message than those of the last record falls into the middle of a batch.
+    // The second message after those of one record falls into the middle of a batch.
     let position = MessagePosition {
         dependency,
-        number: last_length + 2,
+        number: messages_per_record + 2,
         load: Load::Steady,
     };
-    let Some(message) = hold_message_of_batch(harness, position).await? else {
+    let Some(message) = hold_message_of_batch(harness, position, messages_per_record).await? else {
         return Err(missed_dependency(harness, dependency));
     };
     has_hit |= inject(harness, message, position).await?;
@@ -114,11 +114,21 @@ async fn hit_messages_to(
         return Err(missed_dependency(harness, dependency));
     }
     if !is_complete {
-        return Err(RoundEnd::not_tested(format!(
-            "faults hit only the first {MAX_MESSAGES} messages of the first {MAX_SAMPLES} samples; give --feed one small sample of each kind"
-        )));
+        return Err(sweep_was_cut("messages"));
     }
     Ok(())
+}
+
+/// The end of a round that has reached [`MAX_MESSAGES`] or [`MAX_SAMPLES`]. `targets` names what its faults hit.
+pub(crate) fn sweep_was_cut(targets: &str) -> RoundEnd {
+    RoundEnd::not_tested(format!(
+        "faults hit only the first {MAX_MESSAGES} {targets} of the first {MAX_SAMPLES} samples; give --feed one small sample of each kind"
+    ))
+}
+
+/// How long a service may collect records before it writes them as one batch.
+pub(crate) fn batch_timeout(harness: &Harness<'_>) -> Duration {
+    (3 * harness.profile.commit_interval).max(harness.plan.options.settle)
 }
 
 /// Watches the service without any input, once for each test, so that its pings are not counted as messages.
@@ -143,6 +153,7 @@ pub(crate) async fn learn_idle_messages(harness: &mut Harness<'_>) -> Outcome {
 async fn hold_message_of_batch(
     harness: &mut Harness<'_>,
     position: MessagePosition,
+    messages_per_record: u32,
 ) -> Outcome<Option<HeldMessage>> {
     let relay = &harness.relays[position.dependency];
     let mut held = relay.hold_message(
@@ -152,11 +163,10 @@ async fn hold_message_of_batch(
     // Under load a connection always works on some record, so its pings would count for ever.
     relay.note_record_done();
     harness.feed(Input::Burst)?;
-    let single_record_has_messages = position.number > 2;
-    let within = if single_record_has_messages {
+    let within = if messages_per_record > 0 {
         harness.wait_limits().for_step()
     } else {
-        (3 * harness.profile.commit_interval).max(harness.plan.options.settle)
+        batch_timeout(harness)
     };
     harness
         .wait(Load::Steady, within, |_| !held.is_empty())

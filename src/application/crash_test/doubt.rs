@@ -1,0 +1,121 @@
+//! A failure gives the verdict UNKNOWN if the test's own guess, or data from before the test, could explain it.
+
+use chronik_supervisor::FaultApi;
+
+use super::Round;
+use super::error::CrashTestError;
+use super::harness::Harness;
+use crate::checks::amount::Totals;
+use crate::checks::matching::{Matching, Occurrence};
+use crate::finding::FindingKind;
+use crate::report::ApplicationReport;
+
+/// Why a failure of this round may not be the service's mistake, and what would decide that.
+pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<String> {
+    if !harness.plan.has_guessed_rules {
+        return explain_by_unnamed_id(harness, round)
+            .or_else(|| explain_by_old_data(harness, round))
+            .or_else(|| explain_amount_by_dead_letters(harness));
+    }
+    if !round.has_fault() {
+        return Some("the guessed rule does not hold even without a fault, so it may be wrong; give the rule with --expect".into());
+    }
+    if let Some(doubt) = explain_by_dead_letter_topic(harness) {
+        return Some(doubt);
+    }
+    explain_by_dead_letter_table(harness).await.unwrap_or_else(|error| {
+        Some(format!("the test could not look for a table of dead letters ({error}); give the rule with --expect"))
+    })
+}
+
+fn explain_by_dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
+    let topic = harness.checker.recording.late_output()?;
+    let rule = &harness.plan.options.rules[0];
+    Some(format!(
+        "the service has also written to {topic}, which may have its dead letters; if so, use --expect '{} -> {topic}|{}'",
+        rule.input,
+        rule.output_text()
+    ))
+}
+
+/// Looks for a table that has a lost id, but lacks an id that has arrived.
+async fn explain_by_dead_letter_table(
+    harness: &Harness<'_>,
+) -> Result<Option<String>, CrashTestError> {
+    for rule in &harness.plan.options.rules {
+        let matching = Matching::new(rule, &harness.checker.recording);
+        let inputs = matching.inputs.committed.values().flatten();
+        let (arrived, lost): (Vec<&Occurrence<'_>>, _) =
+            inputs.partition(|input| matching.outputs.committed.contains_key(&input.id));
+        let Some((arrived, lost)) = arrived.first().zip(lost.first()) else {
+            continue;
+        };
+        let regular = harness.environment.tables_with(arrived.id_text).await?;
+        let with_lost_id = harness.environment.tables_with(lost.id_text).await?;
+        if let Some(table) = with_lost_id.iter().find(|table| !regular.contains(table)) {
+            return Ok(Some(format!(
+                "the table {table} contains an id that the output lacks, so it may hold dead letters; if so, use --expect '{rule}|postgres:{table}.COLUMN'"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// A rule for an amount names no id. If the test has numbered the wrong field of the samples, a correct service counts
+/// each sample once, or never.
+fn explain_by_unnamed_id(harness: &Harness<'_>, round: Round) -> Option<String> {
+    let plan = &harness.plan;
+    let has_samples = plan.feed.topics.values().any(|samples| !samples.is_empty());
+    let has_only_amounts = plan.options.rules.iter().all(|rule| rule.amount.is_some());
+    let has_counted_few = |rule| {
+        let totals = Totals::of(&Matching::new(rule, &harness.checker.recording));
+        totals
+            .is_ok_and(|totals| totals.is_too_low() && totals.done() <= harness.feed.sample_count())
+    };
+    let doubt = "the service may take the records for duplicates, because no rule names their id; add a rule such as 'TOPIC.FIELD -> postgres:TABLE.COLUMN'";
+    (!round.has_fault()
+        && has_samples
+        && has_only_amounts
+        && plan.options.rules.iter().any(has_counted_few))
+    .then(|| doubt.into())
+}
+
+fn explain_by_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
+    // A service that commits nothing may keep its offsets in the store, and meet the old ones only after a restart.
+    let may_have_old_offsets = harness.has_step(FaultApi::Fetch) && !harness.has_committed();
+    let mut listings = harness.checker.topics.listings.values();
+    let has_stored_nothing =
+        harness.has_uncleaned_store() && listings.all(|listing| listing.ids.is_empty());
+    let has_old_data =
+        has_stored_nothing || (harness.plan.reset.is_none() && harness.may_have_old_data());
+    (has_old_data && (!round.has_fault() || may_have_old_offsets)).then(|| {
+        "offsets or ids of an earlier test could explain this, and so could the nine digits of the new ids; empty the store with --reset COMMAND".into()
+    })
+}
+
+/// An amount has only one store, so it is too low if some inputs have become dead letters.
+fn explain_amount_by_dead_letters(harness: &Harness<'_>) -> Option<String> {
+    let report = ApplicationReport::new(harness.checker.recording.clone());
+    if report.findings.first()?.kind != FindingKind::WrongAmount {
+        return None;
+    }
+    let recording = &report.recording;
+    let matchings: Vec<_> = recording
+        .options
+        .rules
+        .iter()
+        .map(|rule| Matching::new(rule, recording))
+        .collect();
+    let may_have_dead_letters =
+        recording.late_output().is_some() || matchings.iter().any(uses_alternatives);
+    let doubt = "the service may have written dead letters, which an amount cannot count; choose other rounds with --only";
+    (may_have_dead_letters && matchings.iter().any(has_too_low_amount)).then(|| doubt.into())
+}
+
+fn has_too_low_amount(matching: &Matching<'_>) -> bool {
+    matching.rule.amount.is_some() && Totals::of(matching).is_ok_and(Totals::is_too_low)
+}
+
+fn uses_alternatives(matching: &Matching<'_>) -> bool {
+    matching.rule.outputs.len() > 1 && matching.unused_outputs().next().is_none()
+}

@@ -3,33 +3,60 @@
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// With this many contents of one length, the contents vary, as with a request id or with TLS.
+/// With this many contents of one kind, the contents vary, as with a request id or with TLS.
 const MAX_CONTENTS: usize = 3;
 
-/// By length: the hashes of the contents. They never leave the memory.
+/// The hashes of the contents of each kind of message. They never leave the memory.
 #[derive(Debug, Default)]
-pub(super) struct IdleMessages(HashMap<usize, HashSet<u64>>);
+pub(super) struct IdleMessages(HashMap<MessageKind, HashSet<u64>>);
 
-impl IdleMessages {
-    pub(super) fn insert(&mut self, message: &[u8]) {
-        if !self.contains(message) {
-            self.0
-                .entry(message.len())
-                .or_default()
-                .insert(hash(message));
+/// What stays the same in a message whose values vary.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct MessageKind {
+    length: usize,
+    shape_hash: u64,
+}
+
+/// A message as [`IdleMessages`] compares it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Fingerprint {
+    kind: MessageKind,
+    content_hash: u64,
+}
+
+impl Fingerprint {
+    /// `shape` is the statement of the message without its values, or empty if the relay cannot read it.
+    pub(super) fn new(message: &[u8], shape: &str) -> Self {
+        Self {
+            kind: MessageKind {
+                length: message.len(),
+                shape_hash: hash(shape.as_bytes()),
+            },
+            content_hash: hash(message),
         }
-    }
-
-    pub(super) fn contains(&self, message: &[u8]) -> bool {
-        self.0
-            .get(&message.len())
-            .is_some_and(|known| known.len() >= MAX_CONTENTS || known.contains(&hash(message)))
     }
 }
 
-fn hash(message: &[u8]) -> u64 {
+impl IdleMessages {
+    pub(super) fn insert(&mut self, message: Fingerprint) {
+        if !self.contains(message) {
+            self.0
+                .entry(message.kind)
+                .or_default()
+                .insert(message.content_hash);
+        }
+    }
+
+    pub(super) fn contains(&self, message: Fingerprint) -> bool {
+        self.0.get(&message.kind).is_some_and(|known| {
+            known.len() >= MAX_CONTENTS || known.contains(&message.content_hash)
+        })
+    }
+}
+
+fn hash(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
-    message.hash(&mut hasher);
+    bytes.hash(&mut hasher);
     hasher.finish()
 }
 
@@ -41,9 +68,25 @@ mod tests {
     fn a_ping_is_known_by_its_content_or_by_its_length_if_the_content_varies() {
         let mut idle = IdleMessages::default();
         for ping in ["PING", "PING", "PING", "hello 1", "hello 2", "hello 3"] {
-            idle.insert(ping.as_bytes());
+            idle.insert(Fingerprint::new(ping.as_bytes(), ""));
         }
-        assert!(idle.contains(b"PING") && idle.contains(b"hello 4"));
-        assert!(!idle.contains(b"EXEC") && !idle.contains(b"SET order 1"));
+        assert!(
+            idle.contains(Fingerprint::new(b"PING", ""))
+                && idle.contains(Fingerprint::new(b"hello 4", ""))
+        );
+        assert!(
+            !idle.contains(Fingerprint::new(b"EXEC", ""))
+                && !idle.contains(Fingerprint::new(b"SET order 1", ""))
+        );
+    }
+
+    #[test]
+    fn a_varying_statement_hides_no_other_statement_of_its_length() {
+        let mut idle = IdleMessages::default();
+        for poll in [b"1", b"2", b"3"] {
+            idle.insert(Fingerprint::new(poll, "update totals"));
+        }
+        assert!(idle.contains(Fingerprint::new(b"4", "update totals")));
+        assert!(!idle.contains(Fingerprint::new(b"4", "insert into invoices")));
     }
 }

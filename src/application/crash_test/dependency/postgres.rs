@@ -124,6 +124,29 @@ impl PostgresSession {
         forwarded
     }
 
+    /// The text of the statements that these bytes of the client send, prepare or bind.
+    pub(super) fn statements_in(&self, bytes: &[u8]) -> String {
+        let mut rest = BytesMut::from(bytes);
+        let statement_of = |message: BytesMut| match message[0] {
+            MESSAGE_TYPE_BYTE_QUERY => Some(decode::<Query>(&message)?.query),
+            MESSAGE_TYPE_BYTE_PARSE => Some(decode::<Parse>(&message)?.query),
+            MESSAGE_TYPE_BYTE_BIND => {
+                // The unnamed statement may be about to change.
+                let name = decode::<Bind>(&message)?.statement_name;
+                self.statements
+                    .get(&name)
+                    .filter(|_| name.is_some() || bytes[0] == MESSAGE_TYPE_BYTE_BIND)
+                    .cloned()
+            }
+            _ => None,
+        };
+        let is_between_messages = self.phase == Phase::Messages && self.from_client.is_empty();
+        std::iter::from_fn(|| take_message(&mut rest, 1))
+            .take_while(|_| is_between_messages)
+            .filter_map(statement_of)
+            .collect()
+    }
+
     fn next_client_message(&mut self) -> Option<BytesMut> {
         // Only the startup message has no type.
         let type_bytes = usize::from(self.phase == Phase::Messages);
@@ -376,6 +399,18 @@ mod tests {
             session.response(&[&error, READY, READY].concat()),
             [&error, READY].concat()
         );
+    }
+
+    #[test]
+    fn a_bind_has_the_text_of_its_prepared_statement() {
+        let mut session = PostgresSession::default();
+        send(&mut session, STARTUP);
+        let name = Some(String::from("s1"));
+        let parse = Parse::new(name.clone(), "update totals".into(), Vec::new());
+        send(&mut session, &encoded(&parse));
+        let bind = Bind::new(None, name, Vec::new(), Vec::new(), Vec::new());
+        assert_eq!(session.statements_in(&encoded(&bind)), "update totals");
+        assert_eq!(session.statements_in(&parse_and_bind("commit")), "commit");
     }
 
     #[test]

@@ -1,12 +1,24 @@
 //! Recognizes the protocol of a connection, and replaces a message by an error of that protocol. It does no I/O.
 
+use std::sync::LazyLock;
+
 use bytes::BytesMut;
+use regex::Regex;
 
 use super::postgres::PostgresSession;
 
 const UNAVAILABLE: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nContent-Length: 24\r\n\
     Retry-After: 1\r\nConnection: close\r\n\r\ninjected by chronik-dev\n";
+
+/// Begins each record of TLS after the handshake.
+const TLS_DATA: &[u8] = &[0x17, 0x03];
+/// Fewer printable bytes in a row may be part of a binary number.
+const MIN_TEXT_BYTES: usize = 6;
+
+/// A string in quotes, or a word with a digit.
+static VALUE: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"'(?:[^']|'')*'|[\w-]*\d[\w-]*").expect("the pattern is valid"));
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Protocol {
@@ -52,6 +64,16 @@ impl Conversation {
             Self::Http | Self::RejectedHttp => Some(Protocol::Http),
             Self::Other => Some(Protocol::Other),
         }
+    }
+
+    /// What a message that begins with these bytes asks for, without its values. It is empty for an encrypted message.
+    pub(super) fn shape(&self, bytes: &[u8]) -> String {
+        let text = match self {
+            _ if bytes.starts_with(TLS_DATA) => String::new(),
+            Self::Postgres(session) => session.statements_in(bytes),
+            _ => http_request_line(bytes).unwrap_or_else(|| readable_text(bytes)),
+        };
+        without_values(&text)
     }
 
     pub(super) fn request(&mut self, bytes: &[u8], interference: Interference<'_>) -> Forwarded {
@@ -102,6 +124,20 @@ impl Conversation {
             Self::Other
         }
     }
+}
+
+/// Puts `?` in the place of each value.
+pub(super) fn without_values(text: &str) -> String {
+    VALUE.replace_all(text, "?").into_owned()
+}
+
+/// The text in a message of an unknown protocol, such as a statement of MySQL or a command of Redis.
+fn readable_text(bytes: &[u8]) -> String {
+    bytes
+        .split(|byte| !byte.is_ascii_graphic() && !byte.is_ascii_whitespace())
+        .filter(|run| run.len() >= MIN_TEXT_BYTES)
+        .map(String::from_utf8_lossy)
+        .collect()
 }
 
 /// The method and the path, if these bytes begin a request.

@@ -12,6 +12,7 @@ use super::{
     DependencyRelay, HeldMessage, HeldResponse, HoldScope, HoldTarget, MessageId, RelayMode,
     RelayState, TlsPolicy, lock,
 };
+use crate::crash_test::dependency::idle_messages::Fingerprint;
 use crate::crash_test::dependency::protocol::{Conversation, Forwarded, Interference};
 
 const BUFFER_BYTES: usize = 16 << 10;
@@ -118,16 +119,17 @@ impl DependencyRelay {
         message: &[u8],
         connection: &mut Connection,
     ) -> Option<oneshot::Receiver<oneshot::Sender<HeldResponse>>> {
+        let fingerprint = Fingerprint::new(message, &connection.conversation.shape(message));
         let mut state = lock(&self.state);
         state.message_count += 1;
         if state.message_times.len() < MAX_MESSAGE_TIMES {
             state.message_times.push(Instant::now());
         }
         if matches!(state.mode, RelayMode::LearnIdle) {
-            state.idle.get_or_insert_default().insert(message);
+            state.idle.get_or_insert_default().insert(fingerprint);
         }
         connection.response_hold = None;
-        connection.is_counted = connection.is_for_a_record(message, &state);
+        connection.is_counted = connection.is_for_a_record(fingerprint, &state);
         if !connection.is_counted {
             return None;
         }
@@ -171,7 +173,7 @@ impl Connection {
     }
 
     /// A message that the idle service also sends counts if it follows one that it does not send.
-    fn is_for_a_record(&mut self, message: &[u8], state: &RelayState) -> bool {
+    fn is_for_a_record(&mut self, message: Fingerprint, state: &RelayState) -> bool {
         self.is_working = state
             .idle
             .as_ref()

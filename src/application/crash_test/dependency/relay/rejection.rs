@@ -4,14 +4,10 @@
 //! prepares a statement or a pool checks a connection, so a count of messages could step over a statement.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
 
-use regex::Regex;
 use tokio::sync::oneshot;
 
-/// A string in quotes, or a word with a digit.
-static VALUE: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"'(?:[^']|'')*'|[\w-]*\d[\w-]*").expect("the pattern is valid"));
+use crate::crash_test::dependency::protocol::without_values;
 
 /// An SQL statement or an HTTP request, without what differs from one record to the next.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -50,7 +46,7 @@ impl PendingRejection {
 
     /// If this statement gets the error, returns a channel that closes when the test releases it.
     pub(super) fn offer(&mut self, text: &str) -> Option<oneshot::Receiver<()>> {
-        let shape = VALUE.replace_all(text, "?").into_owned();
+        let shape = without_values(text);
         let occurrence = self.occurrences.entry(shape.clone()).or_default();
         *occurrence += 1;
         let statement = Statement {

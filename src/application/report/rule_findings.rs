@@ -102,8 +102,13 @@ fn lost(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> Finding {
 
 /// A record that seems lost may be in a topic of dead letters that the rule does not name.
 pub(super) fn with_dead_letter_hint(finding: Finding, recording: &Recording) -> Finding {
-    let is_loss = finding.kind == FindingKind::MissingOutput;
-    match is_loss.then(|| recording.late_output()).flatten() {
+    // The doubt about a guessed rule names that topic already.
+    let has_doubt = recording
+        .crash_test
+        .as_ref()
+        .is_some_and(|test| test.doubt.is_some());
+    let needs_hint = finding.kind == FindingKind::MissingOutput && !has_doubt;
+    match needs_hint.then(|| recording.late_output()).flatten() {
         Some(topic) => finding.detail(format!(
             "after a fault, the service has also written to {topic}; if that topic has its dead letters, add |{topic} to the rule"
         )),

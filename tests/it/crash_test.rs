@@ -234,7 +234,7 @@ fn without_options_the_test_guesses_the_rule_and_finds_the_bug() {
 
 #[test]
 fn the_crash_test_fails_if_the_service_produces_no_output() {
-    let feed = r#"--feed-command=seq -f '{"id":%g}' $FEED_FIRST $((FEED_FIRST + FEED_COUNT - 1)) | $BIN produce a"#;
+    let feed = r#"--feed-command=seq -f '{"id":%.0f}' $FEED_FIRST $((FEED_FIRST + FEED_COUNT - 1)) | $BIN produce a"#;
     let (code, verdict) = crash_test(&User::new(), &[feed, COPY_RULE], SINK);
     assert_eq!((code, results(&verdict)), (1, vec!["fail"]), "{verdict}");
     let clients = verdict["data"]["clients"].as_array().unwrap();

@@ -154,7 +154,11 @@ fn a_service_behind_a_start_script_finishes_its_shutdown() {
 #[test]
 fn a_feed_command_that_fails_is_run_again() {
     let feed = "--feed-command=[ $FEED_FIRST != 1 ] && $BIN produce a -k $FEED_FIRST --count 1";
-    let (code, verdict) = crash_test(&User::new(), &[feed, SINK_RULE, "--only=no-fault"], SINK);
+    let (code, verdict) = crash_test(
+        &User::new(),
+        &[feed, SINK_RULE, "--reset=true", "--only=no-fault"],
+        SINK,
+    );
     assert_eq!(code, 0, "{verdict}");
 }
 

@@ -72,7 +72,7 @@ fn explain_by_unnamed_id(harness: &Harness<'_>, round: Round) -> Option<String> 
         totals
             .is_ok_and(|totals| totals.is_too_low() && totals.done() <= harness.feed.sample_count())
     };
-    let doubt = "the service may take the records for duplicates, because no rule names their id; add a rule such as 'TOPIC.FIELD -> postgres:TABLE.COLUMN'";
+    let doubt = "no rule names the id of the samples, so the test may have numbered the wrong field; name it in a second rule, such as 'TOPIC.FIELD -> postgres:TABLE.COLUMN'";
     (!round.has_fault()
         && has_samples
         && has_only_amounts
@@ -89,7 +89,7 @@ fn explain_by_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
     let has_old_data =
         has_stored_nothing || (harness.plan.reset.is_none() && harness.may_have_old_data());
     (has_old_data && (!round.has_fault() || may_have_old_offsets)).then(|| {
-        "offsets or ids of an earlier test could explain this, and so could the nine digits of the new ids; empty the store with --reset COMMAND".into()
+        "offsets or ids of an earlier test could explain this, and so could the nine digits of the new ids; with --reset COMMAND, the test empties the store and its ids begin at 1".into()
     })
 }
 

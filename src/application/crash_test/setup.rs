@@ -152,7 +152,8 @@ async fn prepare_feed(harness: &mut Harness<'_>, mut first: u64) -> Outcome {
         let old_ids = list_old_ids(&*harness.environment, store).await?;
         topics.listings.entry(store.clone()).or_default().old_ids = old_ids;
     }
-    if harness.may_have_old_data() || harness.has_uncleaned_store() {
+    // Any service may remember ids, even in a store that the test cannot see.
+    if plan.reset.is_none() || harness.may_have_old_data() {
         let old_ids = harness
             .checker
             .topics

@@ -47,6 +47,13 @@ impl IdleMessages {
         }
     }
 
+    /// Whether some messages are recognized by their length alone.
+    pub(super) fn may_hide_others(&self) -> bool {
+        self.0
+            .iter()
+            .any(|(kind, known)| kind.shape_hash == hash(b"") && known.len() >= MAX_CONTENTS)
+    }
+
     pub(super) fn contains(&self, message: Fingerprint) -> bool {
         self.0.get(&message.kind).is_some_and(|known| {
             known.len() >= MAX_CONTENTS || known.contains(&message.content_hash)
@@ -70,6 +77,7 @@ mod tests {
         for ping in ["PING", "PING", "PING", "hello 1", "hello 2", "hello 3"] {
             idle.insert(Fingerprint::new(ping.as_bytes(), ""));
         }
+        assert!(idle.may_hide_others());
         assert!(
             idle.contains(Fingerprint::new(b"PING", ""))
                 && idle.contains(Fingerprint::new(b"hello 4", ""))
@@ -88,5 +96,6 @@ mod tests {
         }
         assert!(idle.contains(Fingerprint::new(b"4", "update totals")));
         assert!(!idle.contains(Fingerprint::new(b"4", "insert into invoices")));
+        assert!(!idle.may_hide_others());
     }
 }

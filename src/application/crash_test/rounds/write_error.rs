@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::shared::messages::{
     MAX_MESSAGES, MAX_SAMPLES, batch_timeout, for_each_dependency, learn_idle_messages,
-    record_fault, sweep_was_cut,
+    record_fault, sweep_was_cut, try_without_tls,
 };
 use crate::crash_test::dependency::{HeldRejection, Protocol, Statement};
 use crate::crash_test::error::{Outcome, RoundEnd};
@@ -124,26 +124,4 @@ fn not_tested(harness: &Harness<'_>, dependency: usize, why: &str) -> RoundEnd {
     RoundEnd::not_tested(format!(
         "error responses of {address} were not tested, because {why}"
     ))
-}
-
-/// Most clients ask for TLS, and go on without it. One that requires TLS fails to connect, so it gets another start.
-async fn try_without_tls(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
-    let relay = harness.relays[dependency].clone();
-    harness.stop().await?;
-    relay.decline_tls();
-    record_fault(harness, dependency, DependencyFault::DeclineTls).await?;
-    harness.spawn().await?;
-    let has_tried = |harness: &Harness<'_>| harness.has_started() || relay.requires_tls();
-    harness
-        .wait_for("the service to start", Load::Idle, has_tried)
-        .await?;
-    if !relay.requires_tls() {
-        // The service may connect only for its first record.
-        harness.feed(Input::Burst)?;
-        harness.wait_for_rules_or(|| relay.requires_tls()).await?;
-    }
-    if relay.requires_tls() {
-        harness.redeploy().await?;
-    }
-    Ok(())
 }

@@ -130,6 +130,14 @@ impl DependencyRelay {
         lock(&self.state).idle.is_some()
     }
 
+    /// Whether a write could be taken for a message of the idle service, because the relay can read neither.
+    pub(crate) fn may_miss_writes(&self) -> bool {
+        lock(&self.state)
+            .idle
+            .as_ref()
+            .is_some_and(IdleMessages::may_hide_others)
+    }
+
     pub(crate) fn hold_message(
         &self,
         target: HoldTarget,

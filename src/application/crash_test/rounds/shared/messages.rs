@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::message_sweep::MessageSweep;
 use crate::crash_test::dependency::{
-    DependencyRelay, HeldMessage, HeldResponse, HoldScope, HoldTarget,
+    DependencyRelay, HeldMessage, HeldResponse, HoldScope, HoldTarget, Protocol,
 };
 use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
 use crate::crash_test::feed::Input;
@@ -105,12 +105,19 @@ async fn hit_messages_to(
         number: messages_per_record + 2,
         load: Load::Steady,
     };
-    let Some(message) = hold_message_of_batch(harness, position, messages_per_record).await? else {
-        return Err(missed_dependency(harness, dependency));
-    };
-    has_hit |= inject(harness, message, position).await?;
-    harness.release_all().await?;
-    if !has_hit {
+    let held = hold_message_of_batch(harness, position, messages_per_record).await?;
+    let has_hit_batch = held.is_some();
+    if let Some(message) = held {
+        has_hit |= inject(harness, message, position).await?;
+        harness.release_all().await?;
+    }
+    if harness.relays[dependency].may_miss_writes() {
+        let address = harness.plan.dependencies[dependency].address();
+        return Err(RoundEnd::not_tested(format!(
+            "the idle service also sends encrypted messages to {address}, and no fault has hit a write of the same length; test without TLS"
+        )));
+    }
+    if !has_hit || !has_hit_batch {
         return Err(missed_dependency(harness, dependency));
     }
     if !is_complete {
@@ -132,7 +139,44 @@ pub(crate) fn batch_timeout(harness: &Harness<'_>) -> Duration {
 }
 
 /// Watches the service without any input, once for each test, so that its pings are not counted as messages.
+///
+/// If encrypted pings to PostgreSQL could hide writes, the service gets another start without TLS.
 pub(crate) async fn learn_idle_messages(harness: &mut Harness<'_>) -> Outcome {
+    watch_idle_service(harness).await?;
+    for (dependency, relay) in harness.relays.clone().iter().enumerate() {
+        if relay.may_miss_writes()
+            && relay.protocol() == Protocol::PostgresWithTls
+            && !relay.requires_tls()
+        {
+            try_without_tls(harness, dependency).await?;
+        }
+    }
+    watch_idle_service(harness).await
+}
+
+/// Most clients ask for TLS, and go on without it. One that requires TLS fails to connect, so it gets another start.
+pub(crate) async fn try_without_tls(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
+    let relay = harness.relays[dependency].clone();
+    harness.stop().await?;
+    relay.decline_tls();
+    record_fault(harness, dependency, DependencyFault::DeclineTls).await?;
+    harness.spawn().await?;
+    let has_tried = |harness: &Harness<'_>| harness.has_started() || relay.requires_tls();
+    harness
+        .wait_for("the service to start", Load::Idle, has_tried)
+        .await?;
+    if !relay.requires_tls() {
+        // The service may connect only for its first record.
+        harness.feed(Input::Burst)?;
+        harness.wait_for_rules_or(|| relay.requires_tls()).await?;
+    }
+    if relay.requires_tls() {
+        harness.redeploy().await?;
+    }
+    Ok(())
+}
+
+async fn watch_idle_service(harness: &mut Harness<'_>) -> Outcome {
     if harness
         .relays
         .iter()

@@ -15,6 +15,7 @@ pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<St
     if !harness.plan.has_guessed_rules {
         return explain_by_unnamed_id(harness, round)
             .or_else(|| explain_by_old_data(harness, round))
+            .or_else(|| explain_by_long_ids(harness, round))
             .or_else(|| explain_amount_by_dead_letters(harness));
     }
     if !round.has_fault() {
@@ -65,7 +66,6 @@ async fn explain_by_dead_letter_table(
 /// each sample once, or never.
 fn explain_by_unnamed_id(harness: &Harness<'_>, round: Round) -> Option<String> {
     let plan = &harness.plan;
-    let has_samples = plan.feed.topics.values().any(|samples| !samples.is_empty());
     let has_only_amounts = plan.options.rules.iter().all(|rule| rule.amount.is_some());
     let has_counted_few = |rule| {
         let totals = Totals::of(&Matching::new(rule, &harness.checker.recording));
@@ -74,10 +74,34 @@ fn explain_by_unnamed_id(harness: &Harness<'_>, round: Round) -> Option<String> 
     };
     let doubt = "no rule names the id of the samples, so the test may have numbered the wrong field; name it in a second rule, such as 'TOPIC.FIELD -> postgres:TABLE.COLUMN'";
     (!round.has_fault()
-        && has_samples
+        && has_samples(harness)
         && has_only_amounts
         && plan.options.rules.iter().any(has_counted_few))
     .then(|| doubt.into())
+}
+
+/// The ids of the feed are longer than those of most samples, so a service that accepts its samples may reject them all.
+fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
+    let plan = &harness.plan;
+    let has_no_output = |rule| {
+        Matching::new(rule, &harness.checker.recording)
+            .outputs
+            .committed
+            .is_empty()
+    };
+    let has_long_ids = has_samples(harness) && plan.reset.is_none();
+    (!round.has_fault() && has_long_ids && plan.options.rules.iter().all(has_no_output)).then(|| {
+        "the service may reject the ids of nine digits that the test has put into the samples; with --reset true, they begin at 1".into()
+    })
+}
+
+fn has_samples(harness: &Harness<'_>) -> bool {
+    harness
+        .plan
+        .feed
+        .topics
+        .values()
+        .any(|samples| !samples.is_empty())
 }
 
 fn explain_by_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {

@@ -289,7 +289,17 @@ pub(crate) fn id_of(side: &Side, topic: &str, record: &Record) -> Option<String>
     for field in path.split('.') {
         json = member(json, field)?.get();
     }
-    serde_json::from_str(json).unwrap_or_else(|_| Some(json.to_owned()))
+    serde_json::from_str(json).unwrap_or_else(|_| Some(without_fraction(json)))
+}
+
+/// Some libraries, such as Gson, write each number as a double. This turns `7.0` and `1.7E8` into integers again.
+fn without_fraction(json: &str) -> String {
+    match json.parse::<f64>() {
+        Ok(number) if json.contains(['.', 'e', 'E']) && number.fract() == 0.0 => {
+            format!("{number:.0}")
+        }
+        _ => json.to_owned(),
+    }
 }
 
 /// The field of a JSON object with this name, or the element of an array with this index.
@@ -305,4 +315,21 @@ pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a RawValue> {
 /// stay different.
 fn key_text(key: &[u8]) -> String {
     std::str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_that_is_written_as_a_double_equals_the_integer() {
+        for (json, id) in [
+            ("7.0", "7"),
+            ("1.76715203E8", "176715203"),
+            ("19.5", "19.5"),
+            ("9007199254740993", "9007199254740993"),
+        ] {
+            assert_eq!(without_fraction(json), id);
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Prepares the topics, the store and the relays, and starts the service for the first time.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use chronik_model::ClusterSpec;
 use chronik_model::rule::{Rule, Side};
@@ -160,10 +160,7 @@ async fn prepare_feed(harness: &mut Harness<'_>, mut first: u64) -> Outcome {
             .listings
             .values()
             .flat_map(|listing| &listing.old_ids);
-        first = first.max(first_unused(
-            UNIX_EPOCH.elapsed().unwrap_or_default(),
-            old_ids,
-        ));
+        first = first.max(first_unused(harness.environment.unix_time(), old_ids));
     }
     harness.feed.start_at(first);
     Ok(())

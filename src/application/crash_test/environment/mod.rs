@@ -31,6 +31,9 @@ type Result<T = ()> = std::result::Result<T, CrashTestError>;
 pub(super) trait Environment {
     fn properties(&self) -> &ClusterProperties;
 
+    /// The time since the Unix epoch, from which new ids are derived.
+    fn unix_time(&self) -> Duration;
+
     async fn activity(&self) -> Result<Activity>;
 
     async fn traffic(&self) -> Result<Traffic>;

@@ -1,7 +1,7 @@
 //! The environment of a real test. It uses the nodes' own ports, so all recorded traffic is that of the service.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use chronik_client::admin::{CoordinatorOf, NewTopic};
@@ -54,6 +54,10 @@ impl<'a> RunningCluster<'a> {
 impl Environment for RunningCluster<'_> {
     fn properties(&self) -> &ClusterProperties {
         &self.properties
+    }
+
+    fn unix_time(&self) -> Duration {
+        UNIX_EPOCH.elapsed().unwrap_or_default()
     }
 
     async fn activity(&self) -> Result<Activity> {

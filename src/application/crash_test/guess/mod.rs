@@ -6,7 +6,7 @@
 mod places;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use chronik_model::rule::{Rule, Side};
 use serde_json::Value;
@@ -150,8 +150,7 @@ async fn create_requested_topics(harness: &mut Harness<'_>) -> Outcome<NewTopics
 /// Feeds the inputs of the plan, and adds a rule for each whose ids come out. Removes the other inputs from the feed.
 /// Returns the first number that is still unused.
 pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
-    let mut next_number =
-        first_unused(UNIX_EPOCH.elapsed().unwrap_or_default(), std::iter::empty());
+    let mut next_number = first_unused(harness.environment.unix_time(), std::iter::empty());
     let earlier_exits = harness.instances.exits;
     let mut probes = Vec::new();
     for (topic, samples) in harness.plan.feed.topics.clone() {

@@ -224,6 +224,11 @@ impl Environment for ModelCluster {
         &self.properties
     }
 
+    /// The model starts at the epoch, so that each run of a test feeds the same ids to the same partitions.
+    fn unix_time(&self) -> Duration {
+        self.lock().now()
+    }
+
     async fn activity(&self) -> Result<Activity> {
         Ok(self.lock().activity.clone())
     }

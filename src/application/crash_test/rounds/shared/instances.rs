@@ -35,6 +35,8 @@ pub(crate) async fn spawn_second(harness: &mut Harness<'_>) -> Outcome {
 
 /// The first instance loses partitions, and gets them back. Returns whether a partition has moved.
 pub(crate) async fn scale_out_and_in(harness: &mut Harness<'_>) -> Outcome<bool> {
+    // An instance that starts quickly would otherwise take the partitions from one that has no records in hand.
+    harness.pass_time(Load::Steady, MOMENT).await?;
     harness.assign_new_members().await?;
     spawn_second(harness).await?;
     let has_moved = wait_for_second(harness).await?;

@@ -80,19 +80,16 @@ fn a_log_reset_to_a_snapshot_appends_new_records_at_the_end_offset_of_the_snapsh
     log.reset(at(5, 900), 1234, reset).unwrap();
     result.recv().unwrap().unwrap();
     append(&log, vec![data(6, 901, 2)]);
-    for reopened in [false, true] {
-        let storage = if reopened {
-            open(dir.path())
-        } else {
-            storage.clone()
-        };
-        let log = records(&storage, 0);
+    let check = |log: &GroupLog| {
         assert_eq!(log.state().purged, Some(at(5, 900)));
         assert_eq!((log.log_start(), log.log_end()), (1234, 1236));
         assert_eq!(all(&log).len(), 1);
         assert_eq!(log.read_batches(1234, 1236, 1).unwrap().len(), 161);
         assert_eq!(log.newest_snapshot().unwrap().unwrap().0, at(5, 900));
-    }
+    };
+    check(&log);
+    drop((log, storage));
+    check(&records(&open(dir.path()), 0));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 use std::ffi::OsString;
 
+use chronik_model::without_passwords;
 use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -113,6 +114,7 @@ pub(super) fn respell(root: &Command, mut words: Vec<OsString>) -> Vec<OsString>
 pub(super) fn explain(root: &Command, words: &[OsString], mut error: clap::Error) -> clap::Error {
     let command = NamedCommand::find(root, words);
     remove_hidden_commands(command.definition, &mut error);
+    hide_passwords(&mut error);
     let Some(refused) = refused_word(&error) else {
         return error;
     };
@@ -135,6 +137,14 @@ pub(super) fn explain(root: &Command, words: &[OsString], mut error: clap::Error
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
     }
     error
+}
+
+/// The error repeats an invalid value, such as a rule with the URL of a database.
+fn hide_passwords(error: &mut clap::Error) {
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
+        let shown = ContextValue::String(without_passwords(value));
+        error.insert(ContextKind::InvalidValue, shown);
+    }
 }
 
 fn remove_hidden_commands(parent: &Command, error: &mut clap::Error) {

@@ -161,3 +161,9 @@ fn the_command_of_the_user_is_not_respelled() {
     let typed = words("crash-test --topic a -- ./service --schema-registry 8081");
     assert_eq!(habits::respell(&Arguments::command(), typed.clone()), typed);
 }
+
+#[test]
+fn the_error_for_an_invalid_value_hides_a_password() {
+    let error = error_of("crash-test --expect postgresql://app:SECRET@db/shop -- ./service");
+    assert!(error.contains("'postgresql://app:***@db/shop'"), "{error}");
+}

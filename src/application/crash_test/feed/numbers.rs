@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// More than a test uses in a second, on average.
 const NUMBERS_PER_SECOND: u64 = 200;
-/// The numbers lie between this and twice this. Ten times such a number still fits a column of 32 bits.
+/// The numbers lie between this and twice this. They fit a column of 32 bits.
 const LOWEST: u64 = 100_000_000;
 /// More than one test uses.
 const NUMBERS_PER_TEST: u64 = 100_000;

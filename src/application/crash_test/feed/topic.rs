@@ -20,6 +20,9 @@ const UNKNOWN_SCHEMA: &[u8] = &[0, 0x7f, 0, 0, 0, 0];
 /// The generated amounts go from 1 to this, so that one record is not like the next.
 const MAX_AMOUNT: u64 = 9;
 
+/// The numbers of events wrap around here, so that they keep nine digits and fit a column of 32 bits.
+const EVENT_NUMBERS: u64 = 1_000_000_000;
+
 pub(super) struct FedTopic {
     name: String,
     /// The events of each sample. Most samples have one.
@@ -173,7 +176,7 @@ impl FedTopic {
         let numbering = Numbering {
             entity: number,
             entity_fields: &self.entity_fields,
-            event: number * self.most_events() + index,
+            event: (number * self.most_events() + index) % EVENT_NUMBERS,
             event_fields: &self.event_fields,
         };
         let record = self.encoder.encode(InputRecord {
@@ -239,8 +242,12 @@ fn in_turn<T>(all: &[T], number: u64) -> Option<&T> {
 mod tests {
     use super::*;
 
-    /// The key and the value of each record of the number 7.
     fn seventh(lines: &[&str], rule: &str) -> Vec<String> {
+        records_of(7, lines, rule)
+    }
+
+    /// The key and the value of each record of a number.
+    fn records_of(number: u64, lines: &[&str], rule: &str) -> Vec<String> {
         let lines: Vec<_> = lines.iter().map(ToString::to_string).collect();
         let format = TopicFormat {
             partitions: 3,
@@ -249,7 +256,12 @@ mod tests {
         let topic = FedTopic::new("in", &lines, &[&rule.parse().unwrap()], format);
         let text = |bytes: Option<Bytes>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
         let show = |fed: FedRecord| format!("{} {}", text(fed.record.key), text(fed.record.value));
-        topic.records(7).unwrap().into_iter().map(show).collect()
+        topic
+            .records(number)
+            .unwrap()
+            .into_iter()
+            .map(show)
+            .collect()
     }
 
     #[test]
@@ -268,6 +280,13 @@ mod tests {
             seventh(&[line], "in.n -> out"),
             [r#"7 {"n":14,"order":7}"#, r#"7 {"n":15,"order":7}"#]
         );
+    }
+
+    #[test]
+    fn the_ids_of_many_events_keep_nine_digits() {
+        let line = format!("[{}]", [r#"{"eventId":"e1"}"#; 13].join(","));
+        let records = records_of(199_999_999, &[&line], "in -> out");
+        assert_eq!(records[12], r#"199999999 {"eventId":"e599999999"}"#);
     }
 
     #[test]

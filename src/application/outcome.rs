@@ -1,4 +1,4 @@
-//! What the application has left behind: records, committed offsets, and the ids in stores.
+//! The results of the application: records, committed offsets, and the ids in stores.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Range;
@@ -42,7 +42,7 @@ pub struct Listing {
     pub ids: Vec<String>,
     /// When the list was first seen with these ids.
     pub changed_at: Duration,
-    /// What the store had before the test. It is no output of any input.
+    /// The ids that the store had before the test. They do not count as outputs.
     #[serde(default)]
     pub old_ids: Vec<String>,
     /// The ids that an earlier list had, each with the time at which it was first missing.

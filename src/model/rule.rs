@@ -21,7 +21,7 @@ pub struct Rule {
     pub amount: Option<Amount>,
 }
 
-/// What each input does to the number in the store.
+/// Defines how each input record changes the number in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amount {
     pub function: AmountFunction,

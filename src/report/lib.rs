@@ -1,4 +1,4 @@
-//! What the results of scenarios and of applications have in common: the conclusion, the JUnit file, and the frame of
+//! The parts that the reports of scenarios and of applications share: the conclusion, the JUnit file, and the frame of
 //! the HTML report.
 //!
 //! This crate may use `model` and the crates below it. It checks nothing and does no I/O.

@@ -1,4 +1,4 @@
-//! What a search asks for: conditions on single values, combined with and, or and not.
+//! The query of a search: conditions on single values, combined with and, or and not.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;

@@ -235,7 +235,7 @@ impl ShardReader {
 mod tests {
     use super::*;
 
-    /// What remains to be read after one step over the offsets 0..10, if the log ended there when the search began.
+    /// The offsets that remain unread after one step over 0..10, if the log ended there when the search began.
     fn unread_after(records: usize) -> Range<i64> {
         let mut shard = Shard::new("orders", 0, 0..10, ScanOrder::Newest);
         shard.is_bounded = true;

@@ -44,7 +44,7 @@ struct SearchBody {
     extension: Extension,
 }
 
-/// What Elasticsearch's format has no field for.
+/// The details of a search for which Elasticsearch's format has no field.
 #[derive(Serialize)]
 struct Extension {
     /// The offsets that a search which timed out has not reached.

@@ -25,7 +25,7 @@ pub struct TimedOut {
 /// Why a condition or an expectation does not hold.
 #[derive(Debug, thiserror::Error)]
 pub enum Unmet {
-    /// What was observed instead, as the report shows it: "node-2 does not list orders".
+    /// The observed state, as the report shows it: "node-2 does not list orders".
     #[error("{0}")]
     Observed(String),
     #[error(transparent)]

@@ -96,7 +96,7 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     })
 }
 
-/// What each input adds to the number.
+/// Returns, for each input record, the value that it must add to the amount.
 fn changes(matching: &Matching<'_>) -> Result<Vec<f64>, Doubt> {
     let inputs = &matching.inputs;
     let amount = matching.rule.amount.expect("the rule is for an amount");

@@ -14,7 +14,7 @@ use crate::{Recording, VerdictOptions};
 
 pub(super) struct Checker {
     options: VerdictOptions,
-    /// What has been read so far.
+    /// The records and the ids of stores that the checker has read so far.
     pub topics: Topics,
     /// The input of the last complete check.
     pub recording: Recording,

@@ -138,7 +138,7 @@ impl<'a> CrashTest<'a> {
         Ok(plan.has_guessed_rules.then_some(&plan.options.rules))
     }
 
-    /// What the test waits for at each moment, such as `the service to start`.
+    /// The event that the test waits for at each moment, such as `the service to start`.
     pub fn waiting_for(&self) -> watch::Receiver<String> {
         self.harness.waiting_for.subscribe()
     }

@@ -1,4 +1,4 @@
-//! What the test has learned about the service. The feed and the time limits adapt to it.
+//! The measured behavior of the service. The feed and the time limits adapt to it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) enum Trigger {
     BadInput(BadInput),
 }
 
-/// What happens when the service is started twice.
+/// The result of starting a second instance of the service beside the first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum SecondInstance {
     #[default]

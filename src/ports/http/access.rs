@@ -19,7 +19,7 @@ const FOREIGN_PAGE: &str = "requests from other web pages are not allowed\n";
 const NO_PASSWORD: &str =
     "this cluster requires the user and password that `chronik-dev env` prints\n";
 
-/// Who may use a port. The default allows programs on this machine, and pages that the port itself has served.
+/// The clients that may use a port. The default allows programs on this machine, and pages that the port itself has served.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
     /// The host names that containers dial. `None` if containers do not use the port.

@@ -10,7 +10,7 @@ const MAX_CONTENTS: usize = 3;
 #[derive(Debug, Default)]
 pub(super) struct IdleMessages(HashMap<MessageKind, HashSet<u64>>);
 
-/// What stays the same in a message whose values vary.
+/// Identifies the repetitions of a message, although its values vary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct MessageKind {
     length: usize,

@@ -29,14 +29,14 @@ pub(crate) enum Protocol {
     Other,
 }
 
-/// What the test wants of the next bytes of the service.
+/// The faults that the relay must apply to the next bytes from the service.
 pub(super) struct Interference<'a> {
     pub declines_tls: bool,
     /// Gets each SQL statement and each HTTP request line that an error can hit. Returns whether the error must hit it.
     pub rejects: &'a mut dyn FnMut(&str) -> bool,
 }
 
-/// What the relay does with some bytes of the service.
+/// The bytes that the relay sends after it has received bytes from the service.
 #[derive(Debug, Default)]
 pub(super) struct Forwarded {
     pub to_server: BytesMut,
@@ -66,7 +66,7 @@ impl Conversation {
         }
     }
 
-    /// What a message that begins with these bytes asks for, without its values. It is empty for an encrypted message.
+    /// Returns the request at the start of `bytes`, without its values. The result is empty for an encrypted message.
     pub(super) fn shape(&self, bytes: &[u8]) -> String {
         let text = match self {
             _ if bytes.starts_with(TLS_DATA) => String::new(),

@@ -57,7 +57,7 @@ pub(super) struct FedRecord {
     pub record: InputRecord,
 }
 
-/// What the records of an input topic must fit.
+/// The number of partitions and the schemas of an input topic.
 pub(super) struct TopicFormat {
     pub partitions: u32,
     pub encoder: Encoder,

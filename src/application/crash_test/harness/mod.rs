@@ -41,10 +41,10 @@ const TICK: Duration = Duration::from_millis(25);
 /// No relay can hold a write to a file, so the kill after a commit must come before that write has ended.
 const SHORT_TICK: Duration = Duration::from_millis(2);
 
-/// What a round waits for while it lets time pass.
+/// The progress line shows this text while a round lets time pass.
 const REACTION: &str = "the service to react";
 
-/// What the feed does while a round waits.
+/// Decides whether the feed keeps writing records while a round waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Load {
     Idle,
@@ -73,16 +73,16 @@ pub(super) struct Harness<'a> {
     pub instances: Instances,
     pub checker: Checker,
     pub profile: ServiceProfile,
-    /// What the Kafka relays had seen at the last tick.
+    /// The Kafka requests of the service, as counted at the last tick.
     pub activity: Activity,
-    /// What the Kafka relays had seen when the newest instance started.
+    /// The Kafka requests of the service, as counted when the newest instance started.
     pub before_start: Activity,
     /// The time from which the recorded traffic counts.
     pub cluster_started: Instant,
     pub first_connected: Instant,
     /// When the steady feed writes its next record.
     next_record: Instant,
-    /// What the round waits for, as a phrase for the user.
+    /// The event that the round waits for, as a phrase for the user.
     pub waiting_for: watch::Sender<String>,
 }
 

@@ -43,7 +43,7 @@ use crate::fault::STEPS;
 /// A row of the table. In its name and its description, `{step}` stands for a Kafka request.
 struct RoundKind {
     name: &'static str,
-    /// What the round did, for the report of a failure.
+    /// Describes the round's fault in the report of a failure.
     description: &'static str,
     needs: &'static [Precondition],
     selection: Selection,
@@ -121,7 +121,7 @@ impl Round {
         self.kind.name
     }
 
-    /// What the round did, as one or two sentences.
+    /// Describes the round's fault in one or two sentences.
     pub fn description(self) -> String {
         self.with_step(self.kind.description)
     }

@@ -86,7 +86,7 @@ pub(super) struct ModelService {
     pub disk: Arc<ServiceDisk>,
 }
 
-/// What survives a kill.
+/// The state of the service that survives a kill.
 #[derive(Default)]
 pub(super) struct ServiceDisk {
     unanswered: Arc<Mutex<Option<Unanswered>>>,

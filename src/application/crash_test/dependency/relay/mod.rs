@@ -95,7 +95,7 @@ enum RelayMode {
     },
 }
 
-/// What the relay does when a client of PostgreSQL asks for TLS.
+/// Decides whether the relay forwards or declines a PostgreSQL client's request for TLS.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum TlsPolicy {
     #[default]

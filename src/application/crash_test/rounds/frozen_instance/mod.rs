@@ -30,7 +30,7 @@ enum FreezePoint {
     AfterFetch,
 }
 
-/// What the second instance did while the first was frozen.
+/// Whether the second instance took over the partitions while the first was frozen.
 #[derive(PartialEq, Eq)]
 enum Takeover {
     /// It has got the partitions, or the service is known not to run twice.

@@ -135,7 +135,9 @@ fn repair_of_consumer(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<
     }
     Some(match matching.times.faults_after(fetch).next()?.fault {
         Fault::Application(ServiceFault::Stop) => on_stop?,
-        Fault::Application(ServiceFault::ExtraMember) => Repair::FlushOnRevoke,
+        Fault::Application(ServiceFault::SecondInstance | ServiceFault::ExtraMember) => {
+            Repair::FlushOnRevoke
+        }
         _ => early_commit_repair(traffic, matching.times.first_commit_past(input)?),
     })
 }

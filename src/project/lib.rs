@@ -11,6 +11,7 @@ mod setup;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -72,6 +73,7 @@ pub struct Project {
     /// This and the following are the defaults of the options of `crash-test`.
     pub feed: Vec<String>,
     pub feed_command: Option<String>,
+    pub first_id: Option<NonZeroU32>,
     pub expect: Vec<Rule>,
     pub dependencies: Vec<String>,
     pub also: Vec<String>,

@@ -98,6 +98,27 @@ fn a_store_whose_writes_no_fault_has_hit_is_no_plain_pass() {
 }
 
 #[test]
+fn a_service_that_rejects_long_ids_gets_unknown_and_passes_with_the_advised_option() {
+    let script = "$BIN consume a --group g --from-beginning --follow --format '{key}' | grep --line-buffered -Ex '.{1,5}' >> ids";
+    let user = User::new();
+    let options = [
+        "--feed=a",
+        SINK_RULE,
+        "--only=no-fault",
+        "--reset=rm -f ids",
+        "--first-id=200",
+    ];
+    let (code, verdict) = crash_test(&user, &options[..4], script);
+    assert_eq!(code, 7, "{verdict}");
+    assert!(
+        verdict.to_string().contains("add --first-id 200"),
+        "{verdict}"
+    );
+    let (code, verdict) = crash_test(&user, &options, script);
+    assert_eq!(code, 0, "{verdict}");
+}
+
+#[test]
 fn a_failed_test_can_be_repeated_and_its_report_survives_a_failed_start() {
     let user = User::new();
     let options = [
@@ -156,7 +177,7 @@ fn a_feed_command_that_fails_is_run_again() {
     let feed = "--feed-command=[ $FEED_FIRST != 1 ] && $BIN produce a -k $FEED_FIRST --count 1";
     let (code, verdict) = crash_test(
         &User::new(),
-        &[feed, SINK_RULE, "--reset=true", "--only=no-fault"],
+        &[feed, SINK_RULE, "--first-id=1", "--only=no-fault"],
         SINK,
     );
     assert_eq!(code, 0, "{verdict}");

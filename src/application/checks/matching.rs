@@ -33,8 +33,15 @@ pub(crate) enum RecordId<'a> {
 
 impl<'a> RecordId<'a> {
     pub(crate) fn parse(text: &'a str) -> Self {
-        Uuid::try_parse(text).map_or(Self::Text(text), Self::Uuid)
+        Uuid::try_parse(text).map_or(Self::Text(without_zero_fraction(text)), Self::Uuid)
     }
+}
+
+/// A store may print the integer 7 as `7.0`, as SQLite does for a column of the type REAL.
+pub(crate) fn without_zero_fraction(id: &str) -> &str {
+    id.strip_suffix(".0")
+        .filter(|integer| integer.parse::<i64>().is_ok())
+        .unwrap_or(id)
 }
 
 /// A record of a topic, or an id in a store.
@@ -211,5 +218,17 @@ impl fmt::Display for Occurrence<'_> {
             Some(partition) => write!(f, "{partition} offset {} ({id:?})", self.offset),
             None => write!(f, "entry {} ({id:?})", self.offset),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_integer_with_a_zero_fraction_is_the_same_id() {
+        assert_eq!(RecordId::parse("7.0"), RecordId::parse("7"));
+        assert_ne!(RecordId::parse("v7.0"), RecordId::parse("v7"));
+        assert_ne!(RecordId::parse("7.10"), RecordId::parse("7.1"));
     }
 }

@@ -1,22 +1,30 @@
 //! A failure gives the verdict UNKNOWN if the test's own guess, or data from before the test, could explain it.
 
+use std::num::NonZeroU32;
+
 use chronik_supervisor::FaultApi;
 
 use super::Round;
 use super::error::CrashTestError;
+use super::feed::numbers::last_number;
 use super::harness::Harness;
 use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
 use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
+use crate::round::RoundStatus;
+
+/// The first id with which `no-fault` is repeated if [`may_reject_long_ids`]. A serial column would match ids from 1.
+pub const SHORT_FIRST_ID: NonZeroU32 = NonZeroU32::new(100).unwrap();
 
 /// Why a failure of this round may not be the service's mistake, and what would decide that.
 pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<String> {
     if !harness.plan.has_guessed_rules {
         return explain_by_unnamed_id(harness, round)
             .or_else(|| explain_by_old_data(harness, round))
+            .or_else(|| explain_amount_by_dead_letters(harness))
             .or_else(|| explain_by_long_ids(harness, round))
-            .or_else(|| explain_amount_by_dead_letters(harness));
+            .or_else(|| explain_by_chosen_ids(harness));
     }
     if !round.has_fault() {
         return Some("the guessed rule does not hold even without a fault, so it may be wrong; give the rule with --expect".into());
@@ -45,9 +53,7 @@ async fn explain_by_dead_letter_table(
 ) -> Result<Option<String>, CrashTestError> {
     for rule in &harness.plan.options.rules {
         let matching = Matching::new(rule, &harness.checker.recording);
-        let inputs = matching.inputs.committed.values().flatten();
-        let (arrived, lost): (Vec<&Occurrence<'_>>, _) =
-            inputs.partition(|input| matching.outputs.committed.contains_key(&input.id));
+        let (arrived, lost) = split_by_arrival(&matching);
         let Some((arrived, lost)) = arrived.first().zip(lost.first()) else {
             continue;
         };
@@ -80,19 +86,71 @@ fn explain_by_unnamed_id(harness: &Harness<'_>, round: Round) -> Option<String> 
     .then(|| doubt.into())
 }
 
-/// The ids of the feed are longer than those of most samples, so a service that accepts its samples may reject them all.
+/// Whether `no-fault` has ended the test, and less than a quarter of a rule's inputs have an output. The service may then
+/// be correct for short ids. For example, its column may be too narrow for nine digits, or round most of them.
+pub fn may_reject_long_ids(report: &ApplicationReport) -> bool {
+    let has_ended_without_fault = report
+        .recording
+        .crash_test
+        .iter()
+        .flat_map(|result| &result.rounds)
+        .any(|result| !result.round.has_fault() && result.status.ends_the_test());
+    has_ended_without_fault && report.rules.iter().any(|rule| rule.done * 4 < rule.keys)
+}
+
+/// Turns the failure of `no-fault` into UNKNOWN. Call this if the round has passed with short ids.
+pub fn blame_long_ids(report: ApplicationReport) -> ApplicationReport {
+    let mut recording = report.recording;
+    if let Some(result) = &mut recording.crash_test {
+        result.doubt = Some(
+            "the round has passed with short ids; if the service need not handle ids of nine digits, add --first-id 200".into(),
+        );
+        for round in &mut result.rounds {
+            round.status = RoundStatus::Undecided(round.status.reason().to_owned());
+        }
+    }
+    ApplicationReport::new(recording)
+}
+
+/// The test has replaced the ids of the samples, so a service that accepts its samples may reject all records.
 fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
-    let plan = &harness.plan;
-    let has_no_output = |rule| {
-        Matching::new(rule, &harness.checker.recording)
-            .outputs
-            .committed
-            .is_empty()
+    let report = ApplicationReport::new(harness.checker.recording.clone());
+    let has_long_ids = has_samples(harness) && harness.plan.feed.first_id.is_none();
+    let doubt = "the service may reject the ids that the test has put into the samples; if it accepts only certain numbers, give the first of them with --first-id";
+    (!round.has_fault() && has_long_ids && report.rules.iter().all(|rule| rule.done == 0))
+        .then(|| doubt.into())
+}
+
+/// A service may remember the ids of `--first-id` from an earlier test, and skip them all. It may also look each id up in a
+/// table, and reject those above the table's last row.
+fn explain_by_chosen_ids(harness: &Harness<'_>) -> Option<String> {
+    harness.plan.feed.first_id?;
+    let lacks_highest_ids = |rule| {
+        let matching = Matching::new(rule, &harness.checker.recording);
+        has_too_low_amount(&matching) || lacks_only_highest_ids(&matching)
     };
-    let has_long_ids = has_samples(harness) && plan.reset.is_none();
-    (!round.has_fault() && has_long_ids && plan.options.rules.iter().all(has_no_output)).then(|| {
-        "the service may reject the ids of nine digits that the test has put into the samples; with --reset true, they begin at 1".into()
-    })
+    let doubt = "the service may not accept the latest ids, or may remember them from an earlier test; choose another --first-id, or leave it out";
+    harness
+        .plan
+        .options
+        .rules
+        .iter()
+        .any(lacks_highest_ids)
+        .then(|| doubt.into())
+}
+
+/// True if no input has arrived, and false if none is lost.
+fn lacks_only_highest_ids(matching: &Matching<'_>) -> bool {
+    let (arrived, lost) = split_by_arrival(matching);
+    let number = |input: &Occurrence<'_>| last_number(input.id_text);
+    let lowest_lost = lost.iter().filter_map(number).min();
+    matching.rule.amount.is_none() && lowest_lost > arrived.iter().filter_map(number).max()
+}
+
+/// The inputs that have an output, and the others.
+fn split_by_arrival<'a>(matching: &Matching<'a>) -> (Vec<Occurrence<'a>>, Vec<Occurrence<'a>>) {
+    let inputs = matching.inputs.committed.values().flatten().copied();
+    inputs.partition(|input| matching.outputs.committed.contains_key(&input.id))
 }
 
 fn has_samples(harness: &Harness<'_>) -> bool {
@@ -113,7 +171,7 @@ fn explain_by_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
     let has_old_data =
         has_stored_nothing || (harness.plan.reset.is_none() && harness.may_have_old_data());
     (has_old_data && (!round.has_fault() || may_have_old_offsets)).then(|| {
-        "offsets or ids of an earlier test could explain this, and so could the nine digits of the new ids; with --reset COMMAND, the test empties the store and its ids begin at 1".into()
+        "offsets or ids of an earlier test could explain this; give --reset a command that empties the store".into()
     })
 }
 

@@ -40,6 +40,7 @@ use tokio::time::Instant;
 pub use self::dependency::{Dependency, DependencyError};
 use self::dependency::{DependencyRelay, RelayListener};
 use self::doubt::find_doubt;
+pub use self::doubt::{SHORT_FIRST_ID, blame_long_ids, may_reject_long_ids};
 pub use self::error::CrashTestError;
 use self::error::{Outcome, RoundEnd, end_with, status_so_far};
 pub use self::feed::FeedPlan;

@@ -14,7 +14,7 @@ use super::dependency::{Dependency, DependencyRelay, RelayListener};
 use super::environment::{Environment, RunningCluster};
 use super::error::{CrashTestError, Outcome};
 use super::feed::FeedCommand;
-use super::feed::numbers::first_unused;
+use super::feed::numbers::{first_unused, from_clock};
 use super::harness::{Harness, Load, Testbed};
 use super::launcher::CommandLauncher;
 use super::{CrashTestPlan, guess};
@@ -124,7 +124,7 @@ async fn start_service(harness: &mut Harness<'_>) -> Outcome {
 }
 
 /// Notes what the stores have, and lets the feed begin with a number that they have not seen, and at least with `first`.
-async fn prepare_feed(harness: &mut Harness<'_>, mut first: u64) -> Outcome {
+async fn prepare_feed(harness: &mut Harness<'_>, first: u64) -> Outcome {
     let plan = &harness.plan;
     for (name, samples) in &plan.feed.topics {
         let format = harness.environment.open_input(name).await?;
@@ -152,17 +152,22 @@ async fn prepare_feed(harness: &mut Harness<'_>, mut first: u64) -> Outcome {
         let old_ids = list_old_ids(&*harness.environment, store).await?;
         topics.listings.entry(store.clone()).or_default().old_ids = old_ids;
     }
-    // Any service may remember ids, even in a store that the test cannot see.
-    if plan.reset.is_none() || harness.may_have_old_data() {
-        let old_ids = harness
-            .checker
-            .topics
-            .listings
-            .values()
-            .flat_map(|listing| &listing.old_ids);
-        first = first.max(first_unused(harness.environment.unix_time(), old_ids));
-    }
-    harness.feed.start_at(first);
+    let lowest = plan.feed.first_id.map_or_else(
+        || from_clock(harness.environment.unix_time()),
+        |id| id.get().into(),
+    );
+    // The numbers in the store of an amount are no ids.
+    let old_ids = plan
+        .options
+        .rules
+        .iter()
+        .filter(|rule| rule.amount.is_none())
+        .flat_map(Rule::sides)
+        .filter_map(|side| topics.listings.get(side))
+        .flat_map(|listing| &listing.old_ids);
+    harness
+        .feed
+        .start_at(first_unused(first.max(lowest), old_ids));
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! The table `[crash-test]`.
 
+use std::num::NonZeroU32;
+
 use chronik_model::parse_duration;
 use serde::Deserialize;
 
@@ -11,6 +13,7 @@ use crate::Project;
 pub(super) struct CrashTestKeys {
     feed: Vec<String>,
     feed_command: Option<String>,
+    first_id: Option<NonZeroU32>,
     expect: Vec<String>,
     dependencies: Vec<String>,
     also: Vec<String>,
@@ -46,6 +49,7 @@ impl ProjectFile {
                 .map(|rule| self.rule(rule))
                 .collect::<Result<_, _>>()?,
             dependencies: keys.dependencies,
+            first_id: keys.first_id,
             also: keys.also,
             reset: command("reset", keys.reset)?,
             timeout: timeout.map_err(|error| self.mistake(&["crash-test", "timeout"], error))?,

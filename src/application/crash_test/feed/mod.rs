@@ -6,6 +6,7 @@ mod sample;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 
 use chronik_client::json_record::InputRecord;
 use chronik_model::rule::{Rule, Side};
@@ -26,6 +27,8 @@ pub struct FeedPlan {
     pub topics: BTreeMap<String, Vec<String>>,
     /// Writes `$FEED_COUNT` records with the numbers from `$FEED_FIRST` on.
     pub command: Option<String>,
+    /// The lowest number of a record. Without it, the numbers have nine digits.
+    pub first_id: Option<NonZeroU32>,
 }
 
 /// The records that each input topic gets. All topics get the same numbers, so that a join finds matching records.

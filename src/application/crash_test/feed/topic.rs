@@ -20,7 +20,7 @@ const UNKNOWN_SCHEMA: &[u8] = &[0, 0x7f, 0, 0, 0, 0];
 /// The generated amounts go from 1 to this, so that one record is not like the next.
 const MAX_AMOUNT: u64 = 9;
 
-/// The numbers of events wrap around here, so that they keep nine digits and fit a column of 32 bits.
+/// The numbers of events wrap around here, so that they have at most nine digits and fit a column of 32 bits.
 const EVENT_NUMBERS: u64 = 1_000_000_000;
 
 pub(super) struct FedTopic {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ids_of_many_events_keep_nine_digits() {
+    fn the_ids_of_many_events_have_at_most_nine_digits() {
         let line = format!("[{}]", [r#"{"eventId":"e1"}"#; 13].join(","));
         let records = records_of(199_999_999, &[&line], "in -> out");
         assert_eq!(records[12], r#"199999999 {"eventId":"e599999999"}"#);

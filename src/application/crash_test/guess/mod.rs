@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use self::places::{Place, choose_rules, place_in_topic};
 use super::error::{CrashTestError, Outcome, RoundEnd};
-use super::feed::numbers::first_unused;
+use super::feed::numbers::from_clock;
 use super::feed::{Feed, Input, likely_id_field};
 use super::harness::{Harness, Load};
 use super::wait_limits::{MAX_EXITS, MOMENT};
@@ -150,7 +150,8 @@ async fn create_requested_topics(harness: &mut Harness<'_>) -> Outcome<NewTopics
 /// Feeds the inputs of the plan, and adds a rule for each whose ids come out. Removes the other inputs from the feed.
 /// Returns the first number that is still unused.
 pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
-    let mut next_number = first_unused(harness.environment.unix_time(), std::iter::empty());
+    // A short id could be in any table by chance.
+    let mut next_number = from_clock(harness.environment.unix_time());
     let earlier_exits = harness.instances.exits;
     let mut probes = Vec::new();
     for (topic, samples) in harness.plan.feed.topics.clone() {

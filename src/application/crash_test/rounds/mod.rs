@@ -116,6 +116,11 @@ impl Round {
         all
     }
 
+    /// The round `no-fault`, with which each test begins.
+    pub fn first() -> Self {
+        Self::all()[0]
+    }
+
     /// The name of the round's row in the table, such as `kill-before-{step}`.
     pub fn kind(self) -> &'static str {
         self.kind.name

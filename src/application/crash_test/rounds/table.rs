@@ -24,7 +24,7 @@ pub(super) const KILL_BEFORE_PRODUCE_SECONDS: u64 = 12;
 pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "no-fault",
-        description: "No fault was injected. The rule or the service is wrong, or the service rejects the records. If it needs small ids, add --reset true.",
+        description: "No fault was injected. The rule or the service is wrong, or the service rejects the records.",
         needs: &[],
         selection: Selection::Always,
         seconds: 2,

@@ -79,7 +79,7 @@ impl Subject {
             topics: BTreeMap::from(["in", "out"].map(|topic| (topic.into(), PARTITIONS as u32))),
             feed: FeedPlan {
                 topics: [("in".into(), Vec::new())].into(),
-                command: None,
+                ..FeedPlan::default()
             },
             options: VerdictOptions {
                 rules: vec![self.rule.parse().unwrap()],

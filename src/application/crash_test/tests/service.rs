@@ -46,6 +46,8 @@ pub(super) enum Output {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mistake {
     WritesNothing,
+    /// The service skips each record with a higher id.
+    AcceptsIdsUpTo(u64),
     CommitsOnFetch,
     IgnoresFailedWrites,
     /// The store has no unique key.
@@ -130,6 +132,13 @@ impl ServiceInstance {
             positions: None,
             batch: Vec::new(),
             flushed: Instant::now(),
+        }
+    }
+
+    fn accepts(&self, id: &str) -> bool {
+        match self.service.mistake {
+            Some(Mistake::AcceptsIdsUpTo(highest)) => id.parse().is_ok_and(|id: u64| id <= highest),
+            _ => true,
         }
     }
 
@@ -258,7 +267,7 @@ impl ServiceInstance {
 
     async fn flush(&mut self) -> Result<(), Failure> {
         let mut batch = std::mem::take(&mut self.batch);
-        batch.retain(|fetched| id_of(&fetched.record).is_some());
+        batch.retain(|fetched| id_of(&fetched.record).is_some_and(|id| self.accepts(&id)));
         let written = match self.service.output {
             Output::Topic | Output::Transactions => self.produce(&batch).await,
             Output::Store | Output::Balance => self.write_to_store(&batch).await,

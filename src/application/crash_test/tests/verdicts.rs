@@ -5,6 +5,7 @@ use chronik_report::Conclusion;
 use super::client::Failure;
 use super::service::{Mistake, Output};
 use super::{AT_LEAST_ONCE, BALANCE, SINK, Subject, results, run_test};
+use crate::crash_test::{SHORT_FIRST_ID, may_reject_long_ids};
 use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
 
@@ -123,4 +124,41 @@ async fn a_message_is_hit_although_its_position_shifts() {
         .map(|period| period.fault.to_string())
         .filter(|fault| fault.starts_with("hold message 2"));
     assert_eq!(holds.count(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_ids_are_suspected_only_if_most_are_lost_without_a_fault() {
+    for subject in [AT_LEAST_ONCE, SINK, BALANCE] {
+        let report = subject.with(Mistake::AcceptsIdsUpTo(5000)).test(&[]).await;
+        assert!(may_reject_long_ids(&report));
+    }
+    let report = SINK
+        .with(Mistake::CommitsOnFetch)
+        .test(&["kill-before-write"])
+        .await;
+    assert_eq!(results(&report), ["pass", "fail"]);
+    assert!(!may_reject_long_ids(&report));
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_chosen_first_id_a_loss_is_unknown_only_if_no_higher_id_has_arrived() {
+    for (mistake, conclusion) in [
+        (Mistake::AcceptsIdsUpTo(5000), Conclusion::Pass),
+        (Mistake::WritesNothing, Conclusion::Unknown),
+        (Mistake::AcceptsIdsUpTo(110), Conclusion::Unknown),
+        (Mistake::CommitsOnFetch, Conclusion::Fail),
+    ] {
+        let subject = SINK.with(mistake);
+        let mut plan = subject.plan(&["kill-before-write"]);
+        plan.feed.first_id = Some(SHORT_FIRST_ID);
+        let report = run_test(subject.service(), plan).await.unwrap();
+        assert_eq!(report.conclusion(), conclusion, "{mistake:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_a_second_instance_makes_the_service_drop_gets_the_advice_for_a_rebalance() {
+    let subject = AT_LEAST_ONCE.with(Mistake::DropsBatchOnRevoke);
+    let report = subject.test(&["second-instance"]).await;
+    assert_fails_with(&report, FindingKind::MissingOutput, "revoked");
 }

@@ -58,7 +58,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "name its input with --feed TOPIC, or feed it through another way with --feed-command"
         }
         CrashTestError::RejectedInput(_) => {
-            "put a record that it accepts into a file, and name that with --feed TOPIC=FILE; if it rejects ids of nine digits, give --expect and --reset"
+            "put a record that it accepts into a file, and name that with --feed TOPIC=FILE; if it rejects ids of nine digits, give --expect and --first-id"
         }
         CrashTestError::NoIdField(_) => {
             "name that field and the output, as in --expect 'TOPIC.FIELD -> OUTPUT'; an output is TOPIC.FIELD, postgres:TABLE.COLUMN or exec:COMMAND"

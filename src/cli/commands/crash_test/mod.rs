@@ -1,42 +1,35 @@
 //! `crash-test -- CMD`: runs a service on an ephemeral cluster, one round for each fault.
 
+mod attempt;
 mod failure;
 mod rounds;
 mod service_log;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::io;
 use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_application::crash_test::{
-    CrashTest, CrashTestPlan, Dependency, FeedPlan, PARTITIONS, Round, RoundChoice, STEP_TIMEOUT,
-};
-use chronik_application::report::ApplicationReport;
-use chronik_application::{CommandSpec, VerdictOptions};
+use chronik_application::VerdictOptions;
+use chronik_application::crash_test::{Dependency, FeedPlan, PARTITIONS, Round};
 use chronik_model::rule::Rule;
-use chronik_model::without_passwords;
 use chronik_model::{Capability, defaults, parse_duration};
 use chronik_project::Project;
-use chronik_supervisor::{
-    LaunchRequest, ProcessGroup, StdoutTarget, UserCommand, remove_abandoned,
-};
+use chronik_supervisor::{LaunchRequest, remove_abandoned};
 
-use self::failure::failure;
-use self::rounds::run_rounds;
+use self::attempt::{Setup, test_and_check_ids};
 use self::service_log::ServiceLog;
-use super::run;
 use super::verdict::{self, VerdictArgs};
-use crate::cli::context::cluster::{Cluster, user_dirs};
+use crate::cli::context::cluster::user_dirs;
 use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::container_options::ContainerArgs;
 use crate::cli::context::fault_names::round_of_crash_test;
-use crate::cli::context::launch;
 use crate::cli::context::postgres::postgres_settings;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
+use crate::cli::output::outcome::{CommandResult, Failure};
 use crate::cli::output::printer::Printer;
 
 #[derive(Debug, clap::Args)]
@@ -68,6 +61,9 @@ pub(crate) struct Args {
     /// A shell command that writes $FEED_COUNT records, numbered from $FEED_FIRST
     #[arg(long, value_name = "COMMAND", conflicts_with = "feed")]
     feed_command: Option<String>,
+    /// Number the records from here, for a service that rejects the default ids of nine digits
+    #[arg(long, value_name = "NUMBER")]
+    first_id: Option<NonZeroU32>,
     /// Create this topic too, or with other than 3 partitions. An output with a dot in its name needs this, unless the service creates it
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = topic)]
     topic: Vec<(String, u32)>,
@@ -121,90 +117,16 @@ pub(crate) fn run(printer: &Printer, mut args: Args) -> CommandResult {
     let request = args.request(printer, &project)?;
     let feed = args.feed()?;
     args.adapt_topics(printer, &mut project, &feed);
-    let report = block_on(async {
-        let mut signals = termination_signals()?;
-        let (mut launched, ready) = launch::start_with_project(printer, &request, &project).await?;
-        ready.print_warnings(printer);
-        let cluster = Cluster {
-            name: request.cluster,
-        };
-        let failed = |source| Failure::system("cannot watch the processes of the service", &source);
-        let reaper = UserCommand::start_watchdog(cluster.name.as_str()).map_err(failed)?;
-        let report = tokio::select! {
-            report = test(printer, &args, feed, &cluster) => report,
-            () = signals.next() => Err(Failure::interrupted()),
-            () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
-        };
-        reaper.run_cleanup().await.map_err(failed)?;
-        launched.stop().await?;
-        report
-    })?;
-    verdict::outcome(printer, &report, Some(args.directory()))
-}
-
-async fn test(
-    printer: &Printer,
-    args: &Args,
-    feed: FeedPlan,
-    cluster: &Cluster,
-) -> Result<ApplicationReport, Failure> {
-    let spec = cluster.spec()?;
-    let handle = cluster.connect().await?;
-    let dependencies = args.dependencies()?;
-    let no_log = |source| {
-        let doing = format!(
-            "cannot create the log of the service in {}",
-            args.directory().display()
-        );
-        Failure::system(doing, &source).hint("choose another directory with --report")
-    };
-    let log = ServiceLog::create(args.directory()).map_err(no_log)?;
-    let options = args.verdict_options(&dependencies);
-    let command = CommandSpec {
-        words: args.command.clone(),
-        variables: run::variables(&spec),
-        stdout: StdoutTarget::File(log.file.try_clone().map_err(no_log)?),
-        group: ProcessGroup::New,
-    };
-    let plan = CrashTestPlan {
-        topics: args.topics(&feed, &options.rules),
+    let log = ServiceLog::create(args.directory()).map_err(|source| args.log_failure(&source))?;
+    let mut setup = Setup {
+        args,
+        project,
+        request,
         feed,
-        options,
-        rounds: RoundChoice {
-            only: args.only.clone(),
-            also: args.also.clone(),
-        },
-        dependencies,
-        reset: args.reset.clone(),
-        timeout: args.timeout.unwrap_or(STEP_TIMEOUT),
-        has_guessed_rules: false,
+        log,
     };
-    printer.print_progress("starting the service");
-    let report = match CrashTest::prepare(plan, &command, &handle, &spec).await {
-        Ok(test) => run_rounds(printer, test).await,
-        Err(error) => Err(error),
-    };
-    let mut report = match report {
-        Ok(report) => report,
-        Err(error) => {
-            return Err(failure(
-                error,
-                &log,
-                &handle.traffic().await.unwrap_or_default(),
-            ));
-        }
-    };
-    if let Some(result) = &mut report.recording.crash_test {
-        // The doubt about a round whose fault missed may come from the traffic of other rounds.
-        result.repeat = repeat(
-            result
-                .worst()
-                .filter(|worst| worst.status.ends_the_test())
-                .map(|worst| worst.round),
-        );
-        result.output = log.tail().unwrap_or_default();
-    }
-    Ok(report)
+    let report = block_on(test_and_check_ids(printer, &mut setup))?;
+    verdict::outcome(printer, &report, Some(setup.args.directory()))
 }
 
 impl Args {
@@ -213,6 +135,14 @@ impl Args {
             .report
             .as_deref()
             .expect("`run` has set the default")
+    }
+
+    fn log_failure(&self, source: &io::Error) -> Failure {
+        let doing = format!(
+            "cannot write the log of the service in {}",
+            self.directory().display()
+        );
+        Failure::system(doing, source).hint("choose another directory with --report")
     }
 
     fn dependencies(&self) -> Result<Vec<Dependency>, Failure> {
@@ -259,6 +189,11 @@ impl Args {
         }
         self.reset = self.reset.take().or_else(|| project.reset.clone());
         self.timeout = self.timeout.or(project.timeout);
+        self.first_id = self.first_id.or(project.first_id);
+        if self.first_id.is_some() && self.verdict.expect.is_empty() {
+            return Err(Failure::usage("--first-id needs a rule")
+                .hint("add one such as --expect 'orders -> invoices'"));
+        }
         if self.feed_command.is_some() && self.verdict.expect.is_empty() {
             return Err(Failure::usage("a feed command needs a rule")
                 .hint("add one such as --expect 'orders -> invoices'"));
@@ -366,6 +301,7 @@ impl Args {
         Ok(FeedPlan {
             topics,
             command: self.feed_command.clone(),
+            first_id: self.first_id,
         })
     }
 
@@ -397,34 +333,4 @@ fn samples(file: &str) -> Result<Vec<String>, Failure> {
         );
     }
     Ok(lines)
-}
-
-/// This command, for one round.
-fn repeat(round: Option<Round>) -> String {
-    let mut words: Vec<String> = std::env::args_os()
-        .skip(1)
-        .map(|word| without_passwords(&word.to_string_lossy()))
-        .collect();
-    for index in 1..words.len() {
-        if words[index - 1].starts_with('-') && words[index - 1].ends_with("password") {
-            words[index] = "***".into();
-        }
-    }
-    if let Some(round) = round {
-        let service = words.split_off(words.iter().position(|word| word == "--").unwrap_or(0));
-        while let Some(at) = words
-            .iter()
-            .position(|word| word == "--only" || word == "--also")
-        {
-            words.drain(at..at + 2);
-        }
-        words.retain(|word| !word.starts_with("--only=") && !word.starts_with("--also="));
-        words.extend(
-            [String::from("--only"), round.to_string()]
-                .into_iter()
-                .chain(service),
-        );
-    }
-    let line = shlex::try_join(words.iter().map(String::as_str));
-    format!("chronik-dev {}", line.expect("an argument has no NUL"))
 }

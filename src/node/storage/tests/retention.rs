@@ -83,7 +83,7 @@ fn a_log_reset_to_a_snapshot_appends_new_records_at_the_end_offset_of_the_snapsh
     let check = |log: &GroupLog| {
         assert_eq!(log.state().purged, Some(at(5, 900)));
         assert_eq!((log.log_start(), log.log_end()), (1234, 1236));
-        assert_eq!(all(&log).len(), 1);
+        assert_eq!(all(log).len(), 1);
         assert_eq!(log.read_batches(1234, 1236, 1).unwrap().len(), 161);
         assert_eq!(log.newest_snapshot().unwrap().unwrap().0, at(5, 900));
     };

@@ -1,5 +1,6 @@
 //! A failure gives the verdict UNKNOWN if the test's own guess, or data from before the test, could explain it.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use chronik_supervisor::FaultApi;
@@ -24,7 +25,7 @@ pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<St
             .or_else(|| explain_by_old_data(harness, round))
             .or_else(|| explain_amount_by_dead_letters(harness))
             .or_else(|| explain_by_long_ids(harness, round))
-            .or_else(|| explain_by_chosen_ids(harness));
+            .or_else(|| explain_by_chosen_ids(harness, round));
     }
     if !round.has_fault() {
         return Some("the guessed rule does not hold even without a fault, so it may be wrong; give the rule with --expect".into());
@@ -121,30 +122,60 @@ fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
         .then(|| doubt.into())
 }
 
-/// A service may remember the ids of `--first-id` from an earlier test, and skip them all. It may also look each id up in a
-/// table, and reject those above the table's last row.
-fn explain_by_chosen_ids(harness: &Harness<'_>) -> Option<String> {
-    harness.plan.feed.first_id?;
-    let lacks_highest_ids = |rule| {
+/// The ids of `--first-id` need not be new. A service may remember a range of them from an earlier test, and skip it. A
+/// service may also look each id up in a table, and reject those above the table's last row.
+fn explain_by_chosen_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
+    let plan = &harness.plan;
+    plan.feed.first_id?;
+    let may_remember_ids = plan.reset.is_none() || !round.has_fault();
+    let is_explained = |rule| {
         let matching = Matching::new(rule, &harness.checker.recording);
-        has_too_low_amount(&matching) || lacks_only_highest_ids(&matching)
+        if matching.rule.amount.is_some() {
+            return may_remember_ids && has_too_low_amount(&matching);
+        }
+        match LostIds::of(&matching) {
+            LostIds::Highest => true,
+            LostIds::Range => may_remember_ids,
+            LostIds::Other => false,
+        }
     };
-    let doubt = "the service may not accept the latest ids, or may remember them from an earlier test; choose another --first-id, or leave it out";
-    harness
-        .plan
-        .options
+    let doubt = "the service may reject some ids of --first-id, or remember them from an earlier test; choose ids that it accepts, and give --reset a command that empties all its tables";
+    plan.options
         .rules
         .iter()
-        .any(lacks_highest_ids)
+        .any(is_explained)
         .then(|| doubt.into())
 }
 
-/// True if no input has arrived, and false if none is lost.
-fn lacks_only_highest_ids(matching: &Matching<'_>) -> bool {
-    let (arrived, lost) = split_by_arrival(matching);
-    let number = |input: &Occurrence<'_>| last_number(input.id_text);
-    let lowest_lost = lost.iter().filter_map(number).min();
-    matching.rule.amount.is_none() && lowest_lost > arrived.iter().filter_map(number).max()
+/// The position of the lost ids among all ids of the feed.
+enum LostIds {
+    /// All ids from some number on.
+    Highest,
+    /// Several ids, between which none has arrived.
+    Range,
+    /// No id, one id, or scattered ids.
+    Other,
+}
+
+impl LostIds {
+    fn of(matching: &Matching<'_>) -> Self {
+        let numbers = |inputs: Vec<Occurrence<'_>>| -> BTreeSet<u64> {
+            inputs
+                .iter()
+                .filter_map(|input| last_number(input.id_text))
+                .collect()
+        };
+        let (arrived, lost) = split_by_arrival(matching);
+        let lost = numbers(lost);
+        let Some((lowest, highest)) = lost.first().zip(lost.last()) else {
+            return Self::Other;
+        };
+        match numbers(arrived).range(lowest..).next() {
+            None => Self::Highest,
+            Some(next) if next > highest && lost.len() > 1 => Self::Range,
+            Some(_) => Self::Other,
+        }
+    }
 }
 
 /// The inputs that have an output, and the others.

@@ -46,8 +46,8 @@ pub(super) enum Output {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mistake {
     WritesNothing,
-    /// The service skips each record with a higher id.
-    AcceptsIdsUpTo(u64),
+    /// The service skips the ids from the first number to the second.
+    SkipsIds(u64, u64),
     CommitsOnFetch,
     IgnoresFailedWrites,
     /// The store has no unique key.
@@ -137,7 +137,9 @@ impl ServiceInstance {
 
     fn accepts(&self, id: &str) -> bool {
         match self.service.mistake {
-            Some(Mistake::AcceptsIdsUpTo(highest)) => id.parse().is_ok_and(|id: u64| id <= highest),
+            Some(Mistake::SkipsIds(first, last)) => {
+                !id.parse().is_ok_and(|id| (first..=last).contains(&id))
+            }
             _ => true,
         }
     }

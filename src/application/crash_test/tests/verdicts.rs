@@ -129,7 +129,10 @@ async fn a_message_is_hit_although_its_position_shifts() {
 #[tokio::test(start_paused = true)]
 async fn long_ids_are_suspected_only_if_most_are_lost_without_a_fault() {
     for subject in [AT_LEAST_ONCE, SINK, BALANCE] {
-        let report = subject.with(Mistake::AcceptsIdsUpTo(5000)).test(&[]).await;
+        let report = subject
+            .with(Mistake::SkipsIds(5000, u64::MAX))
+            .test(&[])
+            .await;
         assert!(may_reject_long_ids(&report));
     }
     let report = SINK
@@ -141,18 +144,42 @@ async fn long_ids_are_suspected_only_if_most_are_lost_without_a_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_a_chosen_first_id_a_loss_is_unknown_only_if_no_higher_id_has_arrived() {
-    for (mistake, conclusion) in [
-        (Mistake::AcceptsIdsUpTo(5000), Conclusion::Pass),
-        (Mistake::WritesNothing, Conclusion::Unknown),
-        (Mistake::AcceptsIdsUpTo(110), Conclusion::Unknown),
-        (Mistake::CommitsOnFetch, Conclusion::Fail),
+async fn with_a_chosen_first_id_a_loss_is_unknown_if_the_ids_could_explain_it() {
+    let no_reset = None;
+    let reset = Some("true");
+    for (subject, reset, conclusion) in [
+        (
+            SINK.with(Mistake::SkipsIds(5000, u64::MAX)),
+            no_reset,
+            Conclusion::Pass,
+        ),
+        (
+            SINK.with(Mistake::SkipsIds(130, u64::MAX)),
+            reset,
+            Conclusion::Unknown,
+        ),
+        (
+            SINK.with(Mistake::SkipsIds(130, 135)),
+            no_reset,
+            Conclusion::Unknown,
+        ),
+        (SINK.with(Mistake::CommitsOnFetch), reset, Conclusion::Fail),
+        (
+            BALANCE.with(Mistake::CommitsOnFetch),
+            no_reset,
+            Conclusion::Unknown,
+        ),
+        (
+            BALANCE.with(Mistake::CommitsOnFetch),
+            reset,
+            Conclusion::Fail,
+        ),
     ] {
-        let subject = SINK.with(mistake);
         let mut plan = subject.plan(&["kill-before-write"]);
         plan.feed.first_id = Some(SHORT_FIRST_ID);
+        plan.reset = reset.map(String::from);
         let report = run_test(subject.service(), plan).await.unwrap();
-        assert_eq!(report.conclusion(), conclusion, "{mistake:?}");
+        assert_eq!(report.conclusion(), conclusion, "{subject:?}, {reset:?}");
     }
 }
 

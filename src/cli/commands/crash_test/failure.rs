@@ -79,7 +79,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "the command of --reset must also succeed before the first test"
         }
         CrashTestError::FeedCommand(_) => {
-            "try it by hand with FEED_FIRST=1 FEED_COUNT=1; for a slow start, raise --timeout"
+            "try it by hand with FEED_FIRST=123456789 FEED_COUNT=1; if that id is too long, add --first-id 200; for a slow start, raise --timeout"
         }
         CrashTestError::DependencyDown { .. } => {
             "start it first; in RELAY_PORT:PORT, its own port is the second"

@@ -32,6 +32,9 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Failure};
 use crate::cli::output::printer::Printer;
 
+/// The ids of a test have at most nine digits.
+const MAX_FIRST_ID: u32 = 900_000_000;
+
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  chronik-dev crash-test -- ./service",
@@ -190,6 +193,11 @@ impl Args {
         self.reset = self.reset.take().or_else(|| project.reset.clone());
         self.timeout = self.timeout.or(project.timeout);
         self.first_id = self.first_id.or(project.first_id);
+        if self.first_id.is_some_and(|id| id.get() > MAX_FIRST_ID) {
+            return Err(Failure::usage(format!(
+                "--first-id can be at most {MAX_FIRST_ID}"
+            )));
+        }
         if self.first_id.is_some() && self.verdict.expect.is_empty() {
             return Err(Failure::usage("--first-id needs a rule")
                 .hint("add one such as --expect 'orders -> invoices'"));

@@ -1,13 +1,11 @@
 //! A failure gives the verdict UNKNOWN if the test's own guess, or data from before the test, could explain it.
 
-use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use chronik_supervisor::FaultApi;
 
 use super::Round;
 use super::error::CrashTestError;
-use super::feed::numbers::last_number;
 use super::harness::Harness;
 use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
@@ -54,7 +52,9 @@ async fn explain_by_dead_letter_table(
 ) -> Result<Option<String>, CrashTestError> {
     for rule in &harness.plan.options.rules {
         let matching = Matching::new(rule, &harness.checker.recording);
-        let (arrived, lost) = split_by_arrival(&matching);
+        let inputs = matching.inputs.committed.values().flatten();
+        let (arrived, lost): (Vec<&Occurrence<'_>>, _) =
+            inputs.partition(|input| matching.outputs.committed.contains_key(&input.id));
         let Some((arrived, lost)) = arrived.first().zip(lost.first()) else {
             continue;
         };
@@ -122,66 +122,26 @@ fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
         .then(|| doubt.into())
 }
 
-/// The ids of `--first-id` need not be new. A service may remember a range of them from an earlier test, and skip it. A
-/// service may also look each id up in a table, and reject those above the table's last row.
+/// A correct service skips an id of `--first-id` that it remembers from an earlier test, or that its lookup table lacks.
+/// The test cannot tell that from a loss. The exception is one missing record in a round with a fault, after `--reset`.
 fn explain_by_chosen_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
-    let plan = &harness.plan;
-    plan.feed.first_id?;
-    let may_remember_ids = plan.reset.is_none() || !round.has_fault();
-    let is_explained = |rule| {
-        let matching = Matching::new(rule, &harness.checker.recording);
-        if matching.rule.amount.is_some() {
-            return may_remember_ids && has_too_low_amount(&matching);
-        }
-        match LostIds::of(&matching) {
-            LostIds::Highest => true,
-            LostIds::Range => may_remember_ids,
-            LostIds::Other => false,
-        }
-    };
-    let doubt = "the service may reject some ids of --first-id, or remember them from an earlier test; choose ids that it accepts, and give --reset a command that empties all its tables";
-    plan.options
+    harness.plan.feed.first_id?;
+    let report = ApplicationReport::new(harness.checker.recording.clone());
+    let is_about_missing_output = matches!(
+        report.findings.first()?.kind,
+        FindingKind::MissingOutput
+            | FindingKind::WrongAmount
+            | FindingKind::StuckGroup
+            | FindingKind::StoppedConsumer
+    );
+    let most_missing = report
         .rules
         .iter()
-        .any(is_explained)
-        .then(|| doubt.into())
-}
-
-/// The position of the lost ids among all ids of the feed.
-enum LostIds {
-    /// All ids from some number on.
-    Highest,
-    /// Several ids, between which none has arrived.
-    Range,
-    /// No id, one id, or scattered ids.
-    Other,
-}
-
-impl LostIds {
-    fn of(matching: &Matching<'_>) -> Self {
-        let numbers = |inputs: Vec<Occurrence<'_>>| -> BTreeSet<u64> {
-            inputs
-                .iter()
-                .filter_map(|input| last_number(input.id_text))
-                .collect()
-        };
-        let (arrived, lost) = split_by_arrival(matching);
-        let lost = numbers(lost);
-        let Some((lowest, highest)) = lost.first().zip(lost.last()) else {
-            return Self::Other;
-        };
-        match numbers(arrived).range(lowest..).next() {
-            None => Self::Highest,
-            Some(next) if next > highest && lost.len() > 1 => Self::Range,
-            Some(_) => Self::Other,
-        }
-    }
-}
-
-/// The inputs that have an output, and the others.
-fn split_by_arrival<'a>(matching: &Matching<'a>) -> (Vec<Occurrence<'a>>, Vec<Occurrence<'a>>) {
-    let inputs = matching.inputs.committed.values().flatten().copied();
-    inputs.partition(|input| matching.outputs.committed.contains_key(&input.id))
+        .map(|rule| rule.keys - rule.done)
+        .max()?;
+    let is_certain = most_missing == 1 && round.has_fault() && harness.plan.reset.is_some();
+    let doubt = "the service may reject some ids of --first-id, or remember them from an earlier test; check that it accepts the missing ids, and that --reset empties all its tables";
+    (is_about_missing_output && most_missing > 0 && !is_certain).then(|| doubt.into())
 }
 
 fn has_samples(harness: &Harness<'_>) -> bool {
@@ -202,7 +162,7 @@ fn explain_by_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
     let has_old_data =
         has_stored_nothing || (harness.plan.reset.is_none() && harness.may_have_old_data());
     (has_old_data && (!round.has_fault() || may_have_old_offsets)).then(|| {
-        "offsets or ids of an earlier test could explain this; give --reset a command that empties the store".into()
+        "offsets or ids of an earlier test could explain this; give --reset a command that empties all tables of the service".into()
     })
 }
 

@@ -145,34 +145,24 @@ async fn long_ids_are_suspected_only_if_most_are_lost_without_a_fault() {
 
 #[tokio::test(start_paused = true)]
 async fn with_a_chosen_first_id_a_loss_is_unknown_if_the_ids_could_explain_it() {
+    let skips = |first, last| SINK.with(Mistake::SkipsIds(first, last));
     let no_reset = None;
     let reset = Some("true");
     for (subject, reset, conclusion) in [
+        (skips(5000, u64::MAX), no_reset, Conclusion::Pass),
+        (skips(130, u64::MAX), reset, Conclusion::Unknown),
+        (skips(130, 135), reset, Conclusion::Unknown),
+        (skips(110, 110), reset, Conclusion::Unknown),
+        (skips(130, 130), no_reset, Conclusion::Unknown),
         (
-            SINK.with(Mistake::SkipsIds(5000, u64::MAX)),
-            no_reset,
-            Conclusion::Pass,
-        ),
-        (
-            SINK.with(Mistake::SkipsIds(130, u64::MAX)),
-            reset,
-            Conclusion::Unknown,
-        ),
-        (
-            SINK.with(Mistake::SkipsIds(130, 135)),
-            no_reset,
-            Conclusion::Unknown,
-        ),
-        (SINK.with(Mistake::CommitsOnFetch), reset, Conclusion::Fail),
-        (
-            BALANCE.with(Mistake::CommitsOnFetch),
-            no_reset,
-            Conclusion::Unknown,
-        ),
-        (
-            BALANCE.with(Mistake::CommitsOnFetch),
+            SINK.with(Mistake::MarksAsSeenAfterCheck),
             reset,
             Conclusion::Fail,
+        ),
+        (
+            BALANCE.with(Mistake::SkipsIds(130, u64::MAX)),
+            reset,
+            Conclusion::Unknown,
         ),
     ] {
         let mut plan = subject.plan(&["kill-before-write"]);

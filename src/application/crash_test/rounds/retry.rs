@@ -4,18 +4,42 @@ use chronik_supervisor::{ClientEffect, FaultApi};
 
 use super::shared::requests::{hit_request, wait_until_used};
 use super::shared::{ATTEMPTS, repeat};
-use crate::crash_test::error::Outcome;
+use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 use crate::fault::retriable_error;
 
+/// A retry can be overtaken only if the hold begins between two flushes of the service, which no relay can see.
+const ATTEMPTS_FOR_ORDER: usize = 2 * ATTEMPTS;
+
 pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
-    if step == FaultApi::Produce {
-        let is_ordered = harness.plan.options.rules.iter().any(|rule| rule.in_order);
-        let attempts = if is_ordered { ATTEMPTS } else { 1 };
-        return repeat(harness, attempts, fail_first_of_queue).await;
+    if step != FaultApi::Produce {
+        hit_request(harness, step, retriable_error(step, None)).await?;
+        return Ok(());
     }
-    hit_request(harness, step, retriable_error(step, None)).await?;
+    if harness.plan.options.rules.iter().any(|rule| rule.in_order) {
+        return try_to_reorder(harness).await;
+    }
+    fail_first_of_queue(harness).await
+}
+
+async fn try_to_reorder(harness: &mut Harness<'_>) -> Outcome {
+    repeat(harness, ATTEMPTS_FOR_ORDER, async |harness| {
+        // After a pause, a service with a timer flushes its first record at once, and sends no more until the ack.
+        harness.pass_time(Load::Steady, MOMENT).await?;
+        fail_first_of_queue(harness).await
+    })
+    .await?;
+    let output = harness.checker.main_output();
+    let batches = &harness.checker.recording.traffic.batches;
+    let may_reorder = batches
+        .iter()
+        .any(|batch| Some(&*batch.partition.topic) == output && !batch.idempotent);
+    if may_reorder {
+        return Err(RoundEnd::not_tested(
+            "no request has overtaken a retry, but without idempotence one could; set enable.idempotence=true, unless the producer has only one request in flight",
+        ));
+    }
     Ok(())
 }
 

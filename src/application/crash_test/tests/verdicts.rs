@@ -179,3 +179,14 @@ async fn a_batch_that_a_second_instance_makes_the_service_drop_gets_the_advice_f
     let report = subject.test(&["second-instance"]).await;
     assert_fails_with(&report, FindingKind::MissingOutput, "revoked");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_order_of_a_producer_without_idempotence_is_not_tested_if_no_request_overtakes_a_retry()
+{
+    let subject = Subject {
+        rule: "in.id -> out.id in order",
+        ..AT_LEAST_ONCE
+    };
+    let report = subject.test(&["retry-produce"]).await;
+    assert_eq!(results(&report), ["pass", "untested"]);
+}

@@ -204,11 +204,13 @@ async fn compaction_leaves_one_record_per_key_after_a_million_updates() {
     fs::remove_dir_all(data).unwrap();
     cluster.run(&format!("start {wiped}")).await;
     assert_eq!(compacted(&cluster, wiped).await, replicas[0]);
-    assert!(
-        cluster
-            .log(wiped)
-            .contains("copied the leader's compacted segments")
-    );
+    // A background thread writes the log.
+    until("the node has logged the copy", async || {
+        let log = cluster.log(wiped);
+        let has_line = log.contains("copied the leader's compacted segments");
+        has_line.then_some(()).ok_or(log)
+    })
+    .await;
     cluster.assert_no_panic();
 }
 

@@ -59,6 +59,26 @@ impl ProcessInfo {
     }
 }
 
+/// A process and its descendants, from the whole process table. Blocks.
+pub(crate) fn scan_process_tree(root: u32) -> Vec<u32> {
+    let mut tree = vec![root];
+    let Ok(mut system) = System::new() else {
+        return tree;
+    };
+    let wanted = ProcessRefreshKind::nothing().without_tasks();
+    system.refresh_processes_specifics(ProcessesToUpdate::All, false, wanted);
+    let mut next = 0;
+    while let Some(parent) = tree.get(next).copied().map(Pid::from_u32) {
+        let children = system
+            .processes()
+            .values()
+            .filter(|process| process.parent() == Some(parent));
+        tree.extend(children.map(|child| child.pid().as_u32()));
+        next += 1;
+    }
+    tree
+}
+
 /// Lists this process's file descriptors from `/dev/fd`. The list is empty if that directory cannot be read. One listed
 /// descriptor is already closed: the one that was used to read the directory.
 pub fn open_files() -> Vec<std::os::fd::RawFd> {
@@ -79,5 +99,20 @@ mod tests {
         let own = ProcessInfo::of(std::process::id()).unwrap();
         assert!(!own.is_stopped && own.resident_mib() > 1, "{own:?}");
         assert_eq!(ProcessInfo::of(u32::MAX / 2), None);
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test needs a child")]
+    fn a_scan_of_the_process_table_finds_a_child_and_not_the_parent() {
+        let mut child = std::process::Command::new("sleep")
+            .arg("60")
+            .spawn()
+            .unwrap();
+        let own_tree = scan_process_tree(std::process::id());
+        let child_tree = scan_process_tree(child.id());
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(own_tree.contains(&child.id()));
+        assert_eq!(child_tree, [child.id()]);
     }
 }

@@ -5,9 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::ThreadTimes;
+use crate::process::scan_process_tree;
 
 /// A process and its descendants. Blocks.
 pub fn process_tree(pid: u32) -> Vec<u32> {
+    // Only a kernel with CONFIG_PROC_CHILDREN has this file.
+    if !Path::new("/proc/thread-self/children").exists() {
+        return scan_process_tree(pid);
+    }
     let mut tree = vec![pid];
     for thread in read_dir(format!("/proc/{pid}/task"))
         .into_iter()

@@ -45,9 +45,9 @@ pub fn sync_together(root: &File, paths: &[PathBuf]) -> io::Result<()> {
 /// whole process.
 pub fn lower_priority() {}
 
-/// Only the process itself: this system has no counters for which its descendants would matter.
+/// A process and its descendants. Blocks.
 pub fn process_tree(pid: u32) -> Vec<u32> {
-    vec![pid]
+    crate::process::scan_process_tree(pid)
 }
 
 /// Always empty: macOS reports these times only through calls that need unsafe code.

@@ -8,9 +8,9 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use chronik_platform::ProcessInfo;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use chronik_platform::{ProcessInfo, process_tree};
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::{Pid, getpgid};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 
@@ -100,7 +100,7 @@ impl UserCommand {
         // This watcher kills the command if `run` dies before the second watcher has started.
         let startup_watcher = killing_clients_of(cluster)?;
         let child = command.spawn()?;
-        let watcher = signaling_all(&child, Signal::SIGKILL)?;
+        let watcher = killing_tree_of(&child)?;
         startup_watcher.cancel().await;
         Ok(Self {
             own_group: child.id().filter(|_| group == ProcessGroup::New),
@@ -111,8 +111,9 @@ impl UserCommand {
         })
     }
 
-    /// Sends `signal` to the user's command and all its descendant processes. Fails if the shell script that finds and
-    /// signals them cannot run.
+    /// Sends `signal` to the user's command and all its descendant processes. Fails if the runtime shuts down meanwhile.
+    ///
+    /// This starts no helper process. On a busy machine that takes seconds, and the signal would miss its moment.
     pub async fn signal_all(&self, signal: Signal) -> io::Result<()> {
         if signal == Signal::SIGTERM {
             self.terminated_at.get_or_init(Instant::now);
@@ -126,13 +127,13 @@ impl UserCommand {
             .own_group
             .filter(|_| matches!(signal, Signal::SIGKILL | Signal::SIGSTOP))
         {
-            // The shell needs some milliseconds to find the descendants. This fails if the group is empty.
+            // It takes some milliseconds to find the descendants. This fails if the group is empty.
             let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGSTOP);
         }
-        match signaling_all(&self.child, signal)? {
-            Some(watcher) => watcher.run_cleanup().await,
-            None => Ok(()),
-        }
+        let Some(root) = self.child.id() else {
+            return Ok(());
+        };
+        Ok(tokio::task::spawn_blocking(move || signal_tree(root, signal)).await?)
     }
 
     /// Returns the command's exit status, or `None` at once if it still runs. After an exit, kills leftover processes
@@ -205,25 +206,33 @@ fn killing_clients_of(cluster: &str) -> io::Result<ExitWatcher> {
     ExitWatcher::spawn(script, cluster)
 }
 
-/// A watcher that signals the process group that a child leads, if any, and the child's descendants
-/// outside it. Those need `pgrep`. SIGCONT lets a stopped process handle the signal. `None` if the child
-/// was reaped.
-fn signaling_all(child: &Child, signal: Signal) -> io::Result<Option<ExitWatcher>> {
-    let name = signal.as_str().trim_start_matches("SIG");
-    let then = if signal == Signal::SIGSTOP {
-        ""
-    } else {
-        "CONT"
-    };
-    let script = format!(
-        r#"tree() {{ echo "$1"; for child in $(pgrep -P "$1"); do tree "$child"; done; }}
-        members=$(kill -s 0 -- "-$1" && echo "$1" && pgrep -g "$1")
-        others=$(tree "$1" | grep -vxF "$members")
-        for signal in {name} {then}; do kill -s $signal -- "-$1" $others; done"#
-    );
+/// Signals the process group that `root` leads, if any, and the descendants of `root` outside that group.
+fn signal_tree(root: u32, signal: Signal) {
+    let group = Pid::from_raw(root.cast_signed());
+    let outside_group: Vec<Pid> = process_tree(root)
+        .into_iter()
+        .map(|pid| Pid::from_raw(pid.cast_signed()))
+        .filter(|pid| getpgid(Some(*pid)) != Ok(group))
+        .collect();
+    // SIGCONT lets a stopped process handle the signal.
+    let resume = (signal != Signal::SIGSTOP).then_some(Signal::SIGCONT);
+    for signal in std::iter::once(signal).chain(resume) {
+        // These fail for a group that does not exist, and for a process that has ended.
+        let _ = killpg(group, signal);
+        for pid in &outside_group {
+            let _ = kill(*pid, signal);
+        }
+    }
+}
+
+/// A watcher that kills the process group that a child leads, if any, and the child's descendants. It needs `pgrep` to
+/// find those. `None` if the child was reaped.
+fn killing_tree_of(child: &Child) -> io::Result<Option<ExitWatcher>> {
+    let script = r#"tree() { echo "$1"; for child in $(pgrep -P "$1"); do tree "$child"; done; }
+        kill -s KILL -- "-$1" $(tree "$1")"#;
     child
         .id()
-        .map(|pid| ExitWatcher::spawn(&script, &pid.to_string()))
+        .map(|pid| ExitWatcher::spawn(script, &pid.to_string()))
         .transpose()
 }
 
@@ -240,7 +249,7 @@ pub async fn shell_output(
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;
-    let watcher = signaling_all(&child, Signal::SIGKILL)?;
+    let watcher = killing_tree_of(&child)?;
     // The shell is reaped last, so that its pid is not reused while the watcher has it.
     let (stdout, stderr) =
         tokio::try_join!(read_all(child.stdout.take()), read_all(child.stderr.take()))?;

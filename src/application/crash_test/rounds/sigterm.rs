@@ -1,10 +1,11 @@
-//! `sigterm`: stops the service with inputs that it has just fetched, and then with outputs that have no ack yet.
+//! `sigterm`: stops the service with inputs that it has just fetched, first after a pause and then under load. The last
+//! signal comes while outputs have no ack yet.
 
 use chronik_supervisor::{ClientEffect, FaultApi, GRACE_PERIOD};
 
 use super::shared::ATTEMPTS;
 use super::shared::messages::hold_all_messages;
-use super::shared::requests::{feed_until_fetched, hit_request};
+use super::shared::requests::{feed_until_fetched, hit_request, missed};
 use crate::crash_test::error::Outcome;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::instances::Age;
@@ -12,6 +13,7 @@ use crate::crash_test::wait_limits::MOMENT;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     if harness.has_step(FaultApi::Fetch) {
+        terminate_at_first_record(harness).await?;
         for attempt in 0..ATTEMPTS as u32 {
             // The same time after each start would meet the same phase of a timer of the service.
             harness
@@ -33,12 +35,28 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     Ok(())
 }
 
+/// A service that flushes when its batch is full may always be flushing under load. The first record after a pause stays
+/// in its buffer.
+async fn terminate_at_first_record(harness: &mut Harness<'_>) -> Outcome {
+    harness.wait_for_rules().await?;
+    let before = harness.activity.fetched;
+    let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before;
+    if !harness
+        .wait_for("a fetch", Load::Watched, has_fetched)
+        .await?
+    {
+        return Err(missed(FaultApi::Fetch));
+    }
+    terminate(harness).await
+}
+
 /// Sends SIGTERM, and keeps the holds for a moment longer. Returns when the next instance has started.
 async fn terminate(harness: &mut Harness<'_>) -> Outcome {
     let exits = harness.instances.exits;
     let has_exited = |harness: &Harness<'_>| harness.instances.exits > exits;
     harness.send_sigterm(Age::Older).await?;
-    harness.wait(Load::Idle, 3 * MOMENT, has_exited).await?;
+    // The feed goes on, because many services flush when a poll returns nothing.
+    harness.wait(Load::Steady, 3 * MOMENT, has_exited).await?;
     harness.release_all().await?;
     if !harness.wait(Load::Idle, GRACE_PERIOD, has_exited).await? {
         harness.kill_and_restart().await?;

@@ -43,6 +43,7 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("kill-after-offset-commit", SINK.with(CommitsOnFetch)),
         ("kill-after-fetch", SINK.with(CommitsOnFetch)),
         ("sigterm", AT_LEAST_ONCE.with(DropsBatchOnSigterm)),
+        ("sigterm", AT_LEAST_ONCE.with(DropsBatchUnlessIdle)),
         ("aborted-input", EXACTLY_ONCE.with(ReadsAbortedRecords)),
         ("second-instance", AT_LEAST_ONCE.with(DropsBatchOnRevoke)),
         ("second-instance", single_instance.with(DropsBatchOnRevoke)),

@@ -58,6 +58,8 @@ pub(super) enum Mistake {
     MarksAsSeenAfterCheck,
     SelectsThenInserts,
     DropsBatchOnSigterm,
+    /// Like `DropsBatchOnSigterm`, but its last poll flushes the batch if it returns nothing.
+    DropsBatchUnlessIdle,
     DropsBatchOnRevoke,
     ReadsAbortedRecords,
     StartsAtLatestOffset,
@@ -186,6 +188,9 @@ impl ServiceInstance {
         if self.has(Mistake::DropsBatchOnSigterm) {
             self.batch.clear();
         }
+        if self.has(Mistake::DropsBatchUnlessIdle) {
+            self.drop_batch_unless_idle().await;
+        }
         if self.flush().await.is_err() {
             self.abort_transaction();
         }
@@ -210,6 +215,16 @@ impl ServiceInstance {
             self.flush().await?;
         }
         Ok(())
+    }
+
+    async fn drop_batch_unless_idle(&mut self) {
+        let positions = self.positions.clone().unwrap_or_default();
+        if timeout(FETCH_TIMEOUT, self.client.fetch(&positions))
+            .await
+            .is_ok()
+        {
+            self.batch.clear();
+        }
     }
 
     async fn join(&mut self) -> Result<(), Failure> {

@@ -121,4 +121,22 @@ impl Checker {
         let batches = self.output_batches();
         batches.keys().copied().max_by_key(|topic| batches[topic])
     }
+
+    /// For each rule with `in order`, its output topic with the most batches.
+    pub(super) fn ordered_outputs(&self) -> BTreeSet<String> {
+        let batches = self.output_batches();
+        let main_output_of = |rule: &Rule| {
+            rule.outputs
+                .iter()
+                .filter_map(|side| side.topic(|name| batches.contains_key(name)))
+                .max_by_key(|topic| batches[topic])
+                .map(str::to_owned)
+        };
+        self.options
+            .rules
+            .iter()
+            .filter(|rule| rule.in_order)
+            .filter_map(main_output_of)
+            .collect()
+    }
 }

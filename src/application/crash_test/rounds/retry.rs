@@ -2,14 +2,15 @@
 
 use chronik_supervisor::{ClientEffect, FaultApi};
 
+use super::shared::ATTEMPTS;
 use super::shared::requests::{hit_request, wait_until_used};
-use super::shared::{ATTEMPTS, repeat};
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 use crate::fault::retriable_error;
 
-/// A retry can be overtaken only if the hold begins between two flushes of the service, which no relay can see.
+/// A retry can be overtaken only if the hold begins between two flushes of the service. No relay can see that moment, and
+/// on a busy machine it is short, so the order gets more attempts than other faults do.
 const ATTEMPTS_FOR_ORDER: usize = 2 * ATTEMPTS;
 
 pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
@@ -17,39 +18,42 @@ pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
         hit_request(harness, step, retriable_error(step, None)).await?;
         return Ok(());
     }
-    if harness.plan.options.rules.iter().any(|rule| rule.in_order) {
-        return try_to_reorder(harness).await;
+    let main_output = harness.checker.main_output().map(str::to_owned);
+    fail_first_of_queue(harness, main_output.as_deref()).await?;
+    let ordered = harness.checker.ordered_outputs();
+    for topic in &ordered {
+        try_to_reorder(harness, topic).await?;
     }
-    fail_first_of_queue(harness).await
-}
-
-async fn try_to_reorder(harness: &mut Harness<'_>) -> Outcome {
-    repeat(harness, ATTEMPTS_FOR_ORDER, async |harness| {
-        // After a pause, a service with a timer flushes its first record at once, and sends no more until the ack.
-        harness.pass_time(Load::Steady, MOMENT).await?;
-        fail_first_of_queue(harness).await
-    })
-    .await?;
-    let output = harness.checker.main_output();
     let batches = &harness.checker.recording.traffic.batches;
     let may_reorder = batches
         .iter()
-        .any(|batch| Some(&*batch.partition.topic) == output && !batch.idempotent);
+        .any(|batch| !batch.idempotent && ordered.contains(&*batch.partition.topic));
     if may_reorder {
         return Err(RoundEnd::not_tested(
-            "no request has overtaken a retry, but without idempotence one could; set enable.idempotence=true, unless the producer has only one request in flight",
+            "the order was not tested, because no request has overtaken a retry; a producer without idempotence can reorder records, so turn idempotence on",
         ));
     }
     Ok(())
 }
 
-/// Lets later produce requests queue up behind one, and then fails only that one. The others can overtake its retry.
-async fn fail_first_of_queue(harness: &mut Harness<'_>) -> Outcome {
+async fn try_to_reorder(harness: &mut Harness<'_>, topic: &str) -> Outcome {
+    for _ in 0..ATTEMPTS_FOR_ORDER {
+        harness.release_all().await?;
+        harness.catch_up().await?;
+        // Begin under load. After a pause, a service with a timer flushes its first record alone, and waits for the ack.
+        harness.pass_time(Load::Steady, MOMENT).await?;
+        fail_first_of_queue(harness, Some(topic)).await?;
+    }
+    Ok(())
+}
+
+/// Lets later produce requests queue up behind one for `topic`, and then fails only that one. The others can overtake its
+/// retry.
+async fn fail_first_of_queue(harness: &mut Harness<'_>, topic: Option<&str>) -> Outcome {
     let step = FaultApi::Produce;
     let hold = hit_request(harness, step, ClientEffect::HoldRequests(step)).await?;
     harness.pass_time(Load::Steady, MOMENT).await?;
-    let error = retriable_error(step, harness.checker.main_output());
-    let error = harness.hold(error).await?;
+    let error = harness.hold(retriable_error(step, topic)).await?;
     harness.release(hold).await?;
     wait_until_used(harness, error).await
 }

@@ -233,7 +233,7 @@ impl ModelClient {
             timestamp_ms: 0,
             records: records.len() as u32,
             acks: -1,
-            idempotent: false,
+            idempotent: add_to_transaction.is_some(),
             transactional: add_to_transaction.is_some(),
             producer: None,
             sequence: -1,

@@ -1,4 +1,5 @@
-//! A failure gives the verdict UNKNOWN if the test's own guess, or data from before the test, could explain it.
+//! A failure gives the verdict UNKNOWN if the test's own guess, the ids that it feeds, or data from before the test could
+//! explain it.
 
 use std::num::NonZeroU32;
 
@@ -13,17 +14,21 @@ use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
 use crate::round::RoundStatus;
 
-/// The first id with which `no-fault` is repeated if [`may_reject_long_ids`]. A serial column would match ids from 1.
+/// The first id when `no-fault` is repeated with short ids. It is not 1, because a serial column would match those ids.
 pub const SHORT_FIRST_ID: NonZeroU32 = NonZeroU32::new(100).unwrap();
+/// The advice for a service that needs short ids. The ids from 200 lie above those of the repeated `no-fault`.
+const SHORT_IDS_OPTION: &str = "--first-id 200";
+/// Long ids are suspected if fewer than one in this many inputs have an output. A column that rounds ids keeps a few.
+const INPUTS_PER_OUTPUT: u64 = 4;
 
 /// Why a failure of this round may not be the service's mistake, and what would decide that.
 pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<String> {
     if !harness.plan.has_guessed_rules {
         return explain_by_unnamed_id(harness, round)
+            .or_else(|| explain_by_chosen_ids(harness))
             .or_else(|| explain_by_old_data(harness, round))
             .or_else(|| explain_amount_by_dead_letters(harness))
-            .or_else(|| explain_by_long_ids(harness, round))
-            .or_else(|| explain_by_chosen_ids(harness, round));
+            .or_else(|| explain_by_long_ids(harness, round));
     }
     if !round.has_fault() {
         return Some("the guessed rule does not hold even without a fault, so it may be wrong; give the rule with --expect".into());
@@ -88,24 +93,28 @@ fn explain_by_unnamed_id(harness: &Harness<'_>, round: Round) -> Option<String> 
 }
 
 /// Whether `no-fault` has ended the test, and less than a quarter of a rule's inputs have an output. The service may then
-/// be correct for short ids. For example, its column may be too narrow for nine digits, or round most of them.
+/// be correct for short ids. For example, its column may be too narrow for nine digits, or too imprecise.
 pub fn may_reject_long_ids(report: &ApplicationReport) -> bool {
-    let has_ended_without_fault = report
+    let has_failed_first_round = report
         .recording
         .crash_test
         .iter()
         .flat_map(|result| &result.rounds)
         .any(|result| !result.round.has_fault() && result.status.ends_the_test());
-    has_ended_without_fault && report.rules.iter().any(|rule| rule.done * 4 < rule.keys)
+    has_failed_first_round
+        && report
+            .rules
+            .iter()
+            .any(|rule| rule.done * INPUTS_PER_OUTPUT < rule.keys)
 }
 
 /// Turns the failure of `no-fault` into UNKNOWN. Call this if the round has passed with short ids.
 pub fn blame_long_ids(report: ApplicationReport) -> ApplicationReport {
     let mut recording = report.recording;
     if let Some(result) = &mut recording.crash_test {
-        result.doubt = Some(
-            "the round has passed with short ids; if the service need not handle ids of nine digits, add --first-id 200".into(),
-        );
+        result.doubt = Some(format!(
+            "no-fault fails with ids of nine digits, and passes with short ids; if your real ids are short, add {SHORT_IDS_OPTION}"
+        ));
         for round in &mut result.rounds {
             round.status = RoundStatus::Undecided(round.status.reason().to_owned());
         }
@@ -122,26 +131,22 @@ fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
         .then(|| doubt.into())
 }
 
-/// A correct service skips an id of `--first-id` that it remembers from an earlier test, or that its lookup table lacks.
-/// The test cannot tell that from a loss. The exception is one missing record in a round with a fault, after `--reset`.
-fn explain_by_chosen_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
+/// A correct service skips an id of `--first-id` that it remembers from an earlier test. If its lookup table lacks an id,
+/// it skips that id or exits. The test cannot tell any of these from a loss.
+fn explain_by_chosen_ids(harness: &Harness<'_>) -> Option<String> {
     harness.plan.feed.first_id?;
     let report = ApplicationReport::new(harness.checker.recording.clone());
-    let is_about_missing_output = matches!(
-        report.findings.first()?.kind,
-        FindingKind::MissingOutput
-            | FindingKind::WrongAmount
-            | FindingKind::StuckGroup
-            | FindingKind::StoppedConsumer
-    );
-    let most_missing = report
-        .rules
-        .iter()
-        .map(|rule| rule.keys - rule.done)
-        .max()?;
-    let is_certain = most_missing == 1 && round.has_fault() && harness.plan.reset.is_some();
-    let doubt = "the service may reject some ids of --first-id, or remember them from an earlier test; check that it accepts the missing ids, and that --reset empties all its tables";
-    (is_about_missing_output && most_missing > 0 && !is_certain).then(|| doubt.into())
+    let has_wrong_output =
+        report.has(FindingKind::RepeatedOutput) || report.has(FindingKind::OutOfOrder);
+    let recording = &report.recording;
+    let lacks_output = report.rules.iter().any(|rule| rule.done < rule.keys)
+        || recording
+            .options
+            .rules
+            .iter()
+            .any(|rule| has_too_low_amount(&Matching::new(rule, recording)));
+    let doubt = "the service may have rejected the missing ids, or seen them in an earlier test; check that it accepts these ids, and that --reset empties all its tables";
+    (lacks_output && !has_wrong_output).then(|| doubt.into())
 }
 
 fn has_samples(harness: &Harness<'_>) -> bool {

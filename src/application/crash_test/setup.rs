@@ -156,7 +156,7 @@ async fn prepare_feed(harness: &mut Harness<'_>, first: u64) -> Outcome {
         || from_clock(harness.environment.unix_time()),
         |id| id.get().into(),
     );
-    // The numbers in the store of an amount are no ids.
+    // The store of an amount holds totals, not ids.
     let old_ids = plan
         .options
         .rules

@@ -93,7 +93,7 @@ pub(super) fn unused_output(side: &Side) -> Finding {
     let message = format!("no sample went to {side}, so no fault hit a write there");
     Finding::new(FindingKind::NotTested, THIS_RUN, message)
         .detail("give --feed TOPIC=FILE a sample for each output of the rule")
-        .detail("if the service rejects ids of nine digits, add --first-id 200")
+        .detail("if the service accepts only certain ids, give the first of them with --first-id")
 }
 
 /// The last error that the service has printed in the last round. If the service has exited, the start of its next

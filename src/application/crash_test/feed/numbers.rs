@@ -17,12 +17,13 @@ const NUMBERS_PER_TEST: u64 = 100_000;
 /// column, and a rule that names that column would hold by chance.
 const GAP: u64 = 100;
 
-/// A number of nine digits that is higher than those of recent tests. `unix_time` is the present time.
+/// A number of nine digits that is higher than those of recent tests. The numbers begin again every 5.8 days.
 pub(crate) fn from_clock(unix_time: Duration) -> u64 {
     LOWEST + unix_time.as_secs() * NUMBERS_PER_SECOND % LOWEST
 }
 
-/// The first number from `lowest` on that leaves room for a test. `old_ids` are those that the stores of the rules have.
+/// The first number from `lowest` on that is followed by [`NUMBERS_PER_TEST`] unused numbers. `old_ids` are the ids in
+/// the stores of the rules.
 pub(crate) fn first_unused<'a>(lowest: u64, old_ids: impl Iterator<Item = &'a String>) -> u64 {
     let mut used: Vec<u64> = old_ids.filter_map(|id| last_number(id)).collect();
     used.sort_unstable();

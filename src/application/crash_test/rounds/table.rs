@@ -24,7 +24,7 @@ pub(super) const KILL_BEFORE_PRODUCE_SECONDS: u64 = 12;
 pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "no-fault",
-        description: "No fault was injected. The rule or the service is wrong, or the service rejects the records. If it accepts only certain ids, add --first-id.",
+        description: "No fault was injected. The rule or the service is wrong, or the service rejects the records. If it accepts only certain ids, give the first of them with --first-id.",
         needs: &[],
         selection: Selection::Always,
         seconds: 2,

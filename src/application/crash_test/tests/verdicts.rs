@@ -144,32 +144,26 @@ async fn long_ids_are_suspected_only_if_most_are_lost_without_a_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_a_chosen_first_id_a_loss_is_unknown_if_the_ids_could_explain_it() {
-    let skips = |first, last| SINK.with(Mistake::SkipsIds(first, last));
-    let no_reset = None;
-    let reset = Some("true");
-    for (subject, reset, conclusion) in [
-        (skips(5000, u64::MAX), no_reset, Conclusion::Pass),
-        (skips(130, u64::MAX), reset, Conclusion::Unknown),
-        (skips(130, 135), reset, Conclusion::Unknown),
-        (skips(110, 110), reset, Conclusion::Unknown),
-        (skips(130, 130), no_reset, Conclusion::Unknown),
-        (
-            SINK.with(Mistake::MarksAsSeenAfterCheck),
-            reset,
-            Conclusion::Fail,
-        ),
-        (
-            BALANCE.with(Mistake::SkipsIds(130, u64::MAX)),
-            reset,
-            Conclusion::Unknown,
-        ),
+async fn with_a_chosen_first_id_a_loss_is_unknown_and_a_duplicate_fails() {
+    let id_under_fault = 130;
+    let skips_one = Mistake::SkipsIds(id_under_fault, id_under_fault);
+    let skips_unused_ids = Mistake::SkipsIds(5000, u64::MAX);
+    let sum = Subject {
+        rule: "sum(in.id) == exec:sum",
+        ..SINK
+    };
+    for (subject, conclusion) in [
+        (SINK.with(skips_unused_ids), Conclusion::Pass),
+        (SINK.with(skips_one), Conclusion::Unknown),
+        (BALANCE.with(skips_one), Conclusion::Unknown),
+        (sum.with(skips_one), Conclusion::Unknown),
+        (SINK.with(Mistake::InsertsAgain), Conclusion::Fail),
     ] {
-        let mut plan = subject.plan(&["kill-before-write"]);
+        let mut plan = subject.plan(&["kill-after-write"]);
         plan.feed.first_id = Some(SHORT_FIRST_ID);
-        plan.reset = reset.map(String::from);
+        plan.reset = Some("true".into());
         let report = run_test(subject.service(), plan).await.unwrap();
-        assert_eq!(report.conclusion(), conclusion, "{subject:?}, {reset:?}");
+        assert_eq!(report.conclusion(), conclusion, "{subject:?}");
     }
 }
 
@@ -189,4 +183,10 @@ async fn the_order_of_a_producer_without_idempotence_is_not_tested_if_no_request
     };
     let report = subject.test(&["retry-produce"]).await;
     assert_eq!(results(&report), ["pass", "untested"]);
+    let idempotent = Subject {
+        output: Output::Transactions,
+        ..subject
+    };
+    let report = idempotent.test(&["retry-produce"]).await;
+    assert_eq!(results(&report), ["pass", "pass"]);
 }

@@ -70,16 +70,16 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "name the output with --expect, such as 'TOPIC -> postgres:TABLE.COLUMN' or 'TOPIC -> exec:COMMAND'"
         }
         CrashTestError::RepeatedSamples => {
-            "name the unique field in the rule, or write unique records with --feed-command"
+            "name the unique field in the rule, or write unique records with --feed-command; if the ids are too long for the service, choose others with --first-id"
         }
         CrashTestError::ChangedSamples(_) => {
-            "check the rule and the service; if that field is a foreign key, write the records with --feed-command"
+            "check the rule and the service; if that field is a foreign key, write the records with --feed-command; if the ids are too long for the service, choose others with --first-id"
         }
         CrashTestError::Reset(_) => {
             "the command of --reset must also succeed before the first test"
         }
         CrashTestError::FeedCommand(_) => {
-            "try it by hand with FEED_FIRST=123456789 FEED_COUNT=1; if that id is too long, add --first-id 200; for a slow start, raise --timeout"
+            "try it by hand with FEED_FIRST=123456789 FEED_COUNT=1; if that id is too long, choose another with --first-id; for a slow start, raise --timeout"
         }
         CrashTestError::DependencyDown { .. } => {
             "start it first; in RELAY_PORT:PORT, its own port is the second"

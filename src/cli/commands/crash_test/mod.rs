@@ -1,9 +1,9 @@
 //! `crash-test -- CMD`: runs a service on an ephemeral cluster, one round for each fault.
 
-mod attempt;
 mod failure;
 mod rounds;
 mod service_log;
+mod test_run;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,8 +19,8 @@ use chronik_model::{Capability, defaults, parse_duration};
 use chronik_project::Project;
 use chronik_supervisor::{LaunchRequest, remove_abandoned};
 
-use self::attempt::{Setup, test_and_check_ids};
 use self::service_log::ServiceLog;
+use self::test_run::{TestRun, test_and_check_ids};
 use super::verdict::{self, VerdictArgs};
 use crate::cli::context::cluster::user_dirs;
 use crate::cli::context::cluster_options::ClusterOptions;
@@ -32,7 +32,7 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Failure};
 use crate::cli::output::printer::Printer;
 
-/// The ids of a test have at most nine digits.
+/// The ids of a test have at most nine digits. This limit leaves room for those that follow the first.
 const MAX_FIRST_ID: u32 = 900_000_000;
 
 #[derive(Debug, clap::Args)]
@@ -64,7 +64,7 @@ pub(crate) struct Args {
     /// A shell command that writes $FEED_COUNT records, numbered from $FEED_FIRST
     #[arg(long, value_name = "COMMAND", conflicts_with = "feed")]
     feed_command: Option<String>,
-    /// Number the records from here, for a service that rejects the default ids of nine digits
+    /// The id of the first record. Use it if the service rejects the default ids, which have nine digits
     #[arg(long, value_name = "NUMBER")]
     first_id: Option<NonZeroU32>,
     /// Create this topic too, or with other than 3 partitions. An output with a dot in its name needs this, unless the service creates it
@@ -121,15 +121,15 @@ pub(crate) fn run(printer: &Printer, mut args: Args) -> CommandResult {
     let feed = args.feed()?;
     args.adapt_topics(printer, &mut project, &feed);
     let log = ServiceLog::create(args.directory()).map_err(|source| args.log_failure(&source))?;
-    let mut setup = Setup {
+    let mut test_run = TestRun {
         args,
         project,
         request,
         feed,
         log,
     };
-    let report = block_on(test_and_check_ids(printer, &mut setup))?;
-    verdict::outcome(printer, &report, Some(setup.args.directory()))
+    let report = block_on(test_and_check_ids(printer, &mut test_run))?;
+    verdict::outcome(printer, &report, Some(test_run.args.directory()))
 }
 
 impl Args {

@@ -22,8 +22,8 @@ use crate::cli::context::launch;
 use crate::cli::output::outcome::{Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 
-/// The options, and all that follows from them before a cluster starts.
-pub(super) struct Setup {
+/// The inputs of a test, which are checked before a cluster starts.
+pub(super) struct TestRun {
     pub args: Args,
     pub project: Project,
     pub request: LaunchRequest,
@@ -31,16 +31,16 @@ pub(super) struct Setup {
     pub log: ServiceLog,
 }
 
-/// Runs the test. If the length of its own ids may have caused a failure, repeats the first round with short ids to find
-/// out. That needs a new cluster, because the service would meet the long ids again.
+/// Runs the test. If the service may have rejected the long ids of the feed, repeats the first round with short ids. That
+/// needs a new cluster, because the records with long ids are still in the topics of the first.
 pub(super) async fn test_and_check_ids(
     printer: &Printer,
-    setup: &mut Setup,
+    test_run: &mut TestRun,
 ) -> Result<ApplicationReport, Failure> {
     let mut signals = termination_signals()?;
-    let report = test_on_new_cluster(printer, setup, &mut signals).await?;
-    if setup.args.verdict.expect.is_empty()
-        || setup.feed.first_id.is_some()
+    let report = test_on_new_cluster(printer, test_run, &mut signals).await?;
+    if test_run.args.verdict.expect.is_empty()
+        || test_run.feed.first_id.is_some()
         || !may_reject_long_ids(&report)
     {
         return Ok(report);
@@ -48,28 +48,43 @@ pub(super) async fn test_and_check_ids(
     printer.print_progress(
         "the service may reject ids of nine digits, so no-fault runs again with short ids",
     );
-    setup.feed.first_id = Some(SHORT_FIRST_ID);
-    setup.args.only = vec![Round::first()];
-    setup.args.also.clear();
-    match test_on_new_cluster(printer, setup, &mut signals).await {
-        Ok(repeated) if repeated.rules.iter().all(|rule| rule.holds) => Ok(blame_long_ids(report)),
-        Err(failure) if failure.exit == Exit::Interrupted => Err(failure),
-        _ => Ok(report),
-    }
+    test_run.feed.first_id = Some(SHORT_FIRST_ID);
+    test_run.args.only = vec![Round::first()];
+    test_run.args.also.clear();
+    let outcome = match test_on_new_cluster(printer, test_run, &mut signals).await {
+        Ok(repeated) if has_passed_all_rounds(&repeated) => return Ok(blame_long_ids(report)),
+        Ok(_) => "no-fault does not pass with short ids either".to_owned(),
+        Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
+        Err(failure) => format!(
+            "the test with short ids has ended early: {}",
+            failure.message
+        ),
+    };
+    printer.print_progress(&outcome);
+    Ok(report)
+}
+
+fn has_passed_all_rounds(report: &ApplicationReport) -> bool {
+    report
+        .recording
+        .crash_test
+        .iter()
+        .flat_map(|result| &result.rounds)
+        .all(|result| !result.status.ends_the_test())
 }
 
 async fn test_on_new_cluster(
     printer: &Printer,
-    setup: &Setup,
+    test_run: &TestRun,
     signals: &mut TerminationSignals,
 ) -> Result<ApplicationReport, Failure> {
     let (mut launched, ready) =
-        launch::start_with_project(printer, &setup.request, &setup.project).await?;
+        launch::start_with_project(printer, &test_run.request, &test_run.project).await?;
     ready.print_warnings(printer);
     let failed = |source| Failure::system("cannot watch the processes of the service", &source);
-    let reaper = UserCommand::start_watchdog(setup.request.cluster.as_str()).map_err(failed)?;
+    let reaper = UserCommand::start_watchdog(test_run.request.cluster.as_str()).map_err(failed)?;
     let report = tokio::select! {
-        report = Box::pin(test(printer, setup)) => report,
+        report = Box::pin(test(printer, test_run)) => report,
         () = signals.next() => Err(Failure::interrupted()),
         () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
     };
@@ -78,15 +93,15 @@ async fn test_on_new_cluster(
     report
 }
 
-async fn test(printer: &Printer, setup: &Setup) -> Result<ApplicationReport, Failure> {
-    let args = &setup.args;
+async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport, Failure> {
+    let args = &test_run.args;
     let cluster = Cluster {
-        name: setup.request.cluster.clone(),
+        name: test_run.request.cluster.clone(),
     };
     let spec = cluster.spec()?;
     let handle = cluster.connect().await?;
     let dependencies = args.dependencies()?;
-    let log = &setup.log;
+    let log = &test_run.log;
     let stdout = log
         .file
         .try_clone()
@@ -99,8 +114,8 @@ async fn test(printer: &Printer, setup: &Setup) -> Result<ApplicationReport, Fai
         group: ProcessGroup::New,
     };
     let plan = CrashTestPlan {
-        topics: args.topics(&setup.feed, &options.rules),
-        feed: setup.feed.clone(),
+        topics: args.topics(&test_run.feed, &options.rules),
+        feed: test_run.feed.clone(),
         options,
         rounds: RoundChoice {
             only: args.only.clone(),
@@ -128,7 +143,7 @@ async fn test(printer: &Printer, setup: &Setup) -> Result<ApplicationReport, Fai
     };
     if let Some(result) = &mut report.recording.crash_test {
         // The doubt about a round whose fault missed may come from the traffic of other rounds.
-        result.repeat = repeat(
+        result.repeat = command_line(
             result
                 .worst()
                 .filter(|worst| worst.status.ends_the_test())
@@ -140,7 +155,7 @@ async fn test(printer: &Printer, setup: &Setup) -> Result<ApplicationReport, Fai
 }
 
 /// This command, for one round.
-fn repeat(round: Option<Round>) -> String {
+fn command_line(round: Option<Round>) -> String {
     let mut words: Vec<String> = std::env::args_os()
         .skip(1)
         .map(|word| without_passwords(&word.to_string_lossy()))

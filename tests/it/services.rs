@@ -164,10 +164,11 @@ fn the_test_joins_the_group_of_a_service_that_cannot_run_twice() {
 }
 
 #[test]
-fn a_service_behind_a_start_script_finishes_its_shutdown() {
+fn sigterm_reaches_a_service_behind_a_start_script_but_not_its_worker() {
     let user = User::new();
     let other_group = r#"setsid sh -c "trap 'touch signaled' TERM; sleep 120 & wait""#;
-    let script = format!("{other_group} & (trap 'sleep 1; touch closed' TERM; {SINK}); true");
+    let service = format!("{SINK} & trap 'sleep 1; kill $! && touch closed' TERM; wait");
+    let script = format!("{other_group} & ({service}); true");
     let (code, verdict) = crash_test(&user, &["--feed=a", SINK_RULE, "--only=no-fault"], &script);
     assert_eq!(code, 0, "{verdict}");
     assert!(user.path("tmp/closed").exists());

@@ -31,6 +31,7 @@ pub(super) trait Launcher {
 /// An instance of the service, with all its child processes.
 #[async_trait(?Send)]
 pub(super) trait Process {
+    /// SIGTERM goes to the main process, as in a container. Other signals go to all processes.
     async fn signal(&self, signal: Signal) -> io::Result<()>;
 
     /// Returns `None` at once if the instance still runs.
@@ -72,7 +73,10 @@ impl Launcher for CommandLauncher<'_> {
 #[async_trait(?Send)]
 impl Process for UserCommand {
     async fn signal(&self, signal: Signal) -> io::Result<()> {
-        self.signal_all(signal).await
+        match signal {
+            Signal::SIGTERM => self.terminate_main_process().await,
+            _ => self.signal_all(signal).await,
+        }
     }
 
     async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {

@@ -5,5 +5,6 @@ pub(crate) mod init;
 pub(crate) mod lines;
 pub(crate) mod spawn;
 pub(crate) mod task;
+mod termination;
 pub(crate) mod termination_signals;
 pub(crate) mod user_command;

@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 
 use super::spawn::ExitWatcher;
+use super::termination::Termination;
 
 /// The time from SIGTERM to SIGKILL, as in Kubernetes.
 pub const GRACE_PERIOD: Duration = Duration::from_secs(30);
@@ -50,6 +51,8 @@ pub struct UserCommand {
     watcher: Option<ExitWatcher>,
     /// The time of the first SIGTERM.
     terminated_at: OnceLock<Instant>,
+    /// Set by [`Self::terminate_main_process`].
+    termination: OnceLock<Termination>,
     /// A process of the group that ran when the group was last listed.
     last_member: Option<u32>,
 }
@@ -107,6 +110,7 @@ impl UserCommand {
             child,
             watcher,
             terminated_at: OnceLock::new(),
+            termination: OnceLock::new(),
             last_member: None,
         })
     }
@@ -136,6 +140,17 @@ impl UserCommand {
         Ok(tokio::task::spawn_blocking(move || signal_tree(root, signal)).await?)
     }
 
+    /// Sends SIGTERM to the command itself, unless that was done before. Each of its descendants gets the signal when the
+    /// descendant's parent has exited, during [`Self::wait`] or [`Self::try_wait`]. Fails if the runtime shuts down.
+    pub async fn terminate_main_process(&self) -> io::Result<()> {
+        if let Some(main) = self.child.id().filter(|_| self.termination.get().is_none()) {
+            self.terminated_at.get_or_init(Instant::now);
+            let termination = tokio::task::spawn_blocking(move || Termination::begin(main)).await?;
+            self.termination.get_or_init(|| termination);
+        }
+        Ok(())
+    }
+
     /// Returns the command's exit status, or `None` at once if it still runs. After an exit, kills leftover processes
     /// as [`Self::wait`] does. Fails if the operating system cannot report the status.
     pub async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
@@ -148,6 +163,9 @@ impl UserCommand {
     /// Whether a process of the group still runs within the grace period of a SIGTERM. A start script exits at once, while
     /// the service behind it shuts down.
     async fn is_group_stopping(&mut self) -> bool {
+        if let Some(termination) = self.termination.get_mut() {
+            termination.signal_orphans();
+        }
         let has_time = self
             .terminated_at
             .get()
@@ -166,8 +184,14 @@ impl UserCommand {
             .output()
             .await;
         let Ok(listed) = listed else { return true };
-        let members = String::from_utf8_lossy(&listed.stdout);
-        self.last_member = members.lines().flat_map(str::parse).find(runs);
+        let members: Vec<u32> = String::from_utf8_lossy(&listed.stdout)
+            .lines()
+            .flat_map(str::parse)
+            .collect();
+        if let Some(termination) = self.termination.get_mut() {
+            termination.add(&members);
+        }
+        self.last_member = members.into_iter().find(runs);
         self.last_member.is_some()
     }
 

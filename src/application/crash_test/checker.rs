@@ -139,4 +139,22 @@ impl Checker {
             .filter_map(main_output_of)
             .collect()
     }
+
+    /// Whether a producer without idempotence has written to an output of a rule with `in order`.
+    pub(super) fn may_reorder(&self) -> bool {
+        let batches = &self.recording.traffic.batches;
+        let unprotected: BTreeSet<&str> = batches
+            .iter()
+            .filter(|batch| !batch.idempotent)
+            .map(|batch| &*batch.partition.topic)
+            .collect();
+        let written = self.output_batches();
+        self.options
+            .rules
+            .iter()
+            .filter(|rule| rule.in_order)
+            .flat_map(|rule| &rule.outputs)
+            .filter_map(|side| side.topic(|name| written.contains_key(name)))
+            .any(|topic| unprotected.contains(topic))
+    }
 }

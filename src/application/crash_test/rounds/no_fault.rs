@@ -30,9 +30,11 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     measure_commit_interval(harness).await?;
     if !harness.has_committed() {
         // A service that rebalances for ever has fallen behind meanwhile.
-        harness.catch_up().await?;
+        harness.feed(Input::Burst)?;
     }
-    Ok(())
+    // A check reads the traffic before the topics, so the first one may pass without having seen a produce request. The
+    // later rounds need those requests, to aim their faults. They also expect a service that has caught up.
+    harness.wait_for_rules().await
 }
 
 async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {

@@ -20,15 +20,10 @@ pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
     }
     let main_output = harness.checker.main_output().map(str::to_owned);
     fail_first_of_queue(harness, main_output.as_deref()).await?;
-    let ordered = harness.checker.ordered_outputs();
-    for topic in &ordered {
-        try_to_reorder(harness, topic).await?;
+    for topic in harness.checker.ordered_outputs() {
+        try_to_reorder(harness, &topic).await?;
     }
-    let batches = &harness.checker.recording.traffic.batches;
-    let may_reorder = batches
-        .iter()
-        .any(|batch| !batch.idempotent && ordered.contains(&*batch.partition.topic));
-    if may_reorder {
+    if harness.checker.may_reorder() {
         return Err(RoundEnd::not_tested(
             "the order was not tested, because no request has overtaken a retry; a producer without idempotence can reorder records, so turn idempotence on",
         ));

@@ -38,7 +38,6 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 /// A service that flushes when its batch is full may always be flushing under load. The first record after a pause stays
 /// in its buffer.
 async fn terminate_at_first_record(harness: &mut Harness<'_>) -> Outcome {
-    harness.wait_for_rules().await?;
     let before = harness.activity.fetched;
     let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before;
     if !harness

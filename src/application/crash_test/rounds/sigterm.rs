@@ -6,7 +6,7 @@ use chronik_supervisor::{ClientEffect, FaultApi, GRACE_PERIOD};
 use super::shared::ATTEMPTS;
 use super::shared::messages::hold_all_messages;
 use super::shared::requests::{feed_until_fetched, hit_request, missed};
-use crate::crash_test::error::Outcome;
+use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::instances::Age;
 use crate::crash_test::wait_limits::MOMENT;
@@ -59,6 +59,10 @@ async fn terminate(harness: &mut Harness<'_>) -> Outcome {
     harness.release_all().await?;
     if !harness.wait(Load::Idle, GRACE_PERIOD, has_exited).await? {
         harness.kill_and_restart().await?;
+        return Err(RoundEnd::not_tested(format!(
+            "the service still ran {} s after SIGTERM, and was killed; if a script starts it, start it with `exec`",
+            GRACE_PERIOD.as_secs()
+        )));
     }
     harness.wait_until_started().await.map(drop)
 }

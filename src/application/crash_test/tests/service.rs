@@ -60,6 +60,7 @@ pub(super) enum Mistake {
     DropsBatchOnSigterm,
     /// Like `DropsBatchOnSigterm`, but its last poll flushes the batch if it returns nothing.
     DropsBatchUnlessIdle,
+    IgnoresSigterm,
     DropsBatchOnRevoke,
     ReadsAbortedRecords,
     StartsAtLatestOffset,
@@ -166,7 +167,7 @@ impl ServiceInstance {
             self.client.cluster.lock().stored_ids.clear();
         }
         self.abort_transaction();
-        while !sigterm.is_cancelled() {
+        while !sigterm.is_cancelled() || self.has(Mistake::IgnoresSigterm) {
             let lease_end = self.positions.is_some().then(|| Instant::now() + LEASE);
             let polled = self.poll().await;
             if self.has(Mistake::BreaksAfterPause)

@@ -190,3 +190,10 @@ async fn the_order_of_a_producer_without_idempotence_is_not_tested_if_no_request
     let report = idempotent.test(&["retry-produce"]).await;
     assert_eq!(results(&report), ["pass", "pass"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_shutdown_of_a_service_that_ignores_sigterm_is_not_tested() {
+    let subject = AT_LEAST_ONCE.with(Mistake::IgnoresSigterm);
+    let report = subject.test(&["sigterm"]).await;
+    assert_eq!(results(&report), ["pass", "untested"]);
+}

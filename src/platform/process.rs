@@ -73,8 +73,10 @@ pub(crate) fn scan_process_tree(root: u32) -> Vec<u32> {
             .processes()
             .values()
             .filter(|process| process.parent() == Some(parent));
-        tree.extend(children.map(|child| child.pid().as_u32()));
+        let mut children: Vec<u32> = children.map(|child| child.pid().as_u32()).collect();
+        children.sort_unstable();
         next += 1;
+        tree.splice(next..next, children);
     }
     tree
 }

@@ -164,15 +164,17 @@ fn the_test_joins_the_group_of_a_service_that_cannot_run_twice() {
 }
 
 #[test]
-fn sigterm_reaches_a_service_behind_a_start_script_but_not_its_worker() {
+fn sigterm_reaches_a_service_behind_a_start_script_before_its_worker_and_its_pipe() {
     let user = User::new();
-    let other_group = r#"setsid sh -c "trap 'touch signaled' TERM; sleep 120 & wait""#;
-    let service = format!("{SINK} & trap 'sleep 1; kill $! && touch closed' TERM; wait");
-    let script = format!("{other_group} & ({service}); true");
-    let (code, verdict) = crash_test(&user, &["--feed=a", SINK_RULE, "--only=no-fault"], &script);
+    let service = format!("{SINK} & trap 'sleep 1; kill $! && echo closed' TERM; wait");
+    fs::write(user.path("tmp/service"), service).unwrap();
+    let script = "setsid -w sh service | tee log; true";
+    let (code, verdict) = crash_test(&user, &["--feed=a", SINK_RULE, "--only=no-fault"], script);
     assert_eq!(code, 0, "{verdict}");
-    assert!(user.path("tmp/closed").exists());
-    assert!(user.path("tmp/signaled").exists());
+    assert_eq!(
+        fs::read_to_string(user.path("tmp/log")).unwrap(),
+        "closed\n"
+    );
 }
 
 #[test]

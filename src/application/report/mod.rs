@@ -29,7 +29,7 @@ const AT_ONCE: Duration = Duration::from_millis(1);
 /// The subject of findings that are about no client and no rule.
 const THIS_RUN: &str = "this run";
 const STUCK_ADVICE: &str = "does the service retry one record for ever, \
-    or has an error ended its poll loop? If it only waits, raise --settle";
+    or has an error ended its poll loop? Does it wait for a full batch? If it waits for a timer, raise --settle";
 
 /// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
 pub const NOT_VISIBLE: [&str; 6] = [

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::ThreadTimes;
 use crate::process::scan_process_tree;
 
-/// A process and its descendants. Blocks.
+/// A process and its descendants, depth first, with older children before younger ones. Blocks.
 pub fn process_tree(pid: u32) -> Vec<u32> {
     // Only a kernel with CONFIG_PROC_CHILDREN has this file.
     if !Path::new("/proc/thread-self/children").exists() {

@@ -45,7 +45,7 @@ pub fn sync_together(root: &File, paths: &[PathBuf]) -> io::Result<()> {
 /// whole process.
 pub fn lower_priority() {}
 
-/// A process and its descendants. Blocks.
+/// A process and its descendants, depth first, with older children before younger ones. Blocks.
 pub fn process_tree(pid: u32) -> Vec<u32> {
     crate::process::scan_process_tree(pid)
 }

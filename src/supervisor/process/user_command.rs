@@ -125,6 +125,9 @@ impl UserCommand {
         if let Some(leader) = self.own_group.filter(|_| self.child.id().is_none()) {
             // Only the rest of the group is left. This fails if that has ended, too.
             let _ = killpg(Pid::from_raw(leader.cast_signed()), signal);
+            if let Some(termination) = self.termination.get() {
+                termination.signal_remaining(signal);
+            }
             return Ok(());
         }
         if let Some(leader) = self
@@ -140,8 +143,8 @@ impl UserCommand {
         Ok(tokio::task::spawn_blocking(move || signal_tree(root, signal)).await?)
     }
 
-    /// Sends SIGTERM to the command itself, unless that was done before. Each of its descendants gets the signal when the
-    /// descendant's parent has exited, during [`Self::wait`] or [`Self::try_wait`]. Fails if the runtime shuts down.
+    /// Sends SIGTERM to the command itself, unless that was done before. When the command has exited, its descendants get
+    /// the signal one after the other, during [`Self::wait`] or [`Self::try_wait`]. Fails if the runtime shuts down.
     pub async fn terminate_main_process(&self) -> io::Result<()> {
         if let Some(main) = self.child.id().filter(|_| self.termination.get().is_none()) {
             self.terminated_at.get_or_init(Instant::now);
@@ -160,16 +163,16 @@ impl UserCommand {
         self.wait().await.map(Some)
     }
 
-    /// Whether a process of the group still runs within the grace period of a SIGTERM. A start script exits at once, while
+    /// Whether a process of the command still runs within the grace period of a SIGTERM. A start script exits at once, while
     /// the service behind it shuts down.
     async fn is_group_stopping(&mut self) -> bool {
-        if let Some(termination) = self.termination.get_mut() {
-            termination.signal_orphans();
-        }
         let has_time = self
             .terminated_at
             .get()
             .is_some_and(|at| at.elapsed() < GRACE_PERIOD);
+        if has_time && self.termination.get_mut().is_some_and(Termination::advance) {
+            return true;
+        }
         let exists = |leader: &u32| killpg(Pid::from_raw(leader.cast_signed()), None).is_ok();
         let Some(leader) = self.own_group.filter(|leader| has_time && exists(leader)) else {
             return false;
@@ -210,6 +213,9 @@ impl UserCommand {
         let exit = self.child.wait().await;
         while self.is_group_stopping().await {
             tokio::time::sleep(GROUP_POLL).await;
+        }
+        if let Some(termination) = self.termination.take() {
+            termination.signal_remaining(Signal::SIGKILL);
         }
         if let Some(leader) = self.own_group.take() {
             // This fails if the group is empty. Otherwise its id has not been reused.

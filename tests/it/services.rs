@@ -178,6 +178,18 @@ fn sigterm_reaches_a_service_behind_a_start_script_before_its_worker_and_its_pip
 }
 
 #[test]
+fn a_loss_at_sigterm_is_unknown_if_the_start_script_exits_before_the_service() {
+    let service = format!("{SINK} & trap 'kill $!; wait; : > ids' TERM; wait");
+    let options = ["--feed=a", SINK_RULE, "--only=sigterm"];
+    for (script, exit_code) in [("exec sh service", 1), ("sh service; true", 7)] {
+        let user = User::new();
+        fs::write(user.path("tmp/service"), &service).unwrap();
+        let (code, verdict) = crash_test(&user, &options, script);
+        assert_eq!(code, exit_code, "{script}: {verdict}");
+    }
+}
+
+#[test]
 fn a_feed_command_that_fails_is_run_again() {
     let feed = "--feed-command=[ $FEED_FIRST != 1 ] && $BIN produce a -k $FEED_FIRST --count 1";
     let (code, verdict) = crash_test(

@@ -1,5 +1,5 @@
-//! A failure gives the verdict UNKNOWN if the test's own guess, the ids that it feeds, or data from before the test could
-//! explain it.
+//! A failure gives the verdict UNKNOWN if the test itself could explain it: by its guess, by the ids that it feeds, or by
+//! the way in which it has stopped the service. The same holds for data from before the test.
 
 use std::num::NonZeroU32;
 
@@ -23,6 +23,9 @@ const INPUTS_PER_OUTPUT: u64 = 4;
 
 /// Why a failure of this round may not be the service's mistake, and what would decide that.
 pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<String> {
+    if harness.instances.has_left_children {
+        return Some("the command has exited at SIGTERM before its child processes, and the test may have stopped those in the wrong order; start the service directly, or with `exec` as the last line of its script".into());
+    }
     if !harness.plan.has_guessed_rules {
         return explain_by_unnamed_id(harness, round)
             .or_else(|| explain_by_chosen_ids(harness))

@@ -17,6 +17,8 @@ pub(super) struct Instances {
     /// How often an instance has exited without being killed.
     pub exits: u32,
     pub has_newest_exited: bool,
+    /// Whether [`Process::has_left_children`] was true for an instance that has ended in this round.
+    pub has_left_children: bool,
 }
 
 struct Instance {
@@ -93,6 +95,7 @@ impl Instances {
         self.signal_all(Signal::SIGKILL).await?;
         for mut instance in self.running.drain(..) {
             instance.process.wait().await?;
+            self.has_left_children |= instance.process.has_left_children();
         }
         Ok(())
     }
@@ -101,7 +104,10 @@ impl Instances {
     pub(super) async fn take_exited(&mut self) -> io::Result<Option<ExitedInstance>> {
         for index in (0..self.running.len()).rev() {
             if let Some(status) = self.running[index].process.try_wait().await? {
-                let members = self.running.remove(index).members;
+                let Instance {
+                    process, members, ..
+                } = self.running.remove(index);
+                self.has_left_children |= process.has_left_children();
                 self.exits += 1;
                 self.has_newest_exited |= index == self.running.len();
                 return Ok(Some(ExitedInstance { status, members }));

@@ -39,6 +39,11 @@ pub(super) trait Process {
 
     /// Cancel safe.
     async fn wait(&mut self) -> io::Result<ExitStatus>;
+
+    /// Whether the main process has exited at SIGTERM before its children, so that the test had to stop those.
+    fn has_left_children(&self) -> bool {
+        false
+    }
 }
 
 /// Runs the user's command on this machine.
@@ -85,6 +90,10 @@ impl Process for UserCommand {
 
     async fn wait(&mut self) -> io::Result<ExitStatus> {
         UserCommand::wait(self).await
+    }
+
+    fn has_left_children(&self) -> bool {
+        self.has_signaled_descendant()
     }
 }
 

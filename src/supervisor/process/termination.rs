@@ -50,6 +50,10 @@ impl Termination {
         true
     }
 
+    pub(super) fn has_signaled_descendant(&self) -> bool {
+        self.current > 0
+    }
+
     pub(super) fn signal_remaining(&self, signal: Signal) {
         for pid in &self.processes[self.current..] {
             send(*pid, signal);

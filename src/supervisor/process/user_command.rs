@@ -154,6 +154,13 @@ impl UserCommand {
         Ok(())
     }
 
+    /// Whether the command has exited after [`Self::terminate_main_process`], and left a process that then got SIGTERM.
+    pub fn has_signaled_descendant(&self) -> bool {
+        self.termination
+            .get()
+            .is_some_and(Termination::has_signaled_descendant)
+    }
+
     /// Returns the command's exit status, or `None` at once if it still runs. After an exit, kills leftover processes
     /// as [`Self::wait`] does. Fails if the operating system cannot report the status.
     pub async fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
@@ -214,10 +221,10 @@ impl UserCommand {
         while self.is_group_stopping().await {
             tokio::time::sleep(GROUP_POLL).await;
         }
-        if let Some(termination) = self.termination.take() {
-            termination.signal_remaining(Signal::SIGKILL);
-        }
         if let Some(leader) = self.own_group.take() {
+            if let Some(termination) = self.termination.get() {
+                termination.signal_remaining(Signal::SIGKILL);
+            }
             // This fails if the group is empty. Otherwise its id has not been reused.
             let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGKILL);
         }

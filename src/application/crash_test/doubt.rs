@@ -16,14 +16,15 @@ use crate::round::RoundStatus;
 
 /// The first id when `no-fault` is repeated with short ids. It is not 1, because a serial column would match those ids.
 pub const SHORT_FIRST_ID: NonZeroU32 = NonZeroU32::new(100).unwrap();
-/// The advice for a service that needs short ids. The ids from 200 lie above those of the repeated `no-fault`.
+/// The advice for a service that needs short ids. It skips the first ids of the repeated `no-fault`.
 const SHORT_IDS_OPTION: &str = "--first-id 200";
-/// Long ids are suspected if fewer than one in this many inputs have an output. A column that rounds ids keeps a few.
+/// Long ids are suspected if fewer than one in this many inputs have an output. A column of floats stores a few long
+/// ids exactly, so the limit is not zero.
 const INPUTS_PER_OUTPUT: u64 = 4;
 
 /// Why a failure of this round may not be the service's mistake, and what would decide that.
 pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<String> {
-    if harness.instances.has_left_children {
+    if harness.instances.has_exited_before_children {
         return Some("the command has exited at SIGTERM before its child processes, and the test may have stopped those in the wrong order; start the service directly, or with `exec` as the last line of its script".into());
     }
     if !harness.plan.has_guessed_rules {
@@ -139,15 +140,16 @@ fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
 fn explain_by_chosen_ids(harness: &Harness<'_>) -> Option<String> {
     harness.plan.feed.first_id?;
     let report = ApplicationReport::new(harness.checker.recording.clone());
-    let has_wrong_output =
-        report.has(FindingKind::RepeatedOutput) || report.has(FindingKind::OutOfOrder);
     let recording = &report.recording;
-    let lacks_output = report.rules.iter().any(|rule| rule.done < rule.keys)
-        || recording
-            .options
-            .rules
-            .iter()
-            .any(|rule| has_too_low_amount(&Matching::new(rule, recording)));
+    let has_low_amount = recording
+        .options
+        .rules
+        .iter()
+        .any(|rule| has_too_low_amount(&Matching::new(rule, recording)));
+    let lacks_output = has_low_amount || report.rules.iter().any(|rule| rule.done < rule.keys);
+    let has_wrong_output = report.has(FindingKind::RepeatedOutput)
+        || report.has(FindingKind::OutOfOrder)
+        || (report.has(FindingKind::WrongAmount) && !has_low_amount);
     let doubt = "the service may have rejected the missing ids, or seen them in an earlier test; check that it accepts these ids, and that --reset empties all its tables";
     (lacks_output && !has_wrong_output).then(|| doubt.into())
 }

@@ -17,8 +17,8 @@ pub(super) struct Instances {
     /// How often an instance has exited without being killed.
     pub exits: u32,
     pub has_newest_exited: bool,
-    /// Whether [`Process::has_left_children`] was true for an instance that has ended in this round.
-    pub has_left_children: bool,
+    /// Whether [`Process::has_exited_before_children`] was true for an instance that has ended in this round.
+    pub has_exited_before_children: bool,
 }
 
 struct Instance {
@@ -95,7 +95,7 @@ impl Instances {
         self.signal_all(Signal::SIGKILL).await?;
         for mut instance in self.running.drain(..) {
             instance.process.wait().await?;
-            self.has_left_children |= instance.process.has_left_children();
+            self.has_exited_before_children |= instance.process.has_exited_before_children();
         }
         Ok(())
     }
@@ -107,7 +107,7 @@ impl Instances {
                 let Instance {
                     process, members, ..
                 } = self.running.remove(index);
-                self.has_left_children |= process.has_left_children();
+                self.has_exited_before_children |= process.has_exited_before_children();
                 self.exits += 1;
                 self.has_newest_exited |= index == self.running.len();
                 return Ok(Some(ExitedInstance { status, members }));

@@ -41,7 +41,7 @@ pub(super) trait Process {
     async fn wait(&mut self) -> io::Result<ExitStatus>;
 
     /// Whether the main process has exited at SIGTERM before its children, so that the test had to stop those.
-    fn has_left_children(&self) -> bool {
+    fn has_exited_before_children(&self) -> bool {
         false
     }
 }
@@ -92,8 +92,8 @@ impl Process for UserCommand {
         UserCommand::wait(self).await
     }
 
-    fn has_left_children(&self) -> bool {
-        self.has_signaled_descendant()
+    fn has_exited_before_children(&self) -> bool {
+        UserCommand::has_exited_before_children(self)
     }
 }
 

@@ -183,7 +183,7 @@ impl<'a> CrashTest<'a> {
         if status.ends_the_test() {
             self.doubt = find_doubt(&self.harness, round).await;
         }
-        self.harness.instances.has_left_children = false;
+        self.harness.instances.has_exited_before_children = false;
         if let RoundStatus::Failed(why) = &status
             && self.doubt.is_some()
         {

@@ -10,53 +10,76 @@ use nix::unistd::Pid;
 /// The processes of a command that is stopping.
 #[derive(Debug)]
 pub(super) struct Termination {
+    main: u32,
+    /// The process that got SIGTERM last.
+    signaled: u32,
     /// Each parent comes before its children, and these are in the order of their start.
-    processes: Vec<u32>,
-    /// The index of the process that has last got SIGTERM. The processes before it have exited.
-    current: usize,
+    remaining: Vec<KnownProcess>,
+}
+
+/// The start time tells a process from a later one with the same pid.
+#[derive(Debug, PartialEq, Eq)]
+struct KnownProcess {
+    pid: u32,
+    started: u64,
+}
+
+impl KnownProcess {
+    /// `None` if the process has exited.
+    fn of(pid: u32) -> Option<Self> {
+        let started = ProcessInfo::of(pid)?.started;
+        Some(Self { pid, started })
+    }
+
+    fn runs(&self) -> bool {
+        Self::of(self.pid).as_ref() == Some(self)
+    }
 }
 
 impl Termination {
     /// Sends SIGTERM to `main`. Blocks while it lists the descendants.
     pub(super) fn begin(main: u32) -> Self {
-        let termination = Self {
-            processes: process_tree(main),
-            current: 0,
-        };
+        let tree = process_tree(main);
         send(main, Signal::SIGTERM);
+        let termination = Self {
+            main,
+            signaled: main,
+            remaining: tree.into_iter().filter_map(KnownProcess::of).collect(),
+        };
         // SIGCONT lets a stopped process handle the signal.
         termination.signal_remaining(Signal::SIGCONT);
         termination
     }
 
-    /// Adds processes that were no descendants at the beginning, such as those that a script has left in the background.
-    pub(super) fn add(&mut self, found: &[u32]) {
-        for pid in found {
-            if !self.processes.contains(pid) {
-                self.processes.push(*pid);
+    /// Adds members of the process group that were not descendants at SIGTERM, such as a script's orphaned background jobs.
+    pub(super) fn add(&mut self, members: &[u32]) {
+        for process in members.iter().copied().filter_map(KnownProcess::of) {
+            if !self.remaining.contains(&process) {
+                self.remaining.push(process);
             }
         }
     }
 
-    /// Sends SIGTERM to the next process if the current one has exited. Returns whether any process still runs.
+    /// Sends SIGTERM to the next process if the last one has exited. Returns whether any process still runs.
     pub(super) fn advance(&mut self) -> bool {
-        let running = (self.current..self.processes.len())
-            .find(|index| ProcessInfo::of(self.processes[*index]).is_some());
-        let Some(index) = running else { return false };
-        if index > self.current {
-            self.current = index;
-            send(self.processes[index], Signal::SIGTERM);
+        self.remaining.retain(KnownProcess::runs);
+        let Some(next) = self.remaining.first() else {
+            return false;
+        };
+        if next.pid != self.signaled {
+            self.signaled = next.pid;
+            send(next.pid, Signal::SIGTERM);
         }
         true
     }
 
-    pub(super) fn has_signaled_descendant(&self) -> bool {
-        self.current > 0
+    pub(super) fn has_exited_before_children(&self) -> bool {
+        self.signaled != self.main
     }
 
     pub(super) fn signal_remaining(&self, signal: Signal) {
-        for pid in &self.processes[self.current..] {
-            send(*pid, signal);
+        for process in self.remaining.iter().filter(|process| process.runs()) {
+            send(process.pid, signal);
         }
     }
 }

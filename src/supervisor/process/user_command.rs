@@ -155,10 +155,10 @@ impl UserCommand {
     }
 
     /// Whether the command has exited after [`Self::terminate_main_process`], and left a process that then got SIGTERM.
-    pub fn has_signaled_descendant(&self) -> bool {
+    pub fn has_exited_before_children(&self) -> bool {
         self.termination
             .get()
-            .is_some_and(Termination::has_signaled_descendant)
+            .is_some_and(Termination::has_exited_before_children)
     }
 
     /// Returns the command's exit status, or `None` at once if it still runs. After an exit, kills leftover processes

@@ -32,8 +32,8 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
         // A service that rebalances for ever has fallen behind meanwhile.
         harness.feed(Input::Burst)?;
     }
-    // A check reads the traffic before the topics, so the first one may pass without having seen a produce request. The
-    // later rounds need those requests, to aim their faults. They also expect a service that has caught up.
+    // Check again: a check reads the traffic before the topics, so the first check can pass before a produce request is
+    // recorded. Later rounds aim their faults at those requests, and need a service that has caught up.
     harness.wait_for_rules().await
 }
 

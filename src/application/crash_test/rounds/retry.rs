@@ -42,8 +42,8 @@ async fn try_to_reorder(harness: &mut Harness<'_>, topic: &str) -> Outcome {
     Ok(())
 }
 
-/// Lets later produce requests queue up behind one for `topic`, and then fails only that one. The others can overtake its
-/// retry.
+/// Holds produce requests until several are queued, and then fails the first one for `topic`. The later requests can
+/// overtake its retry.
 async fn fail_first_of_queue(harness: &mut Harness<'_>, topic: Option<&str>) -> Outcome {
     let step = FaultApi::Produce;
     let hold = hit_request(harness, step, ClientEffect::HoldRequests(step)).await?;

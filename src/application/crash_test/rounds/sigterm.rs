@@ -2,6 +2,7 @@
 //! signal comes while outputs have no ack yet.
 
 use chronik_supervisor::{ClientEffect, FaultApi, GRACE_PERIOD};
+use tokio::time::Instant;
 
 use super::shared::ATTEMPTS;
 use super::shared::messages::hold_all_messages;
@@ -35,8 +36,8 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     Ok(())
 }
 
-/// A service that flushes when its batch is full may always be flushing under load. The first record after a pause stays
-/// in its buffer.
+/// Sends SIGTERM at the first fetch after the idle end of the previous round. Under load, a service that flushes full
+/// batches may have an empty buffer at each signal. A single record stays in the buffer.
 async fn terminate_at_first_record(harness: &mut Harness<'_>) -> Outcome {
     let before = harness.activity.fetched;
     let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before;
@@ -53,16 +54,22 @@ async fn terminate_at_first_record(harness: &mut Harness<'_>) -> Outcome {
 async fn terminate(harness: &mut Harness<'_>) -> Outcome {
     let exits = harness.instances.exits;
     let has_exited = |harness: &Harness<'_>| harness.instances.exits > exits;
+    let began = Instant::now();
     harness.send_sigterm(Age::Older).await?;
-    // The feed goes on, because many services flush when a poll returns nothing.
+    // Keep feeding: an empty poll makes many services flush, which would hide a missing flush at shutdown.
     harness.wait(Load::Steady, 3 * MOMENT, has_exited).await?;
     harness.release_all().await?;
     if !harness.wait(Load::Idle, GRACE_PERIOD, has_exited).await? {
         harness.kill_and_restart().await?;
+    }
+    // The processes behind a start script are killed after the same time, which looks like an exit.
+    let was_killed = began.elapsed() >= GRACE_PERIOD;
+    harness.wait_until_started().await?;
+    if was_killed {
         return Err(RoundEnd::not_tested(format!(
             "the service still ran {} s after SIGTERM, and was killed; if a script starts it, start it with `exec`",
             GRACE_PERIOD.as_secs()
         )));
     }
-    harness.wait_until_started().await.map(drop)
+    Ok(())
 }

@@ -9,7 +9,7 @@ from pathlib import Path
 
 HERE = Path(__file__).parent
 # One coordinator of each kind, so that a kill can aim at it.
-SETTINGS = ["max.partitions=5000", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
+SETTINGS = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
 # So that every node leads a partition of each topic.
 SETTINGS += ["num.partitions=3"]
 

@@ -116,6 +116,18 @@ def failover(program):
     check_all(program, "killed", count)
 
 
+def one_address(program):
+    """New clients know only the bootstrap port, and start while each node is down in turn."""
+    assert "," not in program.cluster.bootstrap
+    for node in range(1, program.cluster.nodes + 1):
+        topic = f"without-node-{node}"
+        program.run("create", topic)
+        program.cluster.run("kill", str(node))
+        program.run("produce", topic, "none", given=lines(0, PER_KILL))
+        judge(program.run("consume", topic, topic, PER_KILL), PER_KILL)
+        program.cluster.run("start", "all")
+
+
 def at_least_once(program, copier):
     program.run("create", "often", "copy.often")
     with copier.running("copy", "often", "copy.often", "often-copier"):

@@ -22,6 +22,7 @@ def kafka(program, codecs=records.ALL, copier=None):
         client = Program(command(program), cluster)
         for codec in codecs.split():
             yield codec, partial(records.compression, client, codec)
+        yield "one address", partial(records.one_address, client)
         yield f"{records.KILLS} kills", partial(records.failover, client)
         if copier:
             copying = Program(command(copier), cluster)
@@ -81,7 +82,7 @@ def go_tests(package, *flags, environment):
 
 def sarama_servers(command, cluster):
     """sarama's tests connect to five brokers through toxiproxy, and stop brokers with Docker."""
-    servers = cluster.bootstrap.split(",")
+    servers = [f"127.0.0.1:{ports['kafka']}" for ports in cluster.ports]
     proxies = [
         {"name": f"kafka{i + 1}", "listen": f"127.0.0.1:{29091 + i}", "upstream": server, "enabled": True}
         for i, server in enumerate(servers)

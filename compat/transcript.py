@@ -15,6 +15,7 @@ RECORDED = HERE / "tools.txt"
 MASKS = [
     (r"\s+", " "),
     (r"127\.0\.0\.1:\d+", "BROKER"),
+    (r"--bootstrap-server BROKER(,BROKER)+", "--bootstrap-server BROKER"),
     (r"^ at .*|^ \.\.\. \d+ more|^\[kafka-admin-client-thread.*", ""),
     # Messages of the broker are its own; the error code counts.
     (r"(errors\.\w+Exception): .*", r"\1"),

@@ -51,6 +51,7 @@ def cases(binary):
         ("Paused leader", failover.paused, with_kafka, ()),
         ("Idle cluster", launcher.idle, with_kafka, ()),
         ("Commands", launcher.commands, ours, ()),
+        ("Start after a long history", launcher.start_after_history, ours[:1], ()),
         ("Many starts", launcher.many_starts, ours[:1], ()),
     ]
     for title, measure, subjects, compared in sections:

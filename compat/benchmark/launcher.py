@@ -15,6 +15,7 @@ from .subject import ROUNDS, Usage, election_ms, in_turns, running
 FEW, MANY = 10, 1000
 # The seconds after a topic's creation that do not count as idle, and the seconds of one sample.
 SETTLING, SAMPLE = 20, 5
+OLD_TOPICS, TOPICS_AT_ONCE = 20_000, 100
 STARTS = 2000
 STARTS_AT_ONCE = 8
 # All clusters of a user share these, so they stay.
@@ -77,6 +78,32 @@ def commands(subjects, figures):
     for subject in in_turns(subjects):
         with timed(figures, "`scenario all`", subject.name):
             run(subject.binary, "scenario", "all")
+
+
+def add_history(cluster):
+    for first in range(0, OLD_TOPICS, TOPICS_AT_ONCE):
+        names = [f"old-{number}" for number in range(first, first + TOPICS_AT_ONCE)]
+        cluster.run("topic", "create", *names)
+        cluster.run("produce", names[0], "--count", "10")
+        cluster.run("group", "reset", names[0], "--topic", "few", "--to", "end")
+        cluster.run("topic", "delete", *names)
+
+
+def start_after_history(subjects, figures):
+    """`up` after SIGKILL of all nodes. Both clusters have one topic of 10 partitions. In one of them, 20,000 other topics
+    were created and deleted before.
+    """
+    with subjects[0].cluster() as new, subjects[0].cluster() as old:
+        clusters = {"new": new, "after 20,000 topics": old}
+        for cluster in clusters.values():
+            cluster.run("topic", "create", "few", "--partitions", str(FEW))
+            cluster.run("group", "reset", "billing", "--topic", "few", "--to", "end")
+        add_history(old)
+        for number, (name, cluster) in enumerate(in_turns(clusters.items())):
+            cluster.run("kill", "all")
+            cluster.run("down")
+            with timed(figures, "first `up`" if number < len(clusters) else "later `up`", name):
+                cluster.run("up", "-d")
 
 
 def processes_with(variable):

@@ -193,6 +193,15 @@ DELIBERATE = [
         keeps_unsubscribed_partitions,
     ),
     Deliberate(
+        "heartbeat-for-a-deleted-group",
+        "With KIP-848, a heartbeat for a group that was deleted gets UNKNOWN_MEMBER_ID, so that a consumer which runs "
+        "during a `reset` joins again. Kafka answers GROUP_ID_NOT_FOUND, which ends a Java consumer.",
+        lambda step, ours, kafka: (
+            step["operation"] == "consumer_heartbeat"
+            and errors(ours, kafka) == ("UNKNOWN_MEMBER_ID", "GROUP_ID_NOT_FOUND")
+        ),
+    ),
+    Deliberate(
         "aborted-commit-before-a-restart",
         "A group that has had only an aborted commit is gone after a restart, while Kafka keeps it. Both reject a "
         "transactional commit of an unknown member: here with ILLEGAL_GENERATION, there with UNKNOWN_MEMBER_ID.",

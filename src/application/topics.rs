@@ -9,16 +9,14 @@ use chronik_client::bootstrap::BootstrapError;
 use chronik_client::consumer::partition_data;
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use chronik_client::{BrokerAddress, ErrorCode, bootstrap};
-use chronik_model::ClusterSpec;
 use chronik_model::rule::{Rule, Side};
-use chronik_model::without_passwords;
+use chronik_model::{ClusterSpec, without_passwords};
 use chronik_protocol::records::{Batches, Record, records};
 use chronik_registry::client::{Decoder, RegistryClient};
-use chronik_supervisor::ControlError;
 use chronik_supervisor::traffic::{Partition, Traffic};
 use chronik_supervisor::wait::TimedOut;
 use chronik_supervisor::wait::{Unmet, poll_until, unmet};
-use chronik_supervisor::{ClusterHandle, shell_output};
+use chronik_supervisor::{ClusterHandle, ControlError, shell_output};
 use futures::future::join_all;
 use tokio::time::Instant;
 
@@ -90,16 +88,16 @@ impl TopicReader {
         let profile = handle.broker_profile(spec);
         let brokers = spec
             .ports
-            .0
+            .nodes
             .iter()
             .map(|ports| profile.on_loopback(ports.kafka));
 
         let servers = ["BOOTSTRAP_SERVERS", "KAFKA_BOOTSTRAP_SERVERS"]
-            .map(|name| (name, spec.ports.bootstrap()));
+            .map(|name| (name, spec.ports.node_addresses()));
         Self {
             brokers: brokers.collect(),
             postgres: PostgresSettings::default(),
-            registry: RegistryClient::of(&spec.ports.0),
+            registry: RegistryClient::of(&spec.ports.nodes),
             max_transaction_timeout: spec.settings.max_transaction_timeout(),
             variables: [
                 &servers[..],

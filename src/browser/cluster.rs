@@ -18,7 +18,6 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Serialize)]
 pub(super) struct ClusterState {
     cluster: String,
-    origins: Vec<String>,
     controller: Option<NodeId>,
     nodes: Vec<Node>,
     /// `None` if no broker answers.
@@ -72,7 +71,6 @@ pub(super) async fn describe(State(browser): State<Browser>) -> Json<ClusterStat
         .min_by_key(|view| view.controller.is_none());
     Json(ClusterState {
         cluster: browser.cluster_name,
-        origins: browser.origins,
         controller: best.as_ref().and_then(|view| view.controller),
         nodes,
         topics: best.map(|view| view.topics.into_iter().map(topic).collect()),

@@ -4,6 +4,7 @@
 //! requests and the Schema Registry, so any process can serve the page, for any engine. The page's search view calls
 //! `_search` on the same port.
 
+mod chores;
 mod cluster;
 mod page;
 mod produce;
@@ -11,18 +12,21 @@ mod records;
 mod rows;
 mod schemas;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::extract::{Query, State};
-use axum::http::StatusCode;
+use axum::extract::{Query, Request, State};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
+use bytes::Bytes;
 use chronik_client::CallError;
 use chronik_client::admin::{
     BrokerAddresses, ClusterAdmin, ConfigEntry, ConfigSource, GroupDescription, OffsetRanges,
+    TopicSize, topic_sizes,
 };
-use chronik_ports::http::{BodyError, WorkerError, WorkerThreads};
+use chronik_ports::http::{BodyError, WorkerError, WorkerThreads, read_body};
 use chronik_registry::client::{EncodeError, RegistryCallError, RegistryClient};
 use chronik_registry::schema::STACK_BYTES;
 use serde::{Deserialize, Serialize};
@@ -38,29 +42,19 @@ struct Browser {
     cluster_name: String,
     brokers: BrokerAddresses,
     registry: Option<RegistryClient>,
-    /// All origins that serve this page, such as `http://127.0.0.1:9095`.
-    origins: Vec<String>,
     workers: WorkerThreads,
 }
 
 /// The routes of the page and its data. `brokers` must list all brokers, node 1 first.
-///
-/// `page_ports` are all loopback ports that serve these routes: if its own port
-/// stops answering, an open page continues with another one.
 pub fn router(
     cluster_name: &str,
     brokers: BrokerAddresses,
     registry: Option<RegistryClient>,
-    page_ports: &[u16],
 ) -> Router {
     let browser = Browser {
         cluster_name: cluster_name.to_owned(),
         brokers,
         registry,
-        origins: page_ports
-            .iter()
-            .map(|port| format!("http://127.0.0.1:{port}"))
-            .collect(),
         workers: WorkerThreads::new(STACK_BYTES),
     };
     Router::new()
@@ -72,6 +66,8 @@ pub fn router(
         .route("/_ui/settings", get(settings))
         .route("/_ui/schemas", get(schemas::list))
         .route("/_ui/groups", get(groups))
+        .route("/_ui/sizes", get(sizes))
+        .route("/_ui/chores", post(chores::run))
         .with_state(browser)
 }
 
@@ -81,12 +77,20 @@ enum BrowseError {
     NoTopic,
     #[error("the topic has no partition {0}")]
     NoPartition(u32),
+    #[error("the cluster needs this topic for itself")]
+    InternalTopic,
+    #[error("a compacted topic can only be emptied with cleanup.policy=compact,delete")]
+    CompactedTopic,
+    #[error("there is no such group")]
+    NoGroup,
+    #[error("the group has members; stop its consumers first")]
+    ActiveGroup,
     #[error("the cluster has no Schema Registry")]
     NoRegistry,
     #[error("the filter is too long")]
     LongFilter,
-    #[error("invalid record: {0}")]
-    InvalidRecord(#[from] serde_json::Error),
+    #[error("invalid input: {0}")]
+    InvalidInput(#[from] serde_json::Error),
     #[error(transparent)]
     SchemaMismatch(#[from] EncodeError),
     #[error("the record was rejected: {0}")]
@@ -114,9 +118,13 @@ impl IntoResponse for BrowseError {
         let status = match &self {
             Self::NotJson => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Body(error) => error.status(),
-            Self::NoTopic | Self::NoPartition(_) | Self::NoRegistry => StatusCode::NOT_FOUND,
+            Self::InternalTopic | Self::CompactedTopic | Self::ActiveGroup => StatusCode::CONFLICT,
+            Self::Broker(error) if !error.is_retriable() => StatusCode::BAD_REQUEST,
+            Self::NoTopic | Self::NoGroup | Self::NoPartition(_) | Self::NoRegistry => {
+                StatusCode::NOT_FOUND
+            }
             Self::LongFilter
-            | Self::InvalidRecord(_)
+            | Self::InvalidInput(_)
             | Self::SchemaMismatch(_)
             | Self::Rejected(_) => StatusCode::BAD_REQUEST,
             Self::NotAcked(_)
@@ -182,6 +190,21 @@ async fn offsets(
         ranges.extend(range.map(|range| (partition, range)));
     }
     Ok(Json(ranges))
+}
+
+async fn sizes(State(browser): State<Browser>) -> Result<Json<BTreeMap<String, TopicSize>>> {
+    let admin = browser.connect().await?;
+    Ok(Json(topic_sizes(&admin.view).await))
+}
+
+/// Reads the body of a request that changes something. It requires a content type that no HTML form can send, and that a
+/// script of another origin can send only after a preflight request.
+async fn json_body(request: Request) -> Result<Bytes> {
+    let content_type = request.headers().get(header::CONTENT_TYPE);
+    if !content_type.is_some_and(|media| media.as_bytes().starts_with(b"application/json")) {
+        return Err(BrowseError::NotJson);
+    }
+    Ok(read_body(request.into_body()).await?)
 }
 
 async fn groups(State(browser): State<Browser>) -> Result<Json<Vec<GroupDescription>>> {

@@ -1,13 +1,9 @@
 //! `GET /_ui`: the HTML of the page, with its script and styles.
 //!
-//! The page is part of the binary. It loads nothing from other hosts and connects only to the ports
-//! of its cluster. It inserts the content of records as text, never as HTML.
+//! The page is part of the binary. It loads nothing from other hosts and connects only to the port
+//! that served it. It inserts the content of records as text, never as HTML.
 
-use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{Html, IntoResponse, Response};
-
-use super::Browser;
 
 const HTML: &str = include_str!("ui/page.html");
 const CSS: &str = include_str!("ui/page.css");
@@ -17,36 +13,29 @@ const SCRIPT: &str = concat!(
     include_str!("ui/cluster.js"),
     include_str!("ui/records.js"),
     include_str!("ui/produce.js"),
+    include_str!("ui/chores.js"),
     include_str!("ui/tables.js"),
     include_str!("ui/search.js"),
     include_str!("ui/page.js"),
 );
 
 /// The content security policy: only the page's own script and styles run, and the page connects
-/// only to the nodes of this cluster. No other page can frame it, and the browser refuses to parse a string as HTML.
-fn policy(nonce: &str, origins: &str) -> String {
+/// only to its own origin. No other page can frame it, and the browser refuses to parse a string as HTML.
+fn policy(nonce: &str) -> String {
     format!(
         "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; \
-         connect-src 'self' {origins}; img-src data:; base-uri 'none'; form-action 'none'; \
+         connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
          frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
     )
 }
 
-/// The HTML page. It contains the credentials of the request, because a browser does not send them to the other nodes
-/// by itself.
-pub(crate) async fn page(State(browser): State<Browser>, request: HeaderMap) -> Response {
+pub(crate) async fn page() -> Response {
     let nonce = format!("{:032x}", rand::random::<u128>());
-    let credentials = request
-        .get(header::AUTHORIZATION)
-        .map(HeaderValue::as_bytes);
-    let credentials: String =
-        form_urlencoded::byte_serialize(credentials.unwrap_or_default()).collect();
     let html = HTML
         .replace("{{nonce}}", &nonce)
-        .replace("{{credentials}}", &credentials)
         .replace("{{css}}", CSS)
         .replace("{{script}}", SCRIPT);
-    let policy = policy(&nonce, &browser.origins.join(" "));
+    let policy = policy(&nonce);
     let headers = [
         ("content-security-policy", policy.as_str()),
         ("referrer-policy", "no-referrer"),

@@ -4,19 +4,17 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Query, Request, State};
-use axum::http::header;
 use bytes::Bytes;
 use chronik_client::admin::Admin;
 use chronik_client::json_record::InputRecord;
 use chronik_client::producer::{Acks, now_ms, produce_request};
 use chronik_client::{CallError, ClientError, ErrorCode};
-use chronik_ports::http::read_body;
 use chronik_protocol::records::BatchBuilder;
 use chronik_registry::client::Encoder;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{BrowseError, Browser, READ_TIMEOUT, Result, partition_count};
+use super::{BrowseError, Browser, READ_TIMEOUT, Result, json_body, partition_count};
 
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -34,18 +32,13 @@ pub(super) struct AckedRecord {
     offset: i64,
 }
 
-/// Sends the record once, because a retry could write it twice. It requires a content type that no HTML form can send,
-/// and that a script of another origin can send only after a preflight request.
+/// Sends the record once, because a retry could write it twice.
 pub(super) async fn produce(
     State(browser): State<Browser>,
     Query(query): Query<ProduceQuery>,
     request: Request,
 ) -> Result<Json<AckedRecord>> {
-    let content_type = request.headers().get(header::CONTENT_TYPE);
-    if !content_type.is_some_and(|media| media.as_bytes().starts_with(b"application/json")) {
-        return Err(BrowseError::NotJson);
-    }
-    let record = InputRecord::from_json(&read_body(request.into_body()).await?)?;
+    let record = InputRecord::from_json(&json_body(request).await?)?;
     let workers = browser.workers.clone();
     workers
         .run(|| send(browser, query, record))

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use chronik_model::security::{OWN_MECHANISM, Secret};
-use chronik_model::{ClusterSpec, NodeId};
+use chronik_model::security::{OWN_MECHANISM, Secret, Security};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::Request;
 use hyper::body::Incoming;
@@ -56,16 +55,15 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// The search port of a node, with the cluster's credentials. `None` if search is off.
-    pub fn search(spec: &ClusterSpec, node: NodeId) -> Option<Self> {
-        let security = &spec.security;
-        Some(Self {
-            addr: (Ipv4Addr::LOCALHOST, spec.ports.ports_of(node).search?).into(),
+    /// A loopback port that serves `_search`, with the credentials of its cluster.
+    pub fn search(port: u16, security: &Security) -> Self {
+        Self {
+            addr: (Ipv4Addr::LOCALHOST, port).into(),
             token: security
                 .options
                 .has_authentication()
                 .then(|| security.token.clone()),
-        })
+        }
     }
 }
 

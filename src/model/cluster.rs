@@ -23,6 +23,10 @@ pub enum Service {
     Admin,
     /// The Schema Registry. The supervisor serves it, and the plan lists its port with the first node.
     Registry,
+    /// The Kafka port of the whole cluster. The supervisor forwards it to a running node.
+    Bootstrap,
+    /// The browser page and `_search`, which the supervisor serves.
+    Page,
 }
 
 impl Service {
@@ -45,6 +49,8 @@ impl Service {
             Self::Replication => "replication",
             Self::Admin => "admin",
             Self::Registry => "registry",
+            Self::Bootstrap => "bootstrap",
+            Self::Page => "page",
         }
     }
 }
@@ -89,6 +95,7 @@ impl NodePorts {
             Service::Replication => self.replication,
             Service::Admin => self.admin,
             Service::Registry => self.registry,
+            Service::Bootstrap | Service::Page => None,
         }
     }
 
@@ -101,21 +108,75 @@ impl NodePorts {
     }
 }
 
-/// The ports of all nodes of a cluster, node 1 first.
+/// The ports of a cluster and of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct PortPlan(pub Vec<NodePorts>);
+pub struct PortPlan {
+    /// A Kafka port on loopback that works while any node runs. A single node has this port itself.
+    #[serde(rename = "bootstrap_port")]
+    pub bootstrap: u16,
+    /// The port of the browser page and of `_search`, on loopback.
+    #[serde(rename = "page_port")]
+    pub page: u16,
+    /// Node 1 first.
+    #[serde(rename = "ports")]
+    pub nodes: Vec<NodePorts>,
+}
+
+/// One port of a [`PortPlan`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PlannedPort {
+    /// `None` for a port of the whole cluster.
+    pub node: Option<NodeId>,
+    pub service: Service,
+    pub port: u16,
+}
 
 impl PortPlan {
     /// The ports of `node`. Panics if the node is not in this plan.
     pub fn ports_of(&self, node: NodeId) -> NodePorts {
-        self.0[node.position()]
+        self.nodes[node.position()]
     }
 
-    /// The bootstrap servers for a Kafka client: `127.0.0.1:9092,127.0.0.1:9192,...`.
-    pub fn bootstrap(&self) -> String {
+    /// The bootstrap port, if the supervisor has to forward it. `None` for a single node.
+    pub fn forwarded_port(&self) -> Option<u16> {
+        (self.nodes.len() > 1).then_some(self.bootstrap)
+    }
+
+    /// The bootstrap port, the ports of each node, and the port of the page.
+    pub fn all(&self) -> impl Iterator<Item = PlannedPort> {
+        let planned = |node, (service, port)| PlannedPort {
+            node,
+            service,
+            port,
+        };
+        let bootstrap = self
+            .forwarded_port()
+            .map(|port| planned(None, (Service::Bootstrap, port)));
+        let of_nodes = (1..).zip(&self.nodes).flat_map(move |(id, ports)| {
+            ports
+                .services()
+                .map(move |service| planned(Some(NodeId(id)), service))
+        });
+        bootstrap
+            .into_iter()
+            .chain(of_nodes)
+            .chain([planned(None, (Service::Page, self.page))])
+    }
+
+    /// Whether any service has this port.
+    pub fn contains(&self, port: u16) -> bool {
+        self.all().any(|planned| planned.port == port)
+    }
+
+    /// The bootstrap server for a Kafka client, such as `127.0.0.1:9092`.
+    pub fn bootstrap_address(&self) -> String {
+        format!("127.0.0.1:{}", self.bootstrap)
+    }
+
+    /// The nodes' own Kafka addresses, which pass no relay: `127.0.0.1:9192,127.0.0.1:9292,...`.
+    pub fn node_addresses(&self) -> String {
         let addresses: Vec<String> = self
-            .0
+            .nodes
             .iter()
             .map(|ports| format!("127.0.0.1:{}", ports.kafka))
             .collect();
@@ -131,8 +192,10 @@ pub struct ClusterSpec {
     pub id: ClusterId,
     /// The secret with which nodes authenticate to each other: 32 random bytes in hex.
     pub secret: String,
-    /// The ports of each node. The length of this list is the number of nodes.
+    #[serde(flatten)]
     pub ports: PortPlan,
+    /// False if the cluster was created with `--no-search`.
+    pub has_search: bool,
     pub settings: Settings,
     /// Whether nodes connect directly, without the supervisor's relays that inject network faults.
     pub direct: bool,
@@ -158,6 +221,8 @@ pub struct ClientListener {
     pub host: String,
     /// Node 1 first. Empty until the ports are reserved.
     pub ports: Vec<u16>,
+    /// The counterpart of [`PortPlan::forwarded_port`] on this listener's address.
+    pub bootstrap_port: Option<u16>,
     /// Whether the nodes advertise their own ports, so that a client that starts at one of them passes no relay.
     pub can_be_bypassed: bool,
     /// Empty unless this is the listener for containers.
@@ -173,22 +238,19 @@ impl ClientListener {
             address,
             host: address.to_string(),
             ports: Vec::new(),
+            bootstrap_port: None,
             can_be_bypassed: false,
             dialed: ContainerAddresses::default(),
         }
     }
 
-    /// Returns the bootstrap servers for clients of this listener, as `HOST:PORT,HOST:PORT`. Each address belongs to a
-    /// relay in front of a broker.
+    /// The bootstrap server for clients of this listener, as `HOST:PORT`. Panics before the ports are reserved.
     pub fn bootstrap(&self) -> String {
         if let Some(address) = self.dialed.kafka.first() {
             return address.to_string();
         }
-        self.ports
-            .iter()
-            .map(|port| format!("{}:{port}", self.host))
-            .collect::<Vec<_>>()
-            .join(",")
+        let port = self.bootstrap_port.unwrap_or_else(|| self.ports[0]);
+        format!("{}:{port}", self.host)
     }
 
     /// The ports that any running node serves.
@@ -197,6 +259,7 @@ impl ClientListener {
             .kafka
             .iter()
             .map(|address| address.port)
+            .chain(self.bootstrap_port)
             .collect()
     }
 
@@ -212,7 +275,7 @@ impl ClientListener {
 impl ClusterSpec {
     /// The addresses of the Schema Registry for containers. Empty without a registry or a listener for containers.
     pub fn container_registry_addresses(&self) -> Vec<HostPort> {
-        let Some((listener, mut port)) = self.containers.as_ref().zip(self.ports.0[0].registry)
+        let Some((listener, mut port)) = self.containers.as_ref().zip(self.ports.nodes[0].registry)
         else {
             return Vec::new();
         };
@@ -238,7 +301,7 @@ impl ClusterSpec {
 
     /// The environment variables for SASL, TLS and the Schema Registry, as far as these are on.
     pub fn feature_variables(&self) -> Vec<(&'static str, String)> {
-        self.ports.0[0]
+        self.ports.nodes[0]
             .registry_address()
             .map(|address| ("SCHEMA_REGISTRY_URL", format!("http://{address}")))
             .into_iter()
@@ -246,11 +309,11 @@ impl ClusterSpec {
             .collect()
     }
 
-    /// Returns the `bootstrap.servers` value for clients. It lists the fault-injecting relays in front of the nodes if
-    /// the cluster has them, and otherwise the nodes themselves.
+    /// Returns the `bootstrap.servers` value for clients. It leads through the fault-injecting relays if the cluster
+    /// has them.
     pub fn bootstrap(&self) -> String {
         let relays = self.client_links.as_ref();
-        relays.map_or_else(|| self.ports.bootstrap(), ClientListener::bootstrap)
+        relays.map_or_else(|| self.ports.bootstrap_address(), ClientListener::bootstrap)
     }
 
     /// The port on 127.0.0.1 at which clients reach a node.
@@ -272,7 +335,7 @@ impl ClusterSpec {
 
     /// The number of nodes.
     pub fn node_count(&self) -> usize {
-        self.ports.0.len()
+        self.ports.nodes.len()
     }
 
     pub fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {

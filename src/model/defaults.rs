@@ -6,10 +6,9 @@ use std::time::Duration;
 pub const NODES: u16 = 3;
 /// More nodes do not run well on a laptop.
 pub const MAX_NODES: u16 = 100;
-/// Default Kafka port of the first node. Kafka clients use this port by default.
+/// The bootstrap port of a cluster. Kafka clients use this port by default.
 pub const PORT_BASE: u16 = 9092;
-/// Distance between the ports of two consecutive nodes. Another value would change the Kafka ports
-/// that users know: 9092, 9192, 9292.
+/// Distance between the ports of two consecutive nodes. The Kafka ports then show the node's id: 9192, 9292, 9392.
 pub const PORT_STRIDE: u16 = 100;
 /// If a port of a new cluster is taken, all its ports move up by this much.
 pub const PORT_MOVE: u16 = 10;
@@ -71,6 +70,8 @@ pub const MAX_BATCH_BYTES: usize = 60 << 20;
 /// Kafka's `producer.id.expiration.ms`. Without it, the state of each producer that ever wrote to a
 /// partition would stay in the memory and the snapshots of all its replicas.
 pub const PRODUCER_ID_EXPIRATION: Duration = Duration::from_hours(24);
+/// Kafka's `transactional.id.expiration.ms`.
+pub const TRANSACTIONAL_ID_EXPIRATION: Duration = Duration::from_hours(7 * 24);
 /// Maximum size of a frame on the Kafka port.
 pub const MAX_FRAME_BYTES: usize = 100 << 20;
 /// A larger first frame of a connection must begin like a Kafka request, so that a program that does
@@ -78,8 +79,16 @@ pub const MAX_FRAME_BYTES: usize = 100 << 20;
 pub const FIRST_FRAME_BYTES: usize = 64 << 10;
 /// Maximum number of Kafka connections per node.
 pub const MAX_CONNECTIONS: usize = 1024;
-/// Maximum number of partitions in a cluster, unless `max.partitions` is set.
-pub const MAX_PARTITIONS: usize = 1000;
+/// Maximum number of partitions in a cluster, unless `max.partitions` is set. A partition costs memory, but no open file.
+pub const MAX_PARTITIONS: usize = 10_000;
+/// The segment files that a node keeps open, however many partitions it has.
+pub const MAX_OPEN_SEGMENT_FILES: usize = 384;
+/// The other files of a node that are not connections of Kafka clients: its write-ahead log, peers and HTTP clients.
+pub const OTHER_OPEN_FILES: usize = 128;
+/// `status` and `doctor` show a limit for this long after it has refused something.
+pub const LIMIT_SHOWN_FOR: Duration = Duration::from_mins(10);
+/// In a stored cluster, a node's log of this size becomes `node.log.1`. That is about 15,000 lines.
+pub const MAX_LOG_BYTES: u64 = 2 << 20;
 /// The broker closes a connection if its first frame is not complete this long after its first byte.
 pub const FIRST_FRAME_DEADLINE: Duration = Duration::from_secs(10);
 /// An idle connection is closed after this time, as in Kafka.
@@ -107,10 +116,11 @@ pub const FAILED_BROKER_LISTED_FOR: Duration = Duration::from_secs(9);
 /// Interval of a node's periodic work, such as announcing its leaderships again. A follower leaves
 /// the ISR if it still lacks a committed entry after one to two intervals.
 pub const TICK_EVERY: Duration = Duration::from_secs(1);
-/// A node is fenced after this many ticks without the metadata leader. An election or a transfer ends earlier.
-pub const FENCE_AFTER_TICKS: u32 = 4;
-/// A node is fenced within this time after it has lost the metadata leader.
-pub const FENCING_TIMEOUT: Duration = TICK_EVERY.saturating_mul(FENCE_AFTER_TICKS + 1);
+/// A node is fenced this long after the last tick at which it has reached the metadata leader. An election, a transfer and
+/// most stalls of a machine end earlier.
+pub const FENCE_AFTER: Duration = Duration::from_secs(4);
+/// A node is fenced within this time after it has lost the metadata leader. It needs up to a tick to notice the loss.
+pub const FENCING_TIMEOUT: Duration = FENCE_AFTER.saturating_add(TICK_EVERY);
 /// After the failure of a leader, each further candidate campaigns this much later than the one
 /// before.
 pub const NEXT_CANDIDATE: Duration = Duration::from_millis(100);

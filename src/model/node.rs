@@ -55,14 +55,6 @@ impl NodeSpec {
         ids
     }
 
-    /// The search ports of all nodes. Empty if search is off.
-    pub fn search_ports(&self) -> Vec<u16> {
-        self.all_ports
-            .iter()
-            .filter_map(|ports| ports.search)
-            .collect()
-    }
-
     /// Number of nodes that form a majority of the cluster.
     pub fn majority(&self) -> usize {
         self.node_ids().len() / 2 + 1

@@ -42,6 +42,10 @@ pub enum NodeReport {
     Notice {
         text: String,
     },
+    /// The node has refused work.
+    LimitReached {
+        limit: crate::Limit,
+    },
     /// The node was asked to stop. After SIGTERM or SIGINT it first transfers its leaderships.
     Leaving,
     /// The node cannot continue and exits with an error.

@@ -342,6 +342,22 @@ impl Settings {
         )
     }
 
+    /// How long a partition remembers an idempotent producer after its last batch.
+    pub fn producer_id_expiration(&self) -> Duration {
+        self.millis(
+            "producer.id.expiration.ms",
+            defaults::PRODUCER_ID_EXPIRATION,
+        )
+    }
+
+    /// How long a coordinator remembers a transactional id after its last transaction.
+    pub fn transactional_id_expiration(&self) -> Duration {
+        self.millis(
+            "transactional.id.expiration.ms",
+            defaults::TRANSACTIONAL_ID_EXPIRATION,
+        )
+    }
+
     /// Size at which a partition's segment is sealed, in bytes.
     pub fn segment_bytes(&self) -> u64 {
         self.number("log.segment.bytes", defaults::SEGMENT_BYTES)

@@ -113,6 +113,8 @@ pub struct MetadataStatus {
     pub applied: u64,
     /// Number of topics, including internal ones.
     pub topics: usize,
+    /// The first log index that no snapshot has replaced.
+    pub log_start: u64,
 }
 
 /// The connection to one peer, as this node sees it.

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 
 use super::broker::Broker;
 use super::cluster::{
-    Cluster, KafkaPortGate, Readiness, monitor_disk_space, reconcile_replicas,
+    Cluster, KafkaPortGate, Readiness, monitor_disk_space, purge_metadata_log, reconcile_replicas,
     run_metadata_contact, run_node_maintenance, run_preferred_leaders, run_readiness,
     run_reassignments, run_recovery,
 };
@@ -195,14 +195,8 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
     let groups = cluster.groups.clone();
     let delay = cluster.spec().settings.election_delay();
     tasks.spawn(run_elections(gossip, groups, triggers, delay));
-    tasks.spawn(run_recovery(cluster.clone()));
-    tasks.spawn(reconcile_replicas(cluster.clone()));
     tasks.spawn(run_node_maintenance(cluster.clone(), ticks, noop_term));
-    tasks.spawn(release_memory(cluster.context.ticks.clone()));
-    tasks.spawn(monitor_disk_space(cluster.clone()));
-    tasks.spawn(run_metadata_contact(cluster.clone()));
-    tasks.spawn(run_reassignments(cluster.clone()));
-    tasks.spawn(run_preferred_leaders(cluster.clone(), leaving.subscribe()));
+    spawn_background_work(&cluster, leaving.subscribe());
     let (ready, ready_seen) = watch::channel(Readiness::NotReady("the node to start".to_owned()));
     let (open, open_seen) = watch::channel(false);
     let (opened, opened_seen) = watch::channel(false);
@@ -227,7 +221,12 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
         Access::default(),
     )?;
     if let Some(port) = cluster.spec().ports.search {
-        serve(port, &tasks, search_routes, search_access(cluster.spec()))?;
+        serve(
+            port,
+            &tasks,
+            search_routes,
+            Access::for_records(&cluster.spec().security),
+        )?;
     }
     report(&NodeReport::Bound);
     Ok(Node {
@@ -237,6 +236,18 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
         open: open_seen,
         opened,
     })
+}
+
+fn spawn_background_work(cluster: &Cluster, leaving: watch::Receiver<bool>) {
+    let tasks = &cluster.tasks;
+    tasks.spawn(run_recovery(cluster.clone()));
+    tasks.spawn(reconcile_replicas(cluster.clone()));
+    tasks.spawn(purge_metadata_log(cluster.clone()));
+    tasks.spawn(release_memory(cluster.context.ticks.clone()));
+    tasks.spawn(monitor_disk_space(cluster.clone()));
+    tasks.spawn(run_metadata_contact(cluster.clone()));
+    tasks.spawn(run_reassignments(cluster.clone()));
+    tasks.spawn(run_preferred_leaders(cluster.clone(), leaving));
 }
 
 async fn release_memory(mut ticks: watch::Receiver<u64>) {
@@ -301,6 +312,7 @@ async fn connect(
         partitions: Arc::default(),
         producer_ids: Arc::default(),
         stuck: Arc::default(),
+        last_pause: Arc::default(),
         spec: Arc::new(spec),
     };
     Ok((cluster, requests))
@@ -334,15 +346,6 @@ fn serve(port: u16, tasks: &TaskTracker, routes: Router, access: Access) -> Resu
         .map_err(|error| FatalError::precondition(error.to_string()))?;
     tasks.spawn(chronik_ports::http::serve(listeners, routes, access));
     Ok(())
-}
-
-/// The search port shows records, so it needs a password if the Kafka port does.
-fn search_access(spec: &NodeSpec) -> Access {
-    Access {
-        container_hosts: None,
-        page_ports: spec.search_ports(),
-        security: Some(spec.security.clone()),
-    }
 }
 
 fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {

@@ -19,6 +19,7 @@ mod process;
 pub mod sync_time;
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 pub use process::{ProcessInfo, ThreadTimes, open_files};
@@ -61,4 +62,15 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
 /// The load average of the last minute, if the system provides it.
 pub fn load_average() -> Option<f64> {
     Some(sysinfo::System::load_average().ok()?.one)
+}
+
+/// The soft limit of open files of this process.
+pub fn open_file_limit() -> u64 {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+    limit.current.unwrap_or(u64::MAX)
+}
+
+/// Identifies the network namespace of this process. `None` on a system without namespaces.
+pub fn network_namespace() -> Option<u64> {
+    Some(std::fs::metadata("/proc/self/ns/net").ok()?.ino())
 }

@@ -1,12 +1,11 @@
 //! Finds a free port plan for a new cluster.
 
-use chronik_model::Service;
 use chronik_model::defaults::{PORT_BASE, PORT_MOVE};
 use serde::{Deserialize, Serialize};
 
 use super::lease::{LeaseError, PortLease, PortTaken, lease};
 use super::locks::PortLocks;
-use super::plan::{PlanError, PortLayout, highest_base, plan};
+use super::plan::{PAGE_OFFSET, PlanError, PortLayout, highest_base, plan};
 
 /// The lowest base port of an ephemeral cluster: the start of the range of the crate `portpicker`.
 const RANDOM_FROM: u16 = 15_000;
@@ -72,7 +71,7 @@ fn with_usual_page(
     node_count: usize,
     layout: &PortLayout,
 ) -> Result<AcquiredPorts, LeaseError> {
-    let pages = (PORT_BASE + Service::Search as u16..RANDOM_FROM).step_by(PORT_MOVE.into());
+    let pages = (PORT_BASE + PAGE_OFFSET..RANDOM_FROM).step_by(PORT_MOVE.into());
     for page in pages.filter(|page| !layout.is_chosen(*page) && !layout.avoided.contains(page)) {
         let layout = PortLayout {
             page: Some(page),

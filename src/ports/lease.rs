@@ -3,7 +3,7 @@
 use std::io;
 use std::net::Ipv4Addr;
 
-use chronik_model::{NodeId, PortPlan, Service};
+use chronik_model::{NodeId, PlannedPort, PortPlan, Service};
 use chronik_platform::HOLDS_PORTS;
 use socket2::Socket;
 
@@ -14,13 +14,18 @@ use super::plan::PlanError;
 
 /// A port of the plan that another process uses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("port {port} ({service} of {node}) is taken{}", by(holder.as_ref()))]
+#[error("port {port} ({service}{}) is taken{}", of(*node), by(holder.as_ref()))]
 pub struct PortTaken {
     pub port: u16,
     pub service: Service,
-    pub node: NodeId,
+    /// `None` for a port of the whole cluster.
+    pub node: Option<NodeId>,
     /// `None` if the system does not show the process.
     pub holder: Option<PortHolder>,
+}
+
+fn of(node: Option<NodeId>) -> String {
+    node.map_or_else(String::new, |node| format!(" of {node}"))
 }
 
 fn by(holder: Option<&PortHolder>) -> String {
@@ -98,7 +103,8 @@ impl PortLease {
 /// process that uses it.
 pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError> {
     let available = families();
-    let reserved: Result<Vec<ReservedPort>, LeaseError> = wanted(&plan)
+    let reserved: Result<Vec<ReservedPort>, LeaseError> = plan
+        .all()
         .map(|wanted| reserve_port(locks, wanted, available))
         .collect();
     Ok(PortLease {
@@ -113,7 +119,7 @@ pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError>
 pub fn find_taken(locks: &PortLocks, plan: &PortPlan) -> Result<Vec<PortTaken>, LeaseError> {
     let available = families();
     let mut found = Vec::new();
-    for wanted in wanted(plan) {
+    for wanted in plan.all() {
         match reserve_port(locks, wanted, available) {
             Ok(_free) => {}
             Err(LeaseError::Taken(taken)) => found.push(taken),
@@ -121,24 +127,6 @@ pub fn find_taken(locks: &PortLocks, plan: &PortPlan) -> Result<Vec<PortTaken>, 
         }
     }
     Ok(found)
-}
-
-#[derive(Debug, Clone, Copy)]
-struct PlannedPort {
-    node: NodeId,
-    service: Service,
-    port: u16,
-}
-
-fn wanted(plan: &PortPlan) -> impl Iterator<Item = PlannedPort> {
-    plan.0.iter().enumerate().flat_map(|(position, ports)| {
-        let node = NodeId(position as u64 + 1);
-        ports.services().map(move |(service, port)| PlannedPort {
-            node,
-            service,
-            port,
-        })
-    })
 }
 
 fn reserve_port(

@@ -34,4 +34,4 @@ pub use locks::{LockError, PortLocks, create_private_dir};
 pub use loopback::{
     ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,
 };
-pub use plan::{PortLayout, RegistryPort, SearchPortUse, plan};
+pub use plan::{PortLayout, RegistryPort, SearchPortUse, base_port, plan};

@@ -25,6 +25,8 @@ pub enum LockError {
 #[derive(Debug, Clone)]
 pub struct PortLocks {
     directory: PathBuf,
+    /// Sandboxes may share the directory, although each has its own ports.
+    network_namespace: u64,
 }
 
 /// A locked port. Dropping a `PortLock` releases the lock.
@@ -52,13 +54,16 @@ impl PortLocks {
         }
         Ok(Self {
             directory: directory.to_owned(),
+            network_namespace: chronik_platform::network_namespace().unwrap_or_default(),
         })
     }
 
     /// Tries to take the lock file of `port` without waiting. Returns the lock, or [`LockAttempt::Held`] if it is
     /// already taken. Fails on an I/O error.
     pub fn lock(&self, port: u16) -> Result<LockAttempt, LockError> {
-        let path = self.directory.join(format!("{port}.lock"));
+        let path = self
+            .directory
+            .join(format!("{}-{port}.lock", self.network_namespace));
         let file = OpenOptions::new()
             .read(true)
             .write(true)

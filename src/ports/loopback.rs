@@ -75,7 +75,9 @@ pub(crate) fn families_of(service: Service, available: &[Family]) -> &[Family] {
         | Service::Metrics
         | Service::Search
         | Service::Admin
-        | Service::Registry => available,
+        | Service::Registry
+        | Service::Bootstrap
+        | Service::Page => available,
     }
 }
 

@@ -1,4 +1,10 @@
-//! Computes the ports of all nodes from a base port.
+//! Computes the ports of a cluster from a base port.
+//!
+//! ```text
+//! cluster   9092 bootstrap                           9095 page     9098 Schema Registry
+//! node 1    9192 Kafka   9193 Raft   9194 metrics    9195 search
+//! node 2    9292 Kafka   9293 Raft   9294 metrics    9295 search
+//! ```
 
 use std::collections::HashSet;
 
@@ -8,10 +14,12 @@ use serde::{Deserialize, Serialize};
 
 /// Distance from a node's Kafka port to its search port, the highest port of our own node.
 const LAST_SERVICE: u16 = 3;
+/// Distance from the base port to the port of the browser page.
+pub(crate) const PAGE_OFFSET: u16 = 3;
 
 const _: () = assert!(LAST_SERVICE < PORT_STRIDE, "nodes' ports must not overlap");
 const _: () = assert!(
-    PORT_BASE + (MAX_NODES - 1) * PORT_STRIDE + LAST_SERVICE < PORT_CEILING,
+    PORT_BASE + MAX_NODES * PORT_STRIDE + LAST_SERVICE < PORT_CEILING,
     "the largest cluster fits below the ceiling"
 );
 
@@ -68,22 +76,27 @@ impl RegistryPort {
     pub fn resolve(self, first: &NodePorts) -> Option<u16> {
         match self {
             Self::Off => None,
-            Self::Planned => Some(first.raft - Service::Raft as u16 + Service::Registry as u16),
+            Self::Planned => Some(base_port(first) + Service::Registry as u16),
             Self::Fixed(port) => Some(port),
         }
     }
 }
 
-/// Which ports the nodes of a cluster have.
+/// The base port of the plan in which the first node has these ports.
+pub fn base_port(first: &NodePorts) -> u16 {
+    first.raft - Service::Raft as u16 - PORT_STRIDE
+}
+
+/// Which ports a cluster has.
 #[derive(Debug, Clone)]
 pub struct PortLayout {
     pub search: SearchPortUse,
     pub engine: Engine,
     /// The ports of stopped clusters. A plan has none of them, unless the user chose its base.
     pub avoided: HashSet<u16>,
-    /// The Kafka ports of the first nodes, if the user has chosen them one by one.
+    /// The Kafka ports that the user has chosen one by one: the bootstrap port, and then those of node 2, node 3 and so on.
     pub kafka: Vec<u16>,
-    /// The search port of the first node, which has the browser page, if it does not move with the base port.
+    /// The port of the browser page, if it does not move with the base port.
     pub page: Option<u16>,
     pub registry: RegistryPort,
 }
@@ -111,12 +124,10 @@ impl PortLayout {
     /// Returns whether `plan` uses a port that belongs to a stopped cluster. Ignores ports that the engine hardcodes,
     /// because choosing another base port cannot change them.
     pub(crate) fn has_avoided_port(&self, plan: &PortPlan) -> bool {
-        plan.0
-            .iter()
-            .flat_map(NodePorts::services)
-            .any(|(service, port)| {
-                self.moves_with_base(service, port) && self.avoided.contains(&port)
-            })
+        plan.all().any(|planned| {
+            self.moves_with_base(planned.service, planned.port)
+                && self.avoided.contains(&planned.port)
+        })
     }
 
     /// Whether this `port` of `service` changes with the base port (`--port-base`). False for a port that is configured
@@ -141,35 +152,47 @@ impl PortLayout {
         }
     }
 
-    fn ports(&self, base: u16, position: u16) -> NodePorts {
+    fn node_ports(&self, base: u16, id: u16) -> NodePorts {
         let port = |service| match self.fixed_base_port(service) {
-            Some(fixed) => fixed + position + 1,
-            None => base + position * PORT_STRIDE + service as u16,
+            Some(fixed) => fixed + id,
+            None => base + id * PORT_STRIDE + service as u16,
         };
         let optional = |service| self.has(service).then(|| port(service));
+        let chosen = self.kafka.get(usize::from(id - 1)).filter(|_| id > 1);
         let ports = NodePorts {
-            kafka: self
-                .kafka
-                .get(usize::from(position))
-                .copied()
-                .unwrap_or(port(Service::Kafka)),
+            kafka: chosen.copied().unwrap_or(port(Service::Kafka)),
             raft: port(Service::Raft),
             metrics: optional(Service::Metrics),
-            search: optional(Service::Search)
-                .map(|planned| self.page.filter(|_| position == 0).unwrap_or(planned)),
+            search: optional(Service::Search),
             replication: optional(Service::Replication),
             admin: optional(Service::Admin),
             registry: None,
         };
         NodePorts {
-            registry: self.registry.resolve(&ports).filter(|_| position == 0),
+            registry: self.registry.resolve(&ports).filter(|_| id == 1),
             ..ports
+        }
+    }
+
+    fn plan(&self, base: u16, node_count: u16) -> PortPlan {
+        let bootstrap = self.kafka.first().copied().unwrap_or(base);
+        let mut nodes: Vec<_> = (1..=node_count)
+            .map(|id| self.node_ports(base, id))
+            .collect();
+        if let [single] = &mut nodes[..] {
+            single.kafka = bootstrap;
+        }
+        PortPlan {
+            bootstrap,
+            page: self.page.unwrap_or(base + PAGE_OFFSET),
+            nodes,
         }
     }
 }
 
-/// Assigns ports to a cluster's nodes. By default, node i gets the Kafka port `base_port` + 100·(i-1), and its other
-/// services follow in the order of [`Service::ALL`]. `layout` selects the services, and can override the Kafka ports.
+/// Assigns ports to a cluster. By default, `base_port` is the bootstrap port, node i gets the Kafka port `base_port` +
+/// 100·i, and its other services follow in the order of [`Service::ALL`]. `layout` selects the services, and can override
+/// the Kafka ports.
 ///
 /// Fails if `node_count` is invalid, `base_port` is 0, a port would be out of range, or two services would share a
 /// port.
@@ -180,7 +203,7 @@ pub fn plan(node_count: usize, base_port: u16, layout: &PortLayout) -> Result<Po
     }
     let node_count = node_count as u16;
     if base_port > highest_base {
-        let above = (node_count - 1) * PORT_STRIDE + LAST_SERVICE;
+        let above = node_count * PORT_STRIDE + LAST_SERVICE;
         return Err(PlanError::Ceiling {
             nodes: node_count,
             base: base_port,
@@ -188,15 +211,10 @@ pub fn plan(node_count: usize, base_port: u16, layout: &PortLayout) -> Result<Po
             highest_base,
         });
     }
-    let of_node = |position: u16| layout.ports(base_port, position);
-    let plan = PortPlan((0..node_count).map(of_node).collect());
+    let plan = layout.plan(base_port, node_count);
     let mut seen = HashSet::new();
-    let twice = plan
-        .0
-        .iter()
-        .flat_map(NodePorts::services)
-        .find(|(_, port)| !seen.insert(*port));
-    twice.map_or(Ok(plan), |(_, port)| Err(PlanError::Twice(port)))
+    let twice = plan.all().find(|planned| !seen.insert(planned.port));
+    twice.map_or(Ok(plan), |planned| Err(PlanError::Twice(planned.port)))
 }
 
 /// Returns the highest base port that a cluster of `nodes` nodes can use. All its ports must stay below
@@ -206,7 +224,7 @@ pub(crate) fn highest_base(nodes: usize) -> Result<u16, PlanError> {
         .ok()
         .filter(|count| (1..=MAX_NODES).contains(count))
         .ok_or(PlanError::Nodes(nodes))?;
-    Ok(PORT_CEILING - 1 - (count - 1) * PORT_STRIDE - LAST_SERVICE)
+    Ok(PORT_CEILING - 1 - count * PORT_STRIDE - LAST_SERVICE)
 }
 
 #[cfg(test)]
@@ -228,20 +246,38 @@ mod tests {
                 third.metrics.unwrap(),
                 third.search
             ),
-            (9292, 9293, 9294, Some(9295))
+            (9392, 9393, 9394, Some(9395))
         );
-        assert_eq!(plan.ports_of(NodeId(1)).raft, 9093);
+        assert_eq!(plan.forwarded_port(), Some(9092));
+        assert_eq!(plan.page, 9095);
+    }
+
+    #[test]
+    fn a_single_node_has_the_bootstrap_port_itself() {
+        let plan = plan(1, PORT_BASE, &SearchPortUse::On.into()).unwrap();
+        assert_eq!(plan.ports_of(NodeId(1)).kafka, 9092);
+        assert_eq!(plan.forwarded_port(), None);
+    }
+
+    #[test]
+    fn the_first_chosen_port_is_the_bootstrap_port() {
+        let layout = PortLayout {
+            kafka: vec![19092, 29092],
+            ..SearchPortUse::On.into()
+        };
+        let plan = plan(3, PORT_BASE, &layout).unwrap();
+        assert_eq!(plan.bootstrap, 19092);
+        assert_eq!(
+            plan.node_addresses(),
+            "127.0.0.1:9192,127.0.0.1:29092,127.0.0.1:9392"
+        );
     }
 
     #[test]
     fn a_hundred_nodes_all_get_distinct_ports() {
         let plan = plan(100, PORT_BASE, &SearchPortUse::On.into()).unwrap();
-        let ports: BTreeSet<u16> = plan
-            .0
-            .iter()
-            .flat_map(|node| node.services().map(|(_, port)| port))
-            .collect();
-        assert_eq!(ports.len(), 400);
+        let ports: BTreeSet<u16> = plan.all().map(|planned| planned.port).collect();
+        assert_eq!(ports.len(), 402);
         assert!(ports.last().is_some_and(|last| *last < PORT_CEILING));
     }
 

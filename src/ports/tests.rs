@@ -23,10 +23,7 @@ fn random(locks: &PortLocks, nodes: usize) -> PortLease {
 }
 
 fn numbers(plan: &PortPlan) -> BTreeSet<u16> {
-    plan.0
-        .iter()
-        .flat_map(|ports| ports.services().map(|(_, port)| port))
-        .collect()
+    plan.all().map(|planned| planned.port).collect()
 }
 
 fn dial(address: SocketAddr) -> std::io::Result<TcpStream> {
@@ -133,7 +130,7 @@ fn a_port_bound_on_either_ipv4_or_ipv6_cannot_be_reserved() {
             (found.port, found.service),
             (ports.metrics.unwrap(), Service::Metrics)
         );
-        assert_eq!(found.node, NodeId(1));
+        assert_eq!(found.node, Some(NodeId(1)));
         assert_eq!(found.holder.unwrap().pid, std::process::id());
     }
 }
@@ -162,7 +159,7 @@ fn a_port_reservation_that_fails_on_one_port_releases_the_others() {
     assert_eq!(taken(super::lease(&locks, plan.clone())).port, last);
     drop(stranger);
     let again = super::lease(&locks, plan).unwrap();
-    assert_eq!(numbers(again.plan()).len(), 8);
+    assert_eq!(numbers(again.plan()).len(), 10);
 }
 
 #[test]
@@ -184,8 +181,10 @@ fn concurrent_launchers_get_disjoint_ports() {
         assert!(mine.is_disjoint(&theirs), "{mine:?} {theirs:?}");
         assert_ne!(one.moved_by, two.moved_by);
         for acquired in [&one, &two] {
-            let kafka = acquired.lease.plan().ports_of(NodeId(1)).kafka;
-            assert_eq!(kafka, PORT_BASE + acquired.moved_by);
+            assert_eq!(
+                acquired.lease.plan().bootstrap,
+                PORT_BASE + acquired.moved_by
+            );
         }
     }
 }
@@ -213,13 +212,16 @@ fn checking_for_port_conflicts_reports_every_port_in_use_and_reserves_none() {
     let (_place, locks) = locks();
     let lease = random(&locks, 2);
     let plan = lease.plan().clone();
-    assert_eq!(find_taken(&locks, &plan).unwrap().len(), 8);
+    assert_eq!(find_taken(&locks, &plan).unwrap().len(), 10);
     drop(lease);
     let ports = plan.ports_of(NodeId(2));
     let _stranger = TcpListener::bind(Family::V4.address(ports.raft)).unwrap();
     let found = find_taken(&locks, &plan).unwrap();
     assert_eq!(found.len(), 1);
-    assert_eq!((found[0].port, found[0].node), (ports.raft, NodeId(2)));
+    assert_eq!(
+        (found[0].port, found[0].node),
+        (ports.raft, Some(NodeId(2)))
+    );
     assert!(find_taken(&locks, &plan).is_ok());
 }
 
@@ -227,5 +229,5 @@ fn checking_for_port_conflicts_reports_every_port_in_use_and_reserves_none() {
 fn ports_reserved_for_a_hundred_nodes_are_all_distinct() {
     let (_place, locks) = locks();
     let lease = random(&locks, 100);
-    assert_eq!(numbers(lease.plan()).len(), 400);
+    assert_eq!(numbers(lease.plan()).len(), 402);
 }

@@ -59,7 +59,7 @@ pub struct Project {
     pub engine: Option<String>,
     pub engine_home: Option<PathBuf>,
     pub port_base: Option<NonZeroU16>,
-    /// The Kafka ports of the first nodes.
+    /// The bootstrap port, and then the Kafka ports of node 2, node 3 and so on.
     pub ports: Vec<u16>,
     pub containers: Option<ProjectContainers>,
     /// Each is `KEY=VALUE`.

@@ -100,6 +100,14 @@ pub fn router(
         .with_state(api)
 }
 
+/// The routes of a cluster that was created with `--no-search`. Each request gets an error that says so.
+pub fn disabled_router() -> Router {
+    Router::new().fallback(async |request: ApiRequest| {
+        let reason = "search is off, because the cluster was created with --no-search";
+        request.error_response(&ErrorResponse::illegal_argument(reason.to_owned()))
+    })
+}
+
 #[cfg(feature = "planted-bugs")]
 fn planted_skip(settings: &Settings) -> i64 {
     if settings.bug() == Some(chronik_model::Bug::SearchEndsEarly) {

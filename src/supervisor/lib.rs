@@ -36,8 +36,8 @@ pub use api::{
     ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
     DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope,
     InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats,
-    NodeState, NodeView, Problem, ProcessExit, ProcessFault, RequestFilter, Selector, ServiceFault,
-    StartPhase, escape, is_error, last_line, traffic,
+    NodeState, NodeView, Problem, ProcessExit, ProcessFault, ReachedLimit, RequestFilter, Selector,
+    ServiceFault, StartPhase, escape, is_error, last_line, traffic,
 };
 pub use control::election::leader_for;
 pub use engine::installation;
@@ -54,11 +54,12 @@ pub use process::user_command::{
     GRACE_PERIOD, ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
 };
 pub use relay::runtime::RelayRuntime;
-pub use run::supervise;
+pub use run::{SupervisorSetup, supervise};
 pub use startup::dry_run::{DryRun, dry_run};
 pub use startup::error::{PortConflict, StartError};
 pub use startup::prepare::check_option_conflicts;
 pub use state_dir::disk_faults::has_all_kinds;
+pub use state_dir::log_rotation::older_log;
 pub use state_dir::project_state::{ProjectState, SeedState};
 pub use state_dir::user_dirs::{UserDirs, ensure_private};
 pub use state_dir::{

@@ -3,7 +3,7 @@
 //! 1. Claim the directory.
 //! 2. Bind the control socket.
 //! 3. Lease the ports.
-//! 4. Start the relays and the Schema Registry.
+//! 4. Start the relays, the Schema Registry and the browser page.
 //! 5. Run the actor until no node is running.
 //! 6. Remove an ephemeral cluster, and release the ports.
 
@@ -11,6 +11,8 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
+use chronik_model::ClusterSpec;
+use chronik_ports::http::{self, Access, Router};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinSet;
@@ -25,6 +27,7 @@ use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
 use super::startup::error::StartError;
 use super::startup::prepare::{PreparedCluster, claim_directory, prepare, remove_if_new};
+use super::state_dir::log_rotation::rotate_logs;
 use super::state_dir::user_dirs::UserDirs;
 
 /// How many events a slow listener may lag behind before it misses some.
@@ -32,6 +35,14 @@ const MAX_EVENT_LAG: usize = 4096;
 /// Signals within this time count as one. `timeout` and other programs signal both the process and
 /// its group, and no user presses Ctrl-C twice that fast.
 const ONE_PRESS: Duration = Duration::from_millis(50);
+
+/// What the program gives to the supervisor that it runs.
+pub struct SupervisorSetup {
+    pub user_dirs: UserDirs,
+    pub spawner: Spawner,
+    /// Builds the routes of the page's port. Search and the page are Kafka clients, which this crate does not know.
+    pub page_routes: fn(&ClusterSpec) -> Router,
+}
 
 fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
     move |source| StartError::System { doing, source }
@@ -43,8 +54,7 @@ fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
 /// `event_listener` consumes the cluster's events, and is awaited before this function returns. The future
 /// `launcher_exit` should complete when the launching process exits; the cluster then stops.
 pub fn supervise<L, W>(
-    user_dirs: &UserDirs,
-    spawner: Spawner,
+    setup: SupervisorSetup,
     request: &LaunchRequest,
     event_listener: impl FnOnce(broadcast::Receiver<ClusterEvent>) -> L,
     launcher_exit: W,
@@ -64,7 +74,7 @@ where
         let (cluster_events, receiver) = broadcast::channel(MAX_EVENT_LAG);
         let mut listeners = JoinSet::new();
         listeners.spawn(event_listener(receiver));
-        let exit = run(user_dirs, spawner, request, cluster_events, launcher_exit).await;
+        let exit = run(setup, request, cluster_events, launcher_exit).await;
         listeners.join_next().await;
         exit
     })
@@ -76,13 +86,13 @@ where
 /// Fails if the signal handlers, the cluster's directory, the ports or the relays cannot be set up. Also fails if a
 /// temporary cluster's directory cannot be removed after the stop.
 pub(crate) async fn run(
-    user_dirs: &UserDirs,
-    spawner: Spawner,
+    setup: SupervisorSetup,
     request: &LaunchRequest,
     cluster_events: broadcast::Sender<ClusterEvent>,
     launcher_exit: impl Future<Output = ()> + Send + 'static,
 ) -> Result<SupervisorExit, StartError> {
     let began = Instant::now();
+    let user_dirs = &setup.user_dirs;
     let termination_signals = TerminationSignals::listen().map_err(system("listen for signals"))?;
     // Ctrl-Z must not stop the relays. tokio's handler stays installed, so the signal is ignored
     // from here on.
@@ -102,19 +112,20 @@ pub(crate) async fn run(
         .transpose()
         .map_err(system("start the relays"))?;
     let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
-    let trial_spawner = spawner.clone();
-    let trial = Box::new(move |bundle: &[u8]| trial_spawner.try_schema(bundle));
-    let registry = chronik_registry::server::start(&prepared.spec, trial)
-        .map_err(system("start the Schema Registry"))?;
+    let mut helpers = start_http_servers(&setup, &prepared.spec)?;
+    if !prepared.spec.ephemeral {
+        let dir = prepared.claimed.dir();
+        let logs = prepared.spec.node_ids().map(|node| dir.node_log(node));
+        helpers.spawn(rotate_logs(logs.collect()));
+    }
     let supervisor = Supervisor::new(
         prepared,
         (relays, clients),
-        spawner,
+        setup.spawner,
         (request, began),
         cluster_events.clone(),
     );
     let context = supervisor.context();
-    let mut helpers = JoinSet::from_iter(registry);
     helpers.spawn(forward(termination_signals, context.events.clone()));
     helpers.spawn(send_after(
         launcher_exit,
@@ -138,6 +149,22 @@ pub(crate) async fn run(
     helpers.shutdown().await;
     removed.map_err(StartError::Remove)?;
     Ok(exit)
+}
+
+/// Serves the Schema Registry, if the cluster has one, and the browser page.
+fn start_http_servers(
+    setup: &SupervisorSetup,
+    spec: &ClusterSpec,
+) -> Result<JoinSet<()>, StartError> {
+    let spawner = setup.spawner.clone();
+    let trial = Box::new(move |bundle: &[u8]| spawner.try_schema(bundle));
+    let registry = chronik_registry::server::start(spec, trial)
+        .map_err(system("start the Schema Registry"))?;
+    let mut servers = JoinSet::from_iter(registry);
+    let listeners = chronik_ports::bind_loopback(spec.ports.page)?;
+    let access = Access::for_records(&spec.security);
+    servers.spawn(http::serve(listeners, (setup.page_routes)(spec), access));
+    Ok(servers)
 }
 
 fn announce(cluster_events: &broadcast::Sender<ClusterEvent>, prepared: &PreparedCluster) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_ports::PlanPolicy;
 use tokio::sync::broadcast;
 
-use super::run::run;
+use super::run::{SupervisorSetup, run};
 use super::*;
 
 /// Reports that its ports are bound, but answers no requests. Exits when its stdin is closed.
@@ -89,15 +89,12 @@ impl Stage {
         request: LaunchRequest,
     ) -> (SupervisorExit, Vec<ClusterEvent>) {
         let (cluster_events, mut received) = broadcast::channel(1024);
-        let spawner = Spawner::for_program(self.program(script));
-        let ended = run(
-            &self.user_dirs(),
-            spawner,
-            &request,
-            cluster_events,
-            pending(),
-        )
-        .await;
+        let setup = SupervisorSetup {
+            user_dirs: self.user_dirs(),
+            spawner: Spawner::for_program(self.program(script)),
+            page_routes: |_| chronik_ports::http::Router::new(),
+        };
+        let ended = run(setup, &request, cluster_events, pending()).await;
         let mut events = Vec::new();
         while let Ok(event) = received.try_recv() {
             events.push(event);

@@ -4,6 +4,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
+mod aging;
 mod fault_commands;
 mod many_partitions;
 mod option_pairs;

@@ -5,6 +5,8 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::support::user::{User, describe_output, gone_within, pids};
@@ -158,6 +160,39 @@ fn an_interrupted_command_keeps_its_exit_code_and_gets_neither_a_fail_nor_a_plai
         let junit = std::fs::read_to_string(user.path("tmp/out/junit.xml")).unwrap();
         assert_eq!(junit.contains("<skipped"), finding == Some("not-tested"));
     }
+}
+
+#[test]
+fn run_keeps_the_exit_code_of_its_command_if_the_cluster_does_not_stop() {
+    let user = User::new();
+    let script = "chronik-dev status --json | tr -d '\\n'; echo; read finished; exit 9";
+    let mut run = user
+        .command(&["run", "-q", "--", "sh", "-c", script])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut line = String::new();
+    BufReader::new(run.stdout.as_mut().unwrap())
+        .read_line(&mut line)
+        .unwrap();
+    let status: Value = serde_json::from_str(&line).unwrap();
+    let supervisor = Pid::from_raw(status["data"]["supervisor_pid"].as_i64().unwrap() as i32);
+    kill(supervisor, Signal::SIGSTOP).unwrap();
+    run.stdin = None;
+    // `run` resumes a paused supervisor, and kills it after a timeout.
+    while kill(supervisor, Signal::SIGSTOP).is_ok() {
+        std::thread::sleep(Duration::from_micros(200));
+    }
+    let output = run.wait_with_output().unwrap();
+    assert_eq!(
+        output.status.code(),
+        Some(9),
+        "{}",
+        describe_output(&output)
+    );
+    gone_within(&pids(&status["data"]), Duration::from_secs(20));
 }
 
 #[test]

@@ -40,9 +40,7 @@ impl Page {
         user.script("chronik-dev up -d");
         let status: Value =
             serde_json::from_str(&user.script("chronik-dev status --json")).unwrap();
-        let port = status["data"]["nodes"][0]["ports"]["search"]
-            .as_u64()
-            .unwrap() as u16;
+        let port = status["data"]["page_port"].as_u64().unwrap() as u16;
         Self { user, port }
     }
 
@@ -168,6 +166,7 @@ fn the_page_produces_and_filters_with_the_schema_of_the_topic() {
 fn another_site_cannot_produce_even_with_the_credentials_of_the_browser() {
     let page = Page::start("security.users.alice = 'sesame'\n[topics.orders]");
     let own = format!("Origin: http://localhost:{}", page.port);
+    let own_host = format!("Host: localhost:{}", page.port);
     let rebound_host = format!("Host: evil.example:{}", page.port);
     let rebound = format!("Origin: http://evil.example:{}", page.port);
     let neighbor = "Origin: http://localhost:3000";
@@ -178,8 +177,8 @@ fn another_site_cannot_produce_even_with_the_credentials_of_the_browser() {
         (&[&rebound_host, ALICE, JSON, &rebound], 403),
         (&[LOCAL, ALICE, "Content-Type: text/plain"], 415),
         (&[LOCAL, ALICE], 415),
-        (&[LOCAL, JSON, &own], 401),
-        (&[LOCAL, ALICE, JSON, &own], 200),
+        (&[&own_host, JSON, &own], 401),
+        (&[&own_host, ALICE, JSON, &own], 200),
     ];
     for (headers, status) in cases {
         let response = page.send(PRODUCE, headers, r#"{"value": "v"}"#);
@@ -187,9 +186,9 @@ fn another_site_cannot_produce_even_with_the_credentials_of_the_browser() {
     }
     assert_eq!(page.timestamps("filter=").len(), 1);
     for line in ["OPTIONS /_ui/records", "GET /_ui"] {
-        let head = |origin| page.send(line, &[LOCAL, ALICE, origin], "").head;
-        assert!(head(own.as_str()).contains("access-control-allow-origin"));
-        assert!(!head(neighbor).contains("access-control"));
+        let response = page.send(line, &[LOCAL, ALICE, neighbor], "");
+        assert_eq!(response.status, 403);
+        assert!(!response.head.contains("access-control"));
     }
 }
 
@@ -214,4 +213,49 @@ fn a_page_on_another_local_port_can_use_no_http_port_of_the_cluster() {
         page.send("GET /subjects", &[LOCAL], "").body,
         r#"["orders-value"]"#
     );
+}
+
+#[test]
+fn the_page_creates_counts_empties_and_deletes_a_topic_and_resets_a_group() {
+    let page = Page::start("");
+    let run = |chore: Value| {
+        page.send("POST /_ui/chores", &[LOCAL, JSON], &chore.to_string())
+            .status
+    };
+    let on_topic = |action: &str, topic: &str| run(json!({ "action": action, "topic": topic }));
+    assert_eq!(
+        run(json!({ "action": "create_topic", "topic": "orders", "partitions": 2 })),
+        200
+    );
+    assert_eq!(on_topic("create_topic", "orders"), 400);
+    page.user.script("seq 5 | chronik-dev produce orders; chronik-dev group reset billing --topic orders --to end");
+    let size = &page.get("sizes")["orders"];
+    assert!(
+        size["records"] == 5 && size["bytes"].as_i64() > Some(0),
+        "{size}"
+    );
+    assert_eq!(page.user.data(&["topic", "list"])[1]["records"], 5);
+
+    assert_eq!(
+        run(json!({ "action": "reset_group", "group": "billing", "to": "earliest" })),
+        200
+    );
+    assert_eq!(page.get("groups")[0]["lag"], 5);
+    assert_eq!(on_topic("empty_topic", "orders"), 200);
+    assert_eq!(page.get("sizes")["orders"]["records"], 0);
+
+    let deletion = json!({ "action": "delete_topic", "topic": "orders" }).to_string();
+    for (header, status) in [
+        ("Origin: http://localhost:3000", 403),
+        ("Content-Type: text/plain", 415),
+    ] {
+        assert_eq!(
+            page.send("POST /_ui/chores", &[LOCAL, header], &deletion)
+                .status,
+            status
+        );
+    }
+    assert_eq!(on_topic("delete_topic", "__consumer_offsets"), 409);
+    assert_eq!(on_topic("delete_topic", "orders"), 200);
+    assert_eq!(on_topic("delete_topic", "orders"), 404);
 }

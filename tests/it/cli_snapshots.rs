@@ -236,8 +236,7 @@ fn the_error_output_of_invalid_commands_on_a_running_cluster_matches_the_snapsho
 #[test]
 fn the_json_output_of_commands_matches_the_snapshots() {
     let user = User::new();
-    let base = user.up(&[])["nodes"][0]["ports"]["kafka"].to_string();
-    user.ok(&["down", "--wipe"]);
+    let base = crate::support::user::base();
     let home = user.path("data").parent().unwrap().to_owned();
     let show = |name: &str, words: &[&str]| {
         let (_, mut envelope) = user.json(words);
@@ -274,11 +273,12 @@ fn redact(home: &Path, value: &mut Value) {
 
 /// Whether the value of a key differs between two runs, such as leaders, durations and ids.
 fn varies(key: &str) -> bool {
-    const KEYS: [&str; 16] = [
+    const KEYS: [&str; 17] = [
         "kafka",
         "raft",
         "metrics",
         "search",
+        "page_port",
         "pid",
         "supervisor_pid",
         "ms",

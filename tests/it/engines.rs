@@ -97,7 +97,7 @@ async fn each_chronik_server_process_is_started_with_its_config_file_ports_and_e
         }
     }
     assert_eq!(all.len(), 18);
-    for words in [&["search", "orders"][..], &["metrics"], &["repair"]] {
+    for words in [&["metrics"], &["repair"]] {
         user.fails(words, 5, "is not available with engine chronik-server");
     }
     if chronik_platform::HAS_LOOPBACK_RANGE {

@@ -112,7 +112,9 @@ fn killing_a_foreground_up_command_also_terminates_the_nodes() {
     let start = "READY cluster=dev nodes=3 leader=node-";
     assert!(ready.starts_with(start), "{ready}");
     assert!(
-        ready.contains(&format!(" bootstrap=127.0.0.1:{base},")),
+        ready
+            .trim_end()
+            .ends_with(&format!(" bootstrap=127.0.0.1:{base}")),
         "{ready}"
     );
     let status = user.data(&["status"]);
@@ -367,7 +369,10 @@ fn the_run_command_starts_a_cluster_for_a_program_and_returns_the_programs_exit_
         describe_output(&output)
     );
     let bootstrap = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(bootstrap.trim().split(',').count(), 3, "{bootstrap}");
+    assert!(
+        bootstrap.trim().parse::<std::net::SocketAddr>().is_ok(),
+        "{bootstrap}"
+    );
     let left = || std::fs::read_dir(user.path("tmp")).unwrap().count();
     assert_eq!(left(), 1, "a failed run keeps its logs");
     user.ok(&["run", "--", "true"]);

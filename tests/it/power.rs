@@ -5,11 +5,13 @@
 //! feature `planted-bugs`, two more tests skip a sync and expect a failure.
 
 use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::metadata_purge::{SMALL_SEGMENTS, assert_topics};
 use crate::support::cluster::{Cluster, Data, NODES};
 use crate::support::load::Loaded;
 use crate::support::output::print_line;
@@ -33,9 +35,19 @@ async fn with_ledgers(faults: &str, settings: &[&str]) -> Cluster {
     cluster
 }
 
-async fn data_dirs(cluster: &Cluster) -> Vec<std::path::PathBuf> {
+async fn data_dirs(cluster: &Cluster) -> Vec<PathBuf> {
     let nodes = cluster.status().await.nodes;
     nodes.into_iter().map(|node| node.data_dir.into()).collect()
+}
+
+/// Each node's seed determines the data that it loses.
+async fn cut_power(cluster: &Cluster, dirs: &[PathBuf], seeds: [u64; 3]) {
+    cluster.run("kill all").await;
+    for (dir, seed) in dirs.iter().zip(seeds) {
+        fs::write(dir.join("power-cut"), seed.to_string())
+            .expect("the data directory can be written");
+    }
+    cluster.run("start all").await;
 }
 
 /// Simulates `cuts` power losses under load. `seed` determines their times and the lost data.
@@ -49,13 +61,7 @@ async fn lose_power(cluster: &Cluster, seed: u64, cuts: u64) -> Loaded<'_> {
         let seeds = NODES.map(|_| rng.random());
         let load = orders.during(async {
             tokio::time::sleep(later).await;
-            cluster.run("kill all").await;
-            for (dir, seed) in dirs.iter().zip(seeds) {
-                let seed: u64 = seed;
-                fs::write(dir.join("power-cut"), seed.to_string())
-                    .expect("the data directory can be written");
-            }
-            cluster.run("start all").await;
+            cut_power(cluster, &dirs, seeds).await;
             cluster.in_sync("orders").await;
         });
         Box::pin(load).await;
@@ -73,6 +79,38 @@ async fn ten_power_cuts_lose_no_acked_record() {
 #[ignore = "it takes minutes: see .ci/full"]
 async fn a_hundred_power_cuts_lose_no_acked_record() {
     assert_no_loss(CUTS).await;
+}
+
+/// The metadata log gets a snapshot in most rounds, and each start purges it.
+#[tokio::test]
+async fn power_cuts_between_purges_of_the_metadata_log_bring_no_deleted_topic_back() {
+    let cluster = with_ledgers("", &[SMALL_SEGMENTS]).await;
+    let dirs = data_dirs(&cluster).await;
+    let seed = rand::random();
+    print_line(&format!("seed of the power losses: {seed}"));
+    let mut rng = StdRng::seed_from_u64(seed);
+    for cut in 0..CUTS / 10 {
+        let kept = format!("kept-{cut}");
+        cluster.run(&format!("topic create a b {kept}")).await;
+        let older = format!("kept-{}", cut.wrapping_sub(1));
+        cluster
+            .run(&format!("topic delete --if-exists a b {older}"))
+            .await;
+        cut_power(&cluster, &dirs, NODES.map(|_| rng.random())).await;
+        for node in NODES {
+            assert_topics(&cluster, node, &[&kept]).await;
+        }
+    }
+    assert!(
+        cluster
+            .node_status(NODES[0])
+            .await
+            .unwrap()
+            .metadata
+            .log_start
+            > 0
+    );
+    assert_eq!(damaged_log(&cluster), None, "seed {seed}");
 }
 
 async fn assert_no_loss(cuts: u64) {

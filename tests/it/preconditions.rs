@@ -17,7 +17,13 @@ fn squat(above_base: u16) -> (TcpListener, u16) {
 
 #[tokio::test]
 async fn the_error_for_a_port_in_use_names_its_purpose_and_the_pid_that_holds_it() {
-    for (above, service) in [(0, "kafka"), (101, "raft"), (202, "metrics")] {
+    for (above, service) in [
+        (0, "bootstrap"),
+        (3, "page"),
+        (100, "kafka"),
+        (101, "raft"),
+        (202, "metrics"),
+    ] {
         let (_listener, base) = squat(above);
         let user = User::new();
         let base_word = base.to_string();

@@ -25,6 +25,19 @@ fn project(keys: &str, records: u32) -> User {
 }
 
 #[test]
+fn a_seed_never_expires_unless_the_file_gives_its_topic_a_retention() {
+    let invoices = "[topics.invoices]\nseed = 'orders.jsonl'\nconfig.retention.ms = 86400000";
+    let user = project(&format!("nodes = 1\n{ORDERS}{invoices}"), 1);
+    user.script("chronik-dev up -d");
+    user.expect("chronik-dev topic describe orders", 0, "retention.ms=-1");
+    user.expect(
+        "chronik-dev topic describe invoices",
+        0,
+        "retention.ms=86400000",
+    );
+}
+
+#[test]
 fn repeating_the_up_command_adds_what_is_missing_and_seeds_once() {
     let user = project(ORDERS, 3);
     user.script("mkdir sub; cd sub; chronik-dev up -d & chronik-dev up -d; wait $!");
@@ -32,12 +45,16 @@ fn repeating_the_up_command_adds_what_is_missing_and_seeds_once() {
     user.file(
         "chronik.toml",
         &format!(
-            "{}config.retention.ms = -1\n[topics.invoices]",
+            "{}config.retention.ms = 86400000\n[topics.invoices]",
             ORDERS.replace('2', "3")
         ),
     );
     user.expect("chronik-dev up -d", 0, "/_ui");
-    user.expect("chronik-dev topic describe orders", 0, "retention.ms=-1");
+    user.expect(
+        "chronik-dev topic describe orders",
+        0,
+        "retention.ms=86400000",
+    );
     user.expect("chronik-dev topic list", 0, "invoices");
 
     user.file("chronik.toml", ORDERS);
@@ -117,23 +134,22 @@ fn a_mistake_in_a_seed_is_reported_before_anything_starts() {
 }
 
 #[test]
-fn nodes_listen_on_the_consecutive_ports_of_the_file() {
+fn the_ports_of_the_file_are_the_bootstrap_port_and_those_of_the_later_nodes() {
     let user = User::new();
     let port = base().parse::<u16>().unwrap();
     user.file(
         "chronik.toml",
         &format!("ports = {:?}", [port, port + 1, port + 2]),
     );
-    let bootstrap = format!(
-        "127.0.0.1:{port},127.0.0.1:{},127.0.0.1:{}",
-        port + 1,
-        port + 2
-    );
     user.expect(
         "chronik-dev run -- printenv BOOTSTRAP_SERVERS",
         0,
-        &bootstrap,
+        &format!("127.0.0.1:{port}\n"),
     );
+    let output = user.script("chronik-dev run -- chronik-dev status --json");
+    let status: serde_json::Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(status["data"]["nodes"][1]["ports"]["kafka"], port + 1);
+    assert_eq!(status["data"]["nodes"][2]["ports"]["kafka"], port + 2);
 }
 
 #[test]
@@ -197,7 +213,7 @@ fn the_reset_command_deletes_nothing_if_the_file_needs_a_setting_that_is_not_in_
     user.script("chronik-dev up -d");
     user.file(
         "chronik.toml",
-        "settings.max.partitions = 5000\ntopics.wide.partitions = 2000",
+        "settings.max.partitions = 50000\ntopics.wide.partitions = 20000",
     );
     user.expect("chronik-dev reset", 2, "max.partitions");
     assert_eq!(user.script(VALUES), "1\n");

@@ -6,10 +6,10 @@ const { createServer } = require("node:http");
 const { runSteps } = require("./chromium");
 
 const HTML = '</script><img src="x" onerror="window.hasRun = 1"><i>italic</i>';
+const FORGED = '{"value": "forged"}';
 const YESTERDAY = new Date(Date.now() - 86400000).toISOString().slice(0, 10);
 const NOON = Date.parse(`${YESTERDAY}T12:00Z`);
 const { CHRONIK_BIN, SCHEMA_REGISTRY_URL, KAFKA_SASL_USERNAME: username, KAFKA_SASL_PASSWORD: password } = process.env;
-let pageNode;
 let origin;
 
 const cli = (words, input) => String(execFileSync(CHRONIK_BIN, words.split?.(" ") ?? words, { input, stdio: "pipe" }));
@@ -46,9 +46,7 @@ async function createTopics(page) {
   produce("payments", ...Array.from({ length: 300 }, (_, id) =>
     ({ key: `customer-${id % 17}`, value: { id, status: "paid" }, headers: { trace: `t${id}` }, timestamp: id * 1000 + NOON })));
   await register("payments-value", [...fields, { name: "currency", type: "string", default: "EUR" }]);
-  // The page comes from the node that will be killed.
-  pageNode = data("topic describe orders").partitions[0].leader;
-  origin = `http://127.0.0.1:${data("status").nodes[pageNode - 1].ports.search}`;
+  origin = `http://127.0.0.1:${data("status").page_port}`;
   await open(page, {});
   await page.click("#table-view a:text-is('orders')");
 }
@@ -163,8 +161,8 @@ async function showHtmlAsText(page) {
 }
 
 // Runs in the page of another site. Returns the status of the request that the real page sends, if it is visible.
-async function tryToProduce(url) {
-  const post = { method: "POST", body: '{"value": "forged"}', credentials: "include" };
+async function tryToPost([url, body]) {
+  const post = { method: "POST", body, credentials: "include" };
   await fetch(url, { ...post, mode: "no-cors" }).catch(() => null);
   return fetch(url, { ...post, headers: { "content-type": "application/json" } }).then(({ status }) => status, () => null);
 }
@@ -178,13 +176,48 @@ async function refuseOtherSites(page) {
   const other = await page.context().newPage();
   await other.goto(`http://127.0.0.1:${site.address().port}`);
   assert.match(other.frames()[1].url(), /^chrome-error:/);
-  assert.equal(await other.evaluate(tryToProduce, origin + path), null);
+  assert.equal(await other.evaluate(tryToPost, [origin + path, FORGED]), null);
+  assert.equal(await other.evaluate(tryToPost, [`${origin}/_ui/chores`, '{"action": "empty_topic", "topic": "notes"}']), null);
   await other.click("button");
   await shows(other, "body", "requests from other web pages are not allowed");
   await other.goto(origin.replace("127.0.0.1", "rebound.example"));
-  assert.equal(await other.evaluate(tryToProduce, path), 403);
+  assert.equal(await other.evaluate(tryToPost, [path, FORGED]), 403);
   await other.close();
   assert.equal(consume("notes").length, 1);
+}
+
+async function doChores(page) {
+  const topics = () => data("topic list").map((topic) => topic.name);
+  await open(page, { view: "topics" });
+  await shows(page, "#table-view tr", /^orders.*1,000,000[\d.]+ MB$/);
+  await page.click("#create-topic");
+  await enter(page, "#topic-name", "no spaces");
+  await shows(page, "#chore-error", "InvalidTopic");
+  await page.fill("#topic-partitions", "2");
+  await enter(page, "#topic-name", "drafts");
+  await page.click("#table-view a:text-is('drafts')");
+  produce("drafts", { value: "first" });
+  await firstRow(page, "first");
+
+  await page.click("#empty-topic");
+  await page.keyboard.press("Enter");
+  assert.equal(consume("drafts").length, 1, "Enter cancels");
+  await page.click("#empty-topic");
+  await page.click("#chore-confirm");
+  await shows(page, "#produced", "Emptied drafts");
+  assert.equal(consume("drafts").length, 0);
+
+  await page.click("#delete-topic");
+  assert.ok(topics().includes("drafts"), "the page asks first");
+  await page.click("#chore-confirm");
+  await shows(page, "#produced", "Deleted drafts");
+  assert.ok(!topics().includes("drafts"));
+
+  await open(page, { view: "group", name: "billing" });
+  await page.click("#reset-group");
+  await page.selectOption("#reset-to", "latest");
+  await page.click("#chore-confirm");
+  await shows(page, "#table-view", "lag 0");
 }
 
 async function surviveKill(page) {
@@ -192,7 +225,7 @@ async function surviveKill(page) {
   await page.reload();
   await firstRow(page, "999999...");
   for (let number = 0; number < 5; number++) {
-    if (number === 3) cli(`kill ${pageNode}`);
+    if (number === 3) cli("kill leader:orders/0");
     produce("orders", { value: `tail ${number}` });
   }
   await firstRow(page, "tail 4");
@@ -215,5 +248,5 @@ async function fitNarrowScreen(page) {
 
 runSteps([
   createTopics, pageAndJump, filterWithoutIndex, expandRow, showSchemas, showGroupsAndSettings, rejectWrongRecord,
-  produceWithForm, showHtmlAsText, refuseOtherSites, surviveKill, fitNarrowScreen,
+  produceWithForm, showHtmlAsText, refuseOtherSites, doChores, surviveKill, fitNarrowScreen,
 ], { httpCredentials: username && { username, password }, timezoneId: "Asia/Tokyo" });

@@ -1,27 +1,25 @@
-// Sends requests to a node that answers, and shows the state of the nodes.
+// Sends requests to the supervisor, and shows the state of the nodes.
 
 const REFRESH_MS = 1000;
 const STATUS_TIMEOUT_MS = 4000;
-// Longer than a node works on a request.
+// Longer than the supervisor works on a request.
 const REQUEST_TIMEOUT_MS = 45000;
-const CREDENTIALS = decodeURIComponent(document.body.dataset.credentials.replaceAll("+", " "));
 const state = {
   // Null until a node has answered.
   topics: null,
-  origins: [],
-  origin: location.origin,
-  // Ends the requests to a node that the page has left, which may be paused.
-  requests: new AbortController(),
+  // The records and bytes of each topic, by name.
+  sizes: new Map(),
+  sizesDueAt: 0,
 };
 
-// Sends a POST request if there is a body. An error has a `status` if the node has answered.
+// Sends a POST request if there is a body. An error has a `status` if the supervisor has answered.
 async function request(path, { body, timeout = REQUEST_TIMEOUT_MS, parse = JSON.parse } = {}) {
-  const response = await fetch(state.origin + path, {
+  const response = await fetch(location.origin + path, {
     method: body ? "POST" : "GET",
-    headers: { ...(CREDENTIALS && { authorization: CREDENTIALS }), ...(body && { "content-type": "application/json" }) },
+    headers: body && { "content-type": "application/json" },
     body: JSON.stringify(body),
-    signal: AbortSignal.any([AbortSignal.timeout(timeout), state.requests.signal]),
-  }).catch(() => { throw new Error("the node does not answer"); });
+    signal: AbortSignal.timeout(timeout),
+  }).catch(() => { throw new Error("the cluster does not answer"); });
   const text = await response.text();
   if (response.ok) return parse(text);
   const reason = response.headers.get("content-type")?.includes("json") ? JSON.parse(text).error.reason : text;
@@ -31,18 +29,7 @@ async function request(path, { body, timeout = REQUEST_TIMEOUT_MS, parse = JSON.
 async function refreshCluster() {
   const cluster = await request("/_ui/cluster", { timeout: STATUS_TIMEOUT_MS }).catch(() => null);
   if (cluster) showCluster(cluster);
-  else {
-    showGone();
-    useNextNode();
-  }
-}
-
-function useNextNode() {
-  const ports = state.origins.map((origin) => new URL(origin).port);
-  const others = state.origins.filter((_, index) => ports[index] !== location.port);
-  state.origin = others[others.indexOf(state.origin) + 1] ?? location.origin;
-  state.requests.abort();
-  state.requests = new AbortController();
+  else showGone();
 }
 
 function banner(text, calm) {
@@ -60,8 +47,7 @@ function named() {
 
 function showGone() {
   $("state").textContent = "no answer";
-  banner(`This page’s node does not answer: it was stopped, killed or paused, or the cluster is down. `
-    + `“chronik-dev status${named()}” shows the details. Trying the other nodes.`);
+  banner(`The cluster does not answer. “chronik-dev status${named()}” shows whether it runs.`);
   for (const node of $("nodes").children) {
     node.className = "node away";
     const [shape, , word] = node.children;
@@ -91,7 +77,6 @@ function showCluster(cluster) {
       make("b", null, `node-${node.id}`), make("span", { class: "faint" }, word + role));
   }));
   describeState(cluster);
-  state.origins = cluster.origins;
   state.topics = cluster.topics ?? state.topics;
   if (state.topics) showNavigation();
 }

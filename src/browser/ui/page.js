@@ -37,7 +37,9 @@ function showNavigation() {
   const listed = state.topics.filter((topic) => !topic.internal && topic.name.toLowerCase().includes(sought));
   fill($("topics"), ...listed.map(({ name }) =>
     make("a", { href: addressOf({ browse: name }), "aria-current": name === browse && "page" }, name)));
-  $("open-produce").hidden = findTopic(browse)?.internal ?? true;
+  const isTopicOfUser = findTopic(browse)?.internal === false;
+  $("open-produce").hidden = !isTopicOfUser;
+  offerChores(currentView(), isTopicOfUser);
   offerPartitions($("partition"), "All partitions");
   offerPartitions($("new-partition"), "By key");
   offerSearchTopics();
@@ -62,6 +64,7 @@ function followAddress() {
   const view = currentView();
   RecordList.current = null;
   $("produce").close();
+  $("chore").close();
   for (const id of ["table-view", "records", "produced"]) $(id).replaceChildren();
   $("table-view").hidden = !VIEWS.get(view).build;
   $("records-view").hidden = view !== "records";

@@ -8,7 +8,7 @@ async function openProduceForm() {
   $("encode").checked = true;
   $("encode-label").hidden = true;
   $("produce").showModal();
-  // Without this list, the node still encodes the record or reports why it cannot.
+  // Without this list, the server still encodes the record or reports why it cannot.
   const { versions } = await request("/_ui/schemas").catch(() => ({ versions: [] }));
   const schemas = ["key", "value"].flatMap((part) => versions.findLast((one) => one.subject === `${topic}-${part}`) ?? []);
   const names = schemas.map((one) => `${one.subject} (${schemaFormat(one)}, version ${one.version})`);

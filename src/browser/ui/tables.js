@@ -5,15 +5,34 @@ const schemaFormat = (version) => ({ PROTOBUF: "Protobuf", JSON: "JSON Schema" }
 const isUnderReplicated = (partition) => partition.isr.length < partition.replicas.length;
 const topicLink = (name) => link({ browse: name }, name);
 
-function topicsView() {
-  if (state.topics.length === 0) return [emptyNote("No topics yet", `chronik-dev topic create NAME${named()}`)];
+function formatBytes(bytes) {
+  if (typeof bytes !== "number") return "–";
+  const [size, unit] = [[1e9, "GB"], [1e6, "MB"], [1e3, "kB"]].find(([least]) => bytes >= least) ?? [];
+  return unit ? `${(bytes / size).toFixed(1)} ${unit}` : `${bytes} B`;
+}
+
+// Counting takes a while for thousands of partitions, so it may use only a tenth of the time.
+async function refreshSizes() {
+  const began = Date.now();
+  if (began < state.sizesDueAt) return;
+  state.sizesDueAt = Infinity;
+  state.sizes = new Map(Object.entries(await request("/_ui/sizes").catch(() => ({}))));
+  if (state.sizesDueAt === Infinity) state.sizesDueAt = began + 10 * (Date.now() - began);
+}
+
+async function topicsView() {
+  // The list does not wait long for a paused leader.
+  await Promise.race([refreshSizes(), nextRefresh()]);
+  if (state.topics.length === 0) return [emptyNote("No topics yet", `Create one here, or with “chronik-dev topic create NAME${named()}”.`)];
   const rows = state.topics.toSorted((one, other) => one.internal - other.internal).map((topic) => [
     make("span", null, topicLink(topic.name), " ", topic.internal ? tag("internal") : null),
     topicHealth(topic),
     number(topic.partitions.length),
     number(topic.partitions[0].replicas.length),
+    number(state.sizes.get(topic.name)?.records),
+    formatBytes(state.sizes.get(topic.name)?.bytes),
   ]);
-  return [table({ Topic: "", State: "", Partitions: "number", Replicas: "number" }, rows)];
+  return [table({ Topic: "", State: "", Partitions: "number", Replicas: "number", Records: "number", Size: "number" }, rows)];
 }
 
 function topicHealth({ partitions }) {

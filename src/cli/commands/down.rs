@@ -117,6 +117,7 @@ async fn down(printer: &Printer, args: &Args, name: &ClusterName) -> Result<(), 
         printer.warn(format!("cannot keep the nodes' logs: {error}"));
     }
     let stopped = match ClusterHandle::connect(&user_dirs(), name).await {
+        Ok(handle) if args.wipe => handle.discard().await,
         Ok(handle) => handle.down().await,
         Err(error) => Err(error),
     };

@@ -86,7 +86,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
 /// Returns the names and values of the environment variables that point clients to this cluster, such as
 /// `BOOTSTRAP_SERVERS`. `CHRONIK_CLUSTER` is for chronik-dev's own commands; the rest are for the user's programs.
 pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
-    let first = spec.ports.0[0];
+    let first = spec.ports.nodes[0];
     let bootstrap = spec.bootstrap();
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let mut variables = vec![
@@ -104,7 +104,10 @@ pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
             .map(|address| ("CONTAINER_SCHEMA_REGISTRY_URL", format!("http://{address}"))),
     );
     variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
-    variables.extend(first.search.map(|port| ("CHRONIK_SEARCH_URL", url(port))));
+    variables.extend(
+        spec.has_search
+            .then(|| ("CHRONIK_SEARCH_URL", url(spec.ports.page))),
+    );
     variables.extend(spec.feature_variables());
     variables
 }

@@ -62,7 +62,7 @@ fn run_with_search_and_page(spec: &NodeSpec) -> NodeExit {
     let brokers =
         BrokerAddresses::direct(&spec.all_ports, &BrokerProfile::secured_by(&spec.security));
     let registry = RegistryClient::of(&spec.all_ports);
-    let page = chronik_browser::router(name, brokers.clone(), registry, &spec.search_ports());
+    let page = chronik_browser::router(name, brokers.clone(), registry);
     let search = chronik_search::router(name, brokers, registry, &spec.settings);
     chronik_node::run(spec, search.merge(page))
 }

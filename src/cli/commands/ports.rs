@@ -24,7 +24,8 @@ pub(crate) struct Args {
 
 struct Row {
     cluster: Option<ClusterName>,
-    node: NodeId,
+    /// `None` for a port of the whole cluster.
+    node: Option<NodeId>,
     service: Service,
     port: u16,
     /// Whether a running supervisor reserves the port.
@@ -42,7 +43,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             row.cluster
                 .as_ref()
                 .map_or_else(|| String::from("(default plan)"), ToString::to_string),
-            row.node.to_string(),
+            or_dash(row.node),
             row.service.to_string(),
             row.port.to_string(),
             row.state().to_owned(),
@@ -89,19 +90,14 @@ fn plan_rows<'a>(
     plan: &'a PortPlan,
     reserved: bool,
 ) -> impl Iterator<Item = Row> + 'a {
-    plan.0
-        .iter()
-        .enumerate()
-        .flat_map(move |(position, ports)| {
-            ports.services().map(move |(service, port)| Row {
-                cluster: cluster.cloned(),
-                node: NodeId(position as u64 + 1),
-                service,
-                port,
-                reserved,
-                holder: holder_of(port),
-            })
-        })
+    plan.all().map(move |planned| Row {
+        cluster: cluster.cloned(),
+        node: planned.node,
+        service: planned.service,
+        port: planned.port,
+        reserved,
+        holder: holder_of(planned.port),
+    })
 }
 
 impl Row {
@@ -117,7 +113,7 @@ impl Row {
     fn json(&self) -> Value {
         json!({
             "cluster": self.cluster,
-            "node": self.node.0,
+            "node": self.node,
             "service": self.service,
             "port": self.port,
             "reserved": self.reserved,

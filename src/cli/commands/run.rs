@@ -86,7 +86,7 @@ pub(crate) struct Args {
 }
 
 /// Runs the `run` command: starts a temporary cluster, executes the user's program against it, and stops the cluster.
-/// Fails if the cluster or the program cannot be started, or the cluster does not stop.
+/// Fails if the cluster or the program cannot be started.
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     args.verdict.remove_old_report()?;
     // Removes the clusters of killed `run` commands. An error is ignored: old clusters do no harm.
@@ -111,7 +111,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             Some(dir) if !dir.has_marker_file() => drop(dir.remove_kept_logs()),
             _ => {}
         }
-        launched.stop().await?;
+        launch::stop(printer, launched).await;
         let mut outcome = outcome?;
         outcome.data["formation_ms"] = json!(ready.status.took_ms);
         outcome.data["nodes"] = json!(ready.status.nodes.len());

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::http;
-use chronik_model::Capability;
-use chronik_supervisor::escape;
+use chronik_supervisor::{ClusterStatus, escape};
 use serde_json::{Value, json};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
@@ -16,11 +15,9 @@ use crate::cli::output::printer::Printer;
 use crate::cli::output::render::format_count;
 use crate::cli::output::render::hits::{self, SearchResponse};
 
-/// Timeout of the check whether a node answers.
-const ALIVE: Duration = Duration::from_secs(1);
-/// How long the node may read. It then returns the hits so far.
+/// How long the supervisor may read. It then returns the hits so far.
 const SEARCH_TIMEOUT: Duration = Duration::from_mins(2);
-/// The node may also wait for a free thread, and it reads the hits again after the search.
+/// The supervisor may also wait for a free thread, and it reads the hits again after the search.
 const RESPONSE_TIMEOUT: Duration = SEARCH_TIMEOUT.saturating_mul(3);
 
 #[derive(Debug, clap::Args)]
@@ -59,7 +56,7 @@ pub(crate) struct Args {
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let answer = block_on(ask(args, &cluster))?;
-    let found: SearchResponse = serde_json::from_slice(&answer).map_err(|_| not_a_node())?;
+    let found: SearchResponse = serde_json::from_slice(&answer).map_err(|_| foreign_server())?;
     printer.print_progress(summary(args, &found));
     let text = hits::table(&found.hits.hits, &args.topic, printer.stdout);
     let outcome = Outcome::from_raw_json(found.to_json(&args.topic, args.query.as_deref()));
@@ -81,9 +78,8 @@ fn summary(args: &Args, found: &SearchResponse) -> String {
     format!("{least}{total} in {} ms{shown}; {extent}", found.took_ms)
 }
 
-/// Sends the search to one node. Each node searches the whole cluster.
 async fn ask(args: &Args, cluster: &Cluster) -> Result<Bytes, Failure> {
-    let addr = find_node(cluster).await?;
+    let addr = find_server(cluster).await?;
     match http::post(addr, &path(args), body(args), RESPONSE_TIMEOUT).await {
         Ok((200, body)) => Ok(body),
         Ok((status, body)) => {
@@ -100,42 +96,23 @@ async fn ask(args: &Args, cluster: &Cluster) -> Result<Bytes, Failure> {
     }
 }
 
-/// The search port of the first node that answers.
-async fn find_node(cluster: &Cluster) -> Result<http::HttpServer, Failure> {
-    let servers = search_ports(cluster)?;
-    if cluster.is_stopped() {
-        return Err(cluster.not_running());
-    }
-    // Another program may have the port of a node that is down, and a paused node does not answer.
-    let nodes = cluster.connect().await?.quick_status().await?.nodes;
-    let mut reasons = Vec::new();
-    for (node, server) in nodes.iter().zip(servers) {
-        if !node.state.can_answer() {
-            reasons.push(format!("{} is {}", node.name, node.state));
-            continue;
-        }
-        match http::get(server.clone(), "/", ALIVE).await {
-            Ok(_) => return Ok(server),
-            Err(error) => reasons.push(error.to_string()),
-        }
-    }
-    Err(not_running(cluster, reasons).await)
-}
-
-/// The search port of each node. Fails if the cluster has none.
-fn search_ports(cluster: &Cluster) -> Result<Vec<http::HttpServer>, Failure> {
-    let spec = cluster.load_spec_requiring(Capability::Search, "search")?;
-    let servers: Vec<_> = spec
-        .node_ids()
-        .filter_map(|node| http::HttpServer::search(&spec, node))
-        .collect();
-    if servers.is_empty() {
+/// The search port of the supervisor. Fails if the cluster has no search, or if no node runs.
+async fn find_server(cluster: &Cluster) -> Result<http::HttpServer, Failure> {
+    let spec = cluster.spec()?;
+    if !spec.has_search {
         let message = format!("cluster {:?} runs without search", spec.name);
         return Err(Failure::new(Exit::Precondition, "SEARCH_OFF", message)
             .fact("it was created with --no-search, which cannot be changed")
             .hint("chronik-dev up -d --cluster OTHER starts one with search"));
     }
-    Ok(servers)
+    if cluster.is_stopped() {
+        return Err(cluster.not_running());
+    }
+    let status = cluster.connect().await?.quick_status().await?;
+    if !status.nodes.iter().any(|node| node.state.can_answer()) {
+        return Err(no_running_node(cluster, &status));
+    }
+    Ok(http::HttpServer::search(status.page_port, &spec.security))
 }
 
 fn path(args: &Args) -> String {
@@ -165,7 +142,7 @@ fn refused(args: &Args, cluster: &Cluster, (status, body): (u16, &[u8])) -> Fail
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     let error = &answer["error"];
     let reason = error["reason"].as_str().map_or_else(
-        || format!("the node answered with HTTP status {status}"),
+        || format!("the search ended with HTTP status {status}"),
         escape,
     );
     let topic = error["index"]
@@ -185,19 +162,19 @@ fn refused(args: &Args, cluster: &Cluster, (status, body): (u16, &[u8])) -> Fail
     failure.with_details(answer)
 }
 
-async fn not_running(cluster: &Cluster, reasons: Vec<String>) -> Failure {
+fn no_running_node(cluster: &Cluster, status: &ClusterStatus) -> Failure {
     let name = cluster.name.as_str();
     let message = format!("no node of cluster {name:?} answers searches");
-    let failure = Failure::new(Exit::NoCluster, "NOT_RUNNING", message);
-    let failure = reasons.into_iter().fold(failure, Failure::fact);
-    // If the supervisor is running, only the nodes are down, and `start all` starts them.
-    let start = match cluster.connect().await {
-        Ok(_) => "start all",
-        Err(_) => "up -d",
-    };
-    failure
+    status
+        .nodes
+        .iter()
+        .map(|node| format!("{} is {}", node.name, node.state))
+        .fold(
+            Failure::new(Exit::NoCluster, "NOT_RUNNING", message),
+            Failure::fact,
+        )
         .hint(cluster.command_line("status"))
-        .hint(cluster.command_line(start))
+        .hint(cluster.command_line("start all"))
 }
 
 fn no_answer(cluster: &Cluster, reason: &str) -> Failure {
@@ -206,10 +183,10 @@ fn no_answer(cluster: &Cluster, reason: &str) -> Failure {
         .hint(cluster.command_line("status"))
 }
 
-fn not_a_node() -> Failure {
+fn foreign_server() -> Failure {
     Failure::new(
         Exit::Precondition,
         "NO_ANSWER",
-        "the program on the search port is not a chronik-dev node",
+        "the program on the search port is not chronik-dev",
     )
 }

@@ -1,9 +1,14 @@
 //! `supervise`: the supervisor process that `up -d` and `run` launch. The command is hidden,
 //! because its stdin and stdout carry an internal protocol.
 
+use chronik_client::BrokerProfile;
+use chronik_client::admin::BrokerAddresses;
+use chronik_model::ClusterSpec;
+use chronik_ports::http::Router;
+use chronik_registry::client::RegistryClient;
 use chronik_supervisor::{
-    ClusterEvent, ControlError, Spawner, SupervisorExit, launcher_gone, read_request, supervise,
-    write_events,
+    ClusterEvent, ControlError, Spawner, SupervisorExit, SupervisorSetup, launcher_gone,
+    read_request, supervise, write_events,
 };
 
 use crate::cli::context::cluster::user_dirs;
@@ -22,15 +27,7 @@ pub(crate) fn run(_: &Printer) -> CommandResult {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     let request = read_request()
         .map_err(|source| Failure::system("cannot read a request from stdin", &source))?;
-    let spawner = Spawner::for_current_exe()
-        .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
-    match supervise(
-        &user_dirs(),
-        spawner,
-        &request,
-        write_events,
-        launcher_gone(),
-    ) {
+    match supervise(setup()?, &request, write_events, launcher_gone()) {
         Ok(SupervisorExit::Failed(error)) => Err(error.into()),
         Ok(SupervisorExit::Asked | SupervisorExit::Interrupted | SupervisorExit::Killed) => {
             Ok(Outcome::already_printed())
@@ -41,6 +38,28 @@ pub(crate) fn run(_: &Printer) -> CommandResult {
             Err(error.into())
         }
     }
+}
+
+/// What a supervisor in this process needs. Fails if the path of the program is unknown.
+pub(crate) fn setup() -> Result<SupervisorSetup, Failure> {
+    let spawner = Spawner::for_current_exe()
+        .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
+    Ok(SupervisorSetup {
+        user_dirs: user_dirs(),
+        spawner,
+        page_routes,
+    })
+}
+
+fn page_routes(spec: &ClusterSpec) -> Router {
+    let brokers = BrokerAddresses::direct(&spec.ports.nodes, &BrokerProfile::of(spec));
+    let registry = RegistryClient::of(&spec.ports.nodes);
+    let search = if spec.has_search {
+        chronik_search::router(&spec.name, brokers.clone(), registry, &spec.settings)
+    } else {
+        chronik_search::disabled_router()
+    };
+    search.merge(chronik_browser::router(&spec.name, brokers, registry))
 }
 
 /// Reports on stdout, to the process that launched the supervisor, why the cluster cannot start.

@@ -22,7 +22,7 @@ pub(crate) struct ClusterOptions {
     #[arg(long, env = "CHRONIK_NODES", value_name = "N",
           value_parser = clap::value_parser!(u16).range(1..=i64::from(defaults::MAX_NODES)))]
     pub nodes: Option<u16>,
-    /// Kafka port of the first node [default: 9092 or the next free one; for tests a random one]
+    /// Bootstrap port of the cluster [default: 9092 or the next free one; for tests a random one]
     #[arg(long, env = "CHRONIK_PORT_BASE", value_name = "PORT")]
     pub port_base: Option<NonZeroU16>,
     /// Set a broker default by its Kafka name; can be repeated
@@ -234,7 +234,7 @@ impl ClusterOptions {
         let features = self.features(&Engine::Own)?;
         let option = if nodes.is_some() && nodes != spec.map(ClusterSpec::node_count) {
             "--nodes or CHRONIK_NODES"
-        } else if base.is_some() && base != spec.map(|spec| spec.ports.0[0].kafka) {
+        } else if base.is_some() && base != spec.map(|spec| spec.ports.bootstrap) {
             "--port-base or CHRONIK_PORT_BASE"
         } else if !self.set.is_empty() && !spec.is_some_and(has_settings) {
             "--set or CHRONIK_SET"

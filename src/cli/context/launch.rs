@@ -6,7 +6,7 @@ use chronik_project::Project;
 use chronik_registry::client::RegistryClient;
 use chronik_supervisor::{
     ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, Spawner,
-    SupervisorProcess, launch,
+    SupervisorProcess, launch, remove_abandoned,
 };
 
 use super::cluster::{Cluster, user_dirs};
@@ -41,7 +41,7 @@ pub(crate) async fn wait_ready(
             event = supervisor.next() => event,
             () = progress.tick() => continue,
             _ = &mut interrupt => {
-                supervisor.stop().await?;
+                stop(printer, supervisor).await;
                 return Err(ControlError::new(ControlErrorCode::Interrupted, "interrupted"));
             }
         };
@@ -72,9 +72,19 @@ pub(crate) async fn start_with_project(
     match set_up {
         Ok(cluster) => Ok((launched, cluster)),
         Err(failure) => {
-            launched.stop().await?;
+            stop(printer, launched).await;
             Err(failure)
         }
+    }
+}
+
+/// Stops a cluster that this command has started. A failure is only a warning, because it must not replace the command's
+/// result.
+pub(crate) async fn stop(printer: &Printer, supervisor: SupervisorProcess) {
+    if let Err(error) = supervisor.stop().await {
+        printer.warn(format!("warning: {error}"));
+        // If this fails, the next `run` removes the directory.
+        drop(remove_abandoned(&user_dirs()));
     }
 }
 
@@ -137,12 +147,8 @@ impl ReadyCluster {
     /// Returns the command's output for a ready cluster: the `READY` line and any warnings from the start. In text
     /// format, also prints the URL of the cluster's browser page to stderr.
     pub(crate) fn announce(self, printer: &Printer) -> Outcome {
-        if let Some(url) = self
-            .status
-            .page_url()
-            .filter(|_| printer.format == Format::Text)
-        {
-            printer.print_progress(format!("browser page: {url}"));
+        if printer.format == Format::Text {
+            printer.print_progress(format!("browser page: {}", self.status.page_url()));
         }
         ready_outcome(&self.status).with_warnings(self.warnings)
     }

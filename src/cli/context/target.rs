@@ -111,14 +111,14 @@ impl Target {
         let data =
             find(&user_dirs(), &cluster.name).map(|directory| directory.node_data(NodeId(1)));
         Ok(Self {
-            addresses: BrokerAddresses::direct(&spec.ports.0, &profile),
+            addresses: BrokerAddresses::direct(&spec.ports.nodes, &profile),
             brokers: spec.node_ids().map(address).collect(),
             disk: data
                 .filter(|data| data.is_dir())
                 .unwrap_or_else(environment::temp_dir),
             has_ready_topics: spec.engine.has(Capability::ReadyTopics),
             has_own_settings: spec.engine.has(Capability::OwnSettings),
-            registry: RegistryClient::of(&spec.ports.0),
+            registry: RegistryClient::of(&spec.ports.nodes),
             cluster: Some(cluster),
         })
     }

@@ -259,7 +259,7 @@ fn details(taken: &PortTaken) -> serde_json::Value {
     json!({
         "port": taken.port,
         "service": taken.service,
-        "node": taken.node.0,
+        "node": taken.node,
         "holder": holder.map(|holder| json!({ "pid": holder.pid, "name": holder.name })),
     })
 }
@@ -299,7 +299,7 @@ mod tests {
             taken: PortTaken {
                 port: 9092,
                 service: Service::Kafka,
-                node: NodeId(1),
+                node: Some(NodeId(1)),
                 holder: None,
             },
             user: user.map(|name| name.parse().unwrap()),

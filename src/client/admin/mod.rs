@@ -9,6 +9,7 @@ mod cluster;
 mod configs;
 mod groups;
 mod offsets;
+mod sizes;
 mod view;
 
 use std::net::SocketAddr;
@@ -28,6 +29,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec, group_id};
+pub use sizes::{TopicSize, topic_sizes};
 pub use view::{
     BrokerEndpoint, ClusterView, LeaderlessPartition, PartitionView, TopicView,
     leaderless_partitions, resolve,

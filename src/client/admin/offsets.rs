@@ -24,7 +24,7 @@ pub enum OffsetSpec {
 }
 
 impl OffsetSpec {
-    fn timestamp(self) -> i64 {
+    pub(super) fn timestamp(self) -> i64 {
         match self {
             Self::Earliest => -2,
             Self::Latest | Self::LastStable => -1,

@@ -7,6 +7,14 @@ use crate::{SyncMode, defaults};
 
 const INT_MAX: i64 = i32::MAX as i64;
 
+/// The size of one of Kafka's thread pools, which tools change while a broker runs.
+const fn thread_pool(name: &'static str, default: &'static str) -> ConfigKey {
+    int(name, Text(default), "it tunes Kafka's threads")
+        .between(1, INT_MAX)
+        .ignored()
+        .dynamic()
+}
+
 /// Those that are the same on all nodes.
 ///
 /// `DescribeConfigs` adds those that differ between nodes (`broker.id`, `listeners`, ...).
@@ -45,6 +53,11 @@ pub const BROKER: &[ConfigKey] = &[
         "Replication factor of a new topic, unless the request sets one.",
     )
     .between(1, 100),
+    thread_pool("background.threads", "10"),
+    thread_pool("num.io.threads", "8"),
+    thread_pool("num.network.threads", "3"),
+    thread_pool("num.recovery.threads.per.data.dir", "2"),
+    thread_pool("num.replica.fetchers", "1"),
     boolean(
         "delete.topic.enable",
         Text("true"),
@@ -217,11 +230,16 @@ pub const BROKER: &[ConfigKey] = &[
     .between(1, 100),
     int(
         "producer.id.expiration.ms",
-        Computed(|_| defaults::PRODUCER_ID_EXPIRATION.as_millis().to_string()),
-        "the state of an idempotent producer is kept for a day after its last batch",
+        Computed(|scope| {
+            scope
+                .settings
+                .producer_id_expiration()
+                .as_millis()
+                .to_string()
+        }),
+        "How long a partition remembers an idempotent producer after its last batch, in ms.",
     )
-    .between(3_600_000, INT_MAX)
-    .ignored(),
+    .between(1, INT_MAX),
     int(
         "socket.request.max.bytes",
         Computed(|scope| scope.settings.request_max_bytes().to_string()),
@@ -242,6 +260,18 @@ pub const BROKER: &[ConfigKey] = &[
         "Size of a write-ahead log file in bytes.",
     )
     .between(4 << 20, 1 << 40),
+    int(
+        "transactional.id.expiration.ms",
+        Computed(|scope| {
+            scope
+                .settings
+                .transactional_id_expiration()
+                .as_millis()
+                .to_string()
+        }),
+        "How long a coordinator remembers a transactional id after its last transaction, in ms.",
+    )
+    .between(1, INT_MAX),
     int(
         "transaction.max.timeout.ms",
         Computed(|scope| {

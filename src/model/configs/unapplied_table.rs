@@ -112,11 +112,6 @@ pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
         reason: "Java plugins cannot be loaded",
     },
     UnappliedConfigs {
-        names: "transactional.id.expiration.ms",
-        accepted: Between(3_600_000, i64::MAX),
-        reason: "transactional ids expire after 7 days, so a test cannot wait for that",
-    },
-    UnappliedConfigs {
         names: "offset.metadata.max.bytes",
         accepted: OneOf(&["4096"]),
         reason: "the metadata of an offset may have 4096 characters",
@@ -173,7 +168,7 @@ pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
             metadata.log.max.record.bytes.between.snapshots metadata.log.max.snapshot.interval.ms \
             metadata.log.segment.bytes metadata.log.segment.ms metadata.max.idle.interval.ms \
             metadata.max.retention.bytes metadata.max.retention.ms num.replica.alter.log.dirs.threads \
-            num.replica.fetchers offsets.commit.required.acks replica.fetch.backoff.ms replica.fetch.max.bytes \
+            offsets.commit.required.acks replica.fetch.backoff.ms replica.fetch.max.bytes \
             replica.fetch.min.bytes replica.fetch.response.max.bytes replica.fetch.wait.max.ms \
             replica.high.watermark.checkpoint.interval.ms replica.lag.time.max.ms \
             replica.socket.receive.buffer.bytes replica.socket.timeout.ms replication.quota.window.num \
@@ -205,7 +200,7 @@ pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
         reason: "it belongs to Confluent Platform",
     },
     UnappliedConfigs {
-        names: "add.partitions.to.txn.retry.backoff.max.ms add.partitions.to.txn.retry.backoff.ms background.threads \
+        names: "add.partitions.to.txn.retry.backoff.max.ms add.partitions.to.txn.retry.backoff.ms \
             connection.failed.authentication.delay.ms connections.max.reauth.ms \
             delete.records.purgatory.purge.interval.requests fetch.purgatory.purge.interval.requests \
             group.coordinator.append.linger.ms group.coordinator.background.threads \
@@ -213,8 +208,8 @@ pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
             log.cleaner.io.buffer.load.factor log.cleaner.io.buffer.size log.cleaner.io.max.bytes.per.second \
             log.dir.failure.timeout.ms log.flush.offset.checkpoint.interval.ms log.flush.scheduler.interval.ms \
             log.flush.start.offset.checkpoint.interval.ms log.initial.task.delay.ms log.roll.jitter.hours \
-            max.incremental.fetch.session.cache.slots max.request.partition.size.limit num.io.threads \
-            num.network.threads num.recovery.threads.per.data.dir offsets.commit.timeout.ms offsets.load.buffer.size \
+            max.incremental.fetch.session.cache.slots max.request.partition.size.limit \
+            offsets.commit.timeout.ms offsets.load.buffer.size \
             offsets.topic.compression.codec offsets.topic.segment.bytes producer.id.expiration.check.interval.ms \
             producer.purgatory.purge.interval.requests queued.max.request.bytes queued.max.requests quota.window.num \
             quota.window.size.seconds request.timeout.ms server.max.startup.time.ms \

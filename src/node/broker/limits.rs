@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_model::{Settings, defaults};
+use chronik_model::{Limit, Settings, defaults};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A response gets at most a quarter of the free memory, or one batch. So the responses of slow
@@ -16,10 +16,15 @@ const SHARES: usize = 4;
 /// which clients fetch from one partition by default.
 const SCARCE_BELOW: usize = 32;
 
+/// A node with few partitions does not need all the files that its storage may open.
+const MIN_CONNECTIONS: usize = 64;
+
 #[derive(Debug, Clone)]
 pub(super) struct Limits {
     /// Maximum number of open connections.
     pub connections: usize,
+    /// The limit of open files of this process.
+    pub open_files: u64,
     /// Maximum frame size.
     pub frame_bytes: usize,
     /// Maximum time from the first byte of a connection to its first valid request.
@@ -53,6 +58,7 @@ impl Limits {
     pub(super) fn new(settings: &Settings) -> Self {
         Self {
             connections: settings.max_connections(),
+            open_files: chronik_platform::open_file_limit(),
             frame_bytes: settings.request_max_bytes(),
             first_frame_deadline: defaults::FIRST_FRAME_DEADLINE,
             // Loopback transfers the largest frame in a tenth of a second. The limit is higher for
@@ -72,6 +78,20 @@ impl Limits {
             budget_bytes: defaults::MAX_FRAME_BYTES + (28 << 20),
             // 16 MiB for the default number of connections.
             small_request_bytes: 16 << 10,
+        }
+    }
+
+    /// The limit that forbids another connection beside these. Clients must leave files for the storage, which cannot go
+    /// on without them.
+    pub(super) fn refusing_limit(&self, open_connections: usize) -> Option<Limit> {
+        let files =
+            open_connections + defaults::MAX_OPEN_SEGMENT_FILES + defaults::OTHER_OPEN_FILES;
+        if open_connections >= self.connections {
+            Some(Limit::Connections(self.connections))
+        } else if open_connections >= MIN_CONNECTIONS && files as u64 >= self.open_files {
+            Some(Limit::OpenFiles(self.open_files))
+        } else {
+            None
         }
     }
 }

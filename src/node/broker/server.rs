@@ -12,6 +12,7 @@ use tracing::{debug, error, info};
 
 use super::connection::{self, CloseReason, ConnectionContext, FrameHandler};
 use super::stats::BrokerStats;
+use crate::report::report_limit;
 
 /// After shutdown, connections end on their own within [`Limits::drain`](super::limits::Limits).
 /// Connections that are still open this much later are aborted.
@@ -37,9 +38,9 @@ pub(super) async fn serve<S: FrameHandler>(
             () = shared.shutdown.cancelled() => break,
             Some(ended) = connections.join_next() => log.report(ended),
             (stream, client) = chronik_ports::accept(&listeners) => {
-                if connections.len() >= shared.limits.connections {
+                if let Some(limit) = shared.limits.refusing_limit(connections.len()) {
                     stats.refused.add(1);
-                    debug!(%client, "connection refused: too many connections (--set max.connections)");
+                    report_limit(limit);
                     continue;
                 }
                 stats.accepted.add(1);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_model::{GroupId, MetadataOutcome, NodeId, TopicId, defaults};
+use chronik_model::{GroupId, Limit, MetadataOutcome, NodeId, TopicId, defaults};
 use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
@@ -24,6 +24,7 @@ use crate::metadata::{
     Command, MetadataImage, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss, TopicImage,
 };
 use crate::raft::{ApplyResult, WriteError};
+use crate::report::report_limit;
 
 /// Timeout of a request to the metadata leader.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -396,13 +397,14 @@ fn check_created(topic: &TopicImage, outcome: &MetadataOutcome) -> Result<(), Ap
     }
 }
 
-/// Builds the `InvalidPartitions` error for a request whose additional partitions would exceed the cluster's partition
-/// `limit`.
+/// Reports the limit, and builds the `InvalidPartitions` error for a request whose additional partitions would exceed the
+/// cluster's partition `limit`.
 pub(crate) fn too_many_partitions(
     additional_count: usize,
     current_count: usize,
     limit: usize,
 ) -> ApiError {
+    report_limit(Limit::Partitions(limit));
     let message = format!(
         "the cluster has {current_count} partitions and allows {limit}; {additional_count} more are too many \
          (start it with --set max.partitions=N for more)"

@@ -20,6 +20,21 @@ use crate::metadata::Command;
 /// Timeout of a metadata change. A later tick proposes a failed change again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Removes the entries of the metadata log that snapshots have replaced. Runs until shutdown.
+pub(crate) async fn purge_metadata_log(cluster: Cluster) {
+    let metadata = cluster
+        .groups
+        .get(GroupId::METADATA)
+        .expect("the metadata group runs first");
+    let mut ticks = cluster.context.ticks.clone();
+    while ticks.changed().await.is_ok() {
+        if let Some(position) = metadata.log().purge_point() {
+            tracing::info!(index = position.index, "purging the metadata log");
+            metadata.purge(position).await;
+        }
+    }
+}
+
 /// Runs this node's periodic work until shutdown. Once per second, announces Raft leaders to the peers, and increments
 /// `ticks` to trigger the replicas' periodic work.
 ///

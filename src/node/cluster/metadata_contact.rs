@@ -24,7 +24,7 @@ use crate::raft::ReplicaNodes;
 const TRANSFER_AFTER_TICKS: u32 = 2;
 /// A fenced node hands its partitions over after this many ticks. A short fence ends earlier.
 const HAND_OVER_AFTER_TICKS: u32 = 2;
-/// A node whose tick is this late was paused, so it cannot tell for how long it has had no contact.
+/// A node whose tick is this late was paused, so its view of the peers is from before the pause.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 
 /// Checks every second, until shutdown, that this node can reach the metadata leader. A node that loses contact may
@@ -36,18 +36,26 @@ pub(crate) async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }
 
+/// Counts time, not ticks, so that a pause of this process counts as time without contact.
 async fn fence(cluster: &Cluster) {
     let mut ticks = cluster.context.ticks.clone();
-    let mut without_leader = 0;
+    let mut fence_at = Instant::now() + defaults::FENCE_AFTER;
     let mut last_tick = Instant::now();
-    while ticks.changed().await.is_ok() {
-        without_leader = if cluster.reaches_controller() {
-            0
-        } else {
-            without_leader + 1
-        };
-        if without_leader >= defaults::FENCE_AFTER_TICKS || last_tick.elapsed() > PAUSED_AFTER {
+    loop {
+        let next_tick = timeout_at(fence_at.into(), ticks.changed()).await;
+        if Instant::now() >= fence_at {
             cluster.set_metadata_outdated();
+            fence_at = Instant::now() + defaults::FENCE_AFTER;
+        }
+        match next_tick {
+            Ok(Ok(())) => {}
+            Ok(Err(_closed)) => return,
+            Err(_elapsed) => continue,
+        }
+        if last_tick.elapsed() > PAUSED_AFTER {
+            *cluster.last_pause.lock().expect("no holder panics") = Some(Instant::now());
+        } else if cluster.reaches_controller() {
+            fence_at = Instant::now() + defaults::FENCE_AFTER;
         }
         last_tick = Instant::now();
     }
@@ -146,6 +154,12 @@ impl Cluster {
         }
     }
 
+    /// Whether this process was paused a moment ago. Its peers may have stopped waiting for it meanwhile.
+    pub(crate) fn was_paused_lately(&self) -> bool {
+        let last_pause = *self.last_pause.lock().expect("no holder panics");
+        last_pause.is_some_and(|ended| ended.elapsed() < defaults::FENCING_TIMEOUT)
+    }
+
     fn reaches_controller(&self) -> bool {
         let reaches = |leader| self.context.peers.borrow().reaches(self.spec.node, leader);
         self.controller().is_some_and(reaches)
@@ -181,6 +195,12 @@ impl Cluster {
             self.wait_until_applied(index.await?).await
         };
         self.while_reaching(peer, barrier).await.is_some()
+    }
+
+    /// Tries to confirm the metadata for a moment, if this node reaches a majority. A stall of the machine ends the requests
+    /// that were on their way, and may cause an election.
+    pub(crate) async fn confirm_metadata_after_stall(&self) -> bool {
+        self.reaches_node_majority() && self.confirm_metadata_within(defaults::TICK_EVERY).await
     }
 
     /// The read index for a peer that does not reach the metadata leader. `None` if this node cannot

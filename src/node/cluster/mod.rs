@@ -28,7 +28,7 @@ pub(crate) use alter_topics::NewPartitions;
 pub(crate) use changes::{CreateMode, too_many_partitions};
 use chronik_model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
 use kafka_protocol::ResponseError;
-pub(crate) use maintenance::run_node_maintenance;
+pub(crate) use maintenance::{purge_metadata_log, run_node_maintenance};
 pub(crate) use metadata_contact::run_metadata_contact;
 pub(crate) use preferred_leaders::run_preferred_leaders;
 pub(crate) use quorum::{QuorumState, VoterState};
@@ -108,6 +108,8 @@ pub(crate) struct Cluster {
     pub partitions: Arc<RwLock<HashMap<GroupId, Arc<Partition>>>>,
     /// The producer ids that this node may still assign.
     pub producer_ids: Arc<Mutex<Range<i64>>>,
+    /// When this process has last noticed that it was paused.
+    pub last_pause: Arc<Mutex<Option<std::time::Instant>>>,
     /// The Raft groups that have no leader and whose replica on this node may have lost entries.
     /// The value lists the voters that must report the ends of their logs before the replica can
     /// recover.

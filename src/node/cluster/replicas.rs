@@ -23,16 +23,16 @@ use crate::storage::{GroupLog, LogKind};
 pub(crate) async fn reconcile_replicas(cluster: Cluster) {
     let mut image = cluster.watch_image();
     let mut ticks = cluster.context.ticks.clone();
-    let mut seen = HashSet::new();
+    let mut previous = cluster.image();
     let mut retry = Retry::default();
     let mut removal = Retry::default();
     loop {
         let now = Arc::clone(&image.borrow_and_update());
         let complete = if cluster.may_act_on(&now).await {
             let complete = cluster.host_all(&now, &mut retry).await;
-            cluster.forget_deleted(&now, &mut seen);
-            cluster.remove_deleted_logs(&now);
-            let failure = cluster.remove_moved_logs(&now).await.err();
+            cluster.forget_deleted(&now, &previous);
+            previous = Arc::clone(&now);
+            let failure = cluster.remove_obsolete_logs(&now).await.err();
             let are_removed = failure.is_none();
             removal.record_attempt("remove the old log", failure);
             complete && are_removed
@@ -143,26 +143,40 @@ impl Cluster {
         self.read_barrier().await.is_ok() && self.image().applied == image.applied
     }
 
-    /// Removes the leader announcements of deleted topics. A topic that this node has never seen
-    /// does not count as deleted: after a start, its leader's announcement may arrive before its
-    /// metadata.
-    fn forget_deleted(&self, image: &MetadataImage, seen: &mut HashSet<TopicId>) {
-        seen.extend(image.topics.values().map(|topic| topic.id));
-        let exists = |group: GroupId| {
-            let topic = group.topic;
-            group.is_metadata() || image.topic_by_id(topic).is_some() || !seen.contains(&topic)
+    /// Removes the leader announcements and the logs of deleted topics, including the logs that an earlier process has left.
+    ///
+    /// A topic that is merely unknown does not count as deleted: after a start, its leader's announcement and its log may be
+    /// newer than the metadata.
+    fn forget_deleted(&self, image: &MetadataImage, previous: &MetadataImage) {
+        let listed: HashSet<TopicId> = image.deleted.iter().copied().collect();
+        let is_deleted = |group: GroupId| {
+            let exists_in = |image: &MetadataImage| image.topic_by_id(group.topic).is_some();
+            !exists_in(image) && (listed.contains(&group.topic) || exists_in(previous))
         };
-        self.context.leaders.retain(exists);
+        self.context.leaders.retain(|group| !is_deleted(group));
+        for id in self.storage.group_ids() {
+            if listed.contains(&id.topic) && self.groups.get(id).is_none() {
+                self.remove_log(id);
+            }
+        }
     }
 
-    /// Removes the logs of replicas that have moved to other nodes. The error names one that is left.
+    /// Removes the logs of replicas that have moved to other nodes, and of topics whose deletion the metadata has forgotten.
+    /// The error names one that is left.
     ///
     /// After a start, the metadata may be older than such a log. So a majority has to confirm it first.
-    async fn remove_moved_logs(&self, image: &MetadataImage) -> Result<(), (GroupId, io::Error)> {
+    async fn remove_obsolete_logs(
+        &self,
+        image: &MetadataImage,
+    ) -> Result<(), (GroupId, io::Error)> {
         let wanted = wanted(image, self.spec.node);
-        let mut moved = self.storage.group_ids();
-        moved.retain(|id| !wanted.contains_key(id) && image.topic_by_id(id.topic).is_some());
-        let Some(&first) = moved.first() else {
+        let mut obsolete = self.storage.group_ids();
+        obsolete.retain(|id| {
+            let may_be_obsolete =
+                image.topic_by_id(id.topic).is_some() || image.has_forgotten_deletions();
+            may_be_obsolete && !id.is_metadata() && !wanted.contains_key(id)
+        });
+        let Some(&first) = obsolete.first() else {
             return Ok(());
         };
         if !self.is_newest(image).await {
@@ -170,23 +184,11 @@ impl Cluster {
         }
         let stored = self.last_move.set(image.applied).await;
         stored.map_err(|error| (first, error))?;
-        moved.into_iter().try_for_each(|id| {
+        obsolete.into_iter().try_for_each(|id| {
+            tracing::info!(group = %id, "removing a log that the metadata no longer assigns to this node");
             let removed = self.storage.remove_group(id);
             removed.map_err(|error| (id, io::Error::other(error)))
         })
-    }
-
-    /// Removes the logs of deleted topics that are left because the node was killed before it
-    /// removed the files.
-    fn remove_deleted_logs(&self, image: &MetadataImage) {
-        let left = self
-            .storage
-            .group_ids()
-            .into_iter()
-            .filter(|id| image.deleted.contains(&id.topic));
-        for id in left.filter(|id| self.groups.get(*id).is_none()) {
-            self.remove_log(id);
-        }
     }
 
     fn remove_log(&self, id: GroupId) {

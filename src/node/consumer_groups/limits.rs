@@ -5,7 +5,11 @@
 
 use std::time::Duration;
 
+use chronik_model::Limit;
+use kafka_protocol::ResponseError;
+
 pub(super) use crate::coordinator::limits::{RECORD, RESPONSE_SLACK};
+use crate::report::report_limit;
 
 /// A new member is removed if the response to its first JoinGroup takes longer than this, as in
 /// Kafka. The session timeout applies only after that response, when the member sends heartbeats.
@@ -34,3 +38,9 @@ pub(super) const PARTITION_METADATA: usize = 64 << 20;
 
 const _: () = assert!(RECORD < GROUP_METADATA);
 const _: () = assert!(GROUP_METADATA < PARTITION_METADATA);
+
+/// Reports a limit that has refused a group or a member, and returns the error for the client.
+pub(super) fn refuse(limit: Limit) -> ResponseError {
+    report_limit(limit);
+    ResponseError::GroupMaxSizeReached
+}

@@ -19,7 +19,7 @@ pub(crate) mod records;
 mod shard;
 mod timers;
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_protocol::records::TransactionResult;
@@ -62,6 +62,9 @@ pub(crate) trait StateMachine: Send + 'static {
     type Retained: Default + Send;
     /// What the partition stores, for log messages.
     const CONTENT: &'static str;
+    /// How long a request waits for a leader that takes no appends, before it gets NOT_COORDINATOR. It must be zero if
+    /// requests depend on metadata that they have read before, as the commit of a transaction does.
+    const RESUME_WAIT: Duration = Duration::ZERO;
 
     /// Applies a record. Records come in log order.
     fn replay(

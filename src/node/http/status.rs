@@ -67,11 +67,16 @@ fn stuck(cluster: &Cluster) -> Vec<StuckReplica> {
 fn metadata(cluster: &Cluster) -> MetadataStatus {
     let image = cluster.image();
     let leadership = cluster.leadership(GroupId::METADATA);
+    let purged = cluster
+        .groups
+        .get(GroupId::METADATA)
+        .and_then(|group| group.log().state().purged);
     MetadataStatus {
         leader: leadership.leader,
         term: u64::try_from(leadership.epoch).unwrap_or(0),
         applied: image.applied,
         topics: image.topics.len(),
+        log_start: purged.map_or(0, |last| last.index + 1),
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_model::MetadataOutcome;
@@ -29,16 +28,14 @@ impl MetadataApplier {
         at: LogPosition,
         change: impl FnOnce(&mut MetadataImage) -> MetadataOutcome,
     ) -> MetadataOutcome {
-        let mut image = MetadataImage::clone(&self.image.borrow());
-        let outcome = change(&mut image);
-        image.applied = at.index;
-        self.replace(image);
+        let mut outcome = MetadataOutcome::Done;
+        self.image.send_modify(|image| {
+            // This copies the image only if a reader holds it, so not during the replay at a start.
+            let image = Arc::make_mut(image);
+            outcome = change(image);
+            image.applied = at.index;
+        });
         outcome
-    }
-
-    fn replace(&self, mut image: MetadataImage) {
-        image.record_deletions(&self.image.borrow(), Instant::now());
-        self.image.send_replace(Arc::new(image));
     }
 }
 
@@ -72,7 +69,9 @@ impl Applier for MetadataApplier {
     }
 
     fn restore(&mut self, _at: LogPosition, state: Bytes) -> io::Result<()> {
-        self.replace(serde_json::from_slice(&state)?);
+        let snapshot = serde_json::from_slice(&state)?;
+        self.image
+            .send_modify(|image| Arc::make_mut(image).replace_by_snapshot(snapshot));
         Ok(())
     }
 

@@ -1,18 +1,31 @@
 //! The cluster metadata as an immutable value that readers share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
 use chronik_model::configs::{DynamicConfigs, GroupConfigs, TopicConfigs};
 use chronik_model::{GroupId, NodeId, Settings, TopicId, defaults};
-use serde::{Deserialize, Serialize};
+use chronik_protocol::topic::SCHEMAS_TOPIC;
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::Reassignment;
 use super::scram::ScramChanges;
+use super::topic_table::TopicTable;
 
 /// Stands for all brokers in [`MetadataImage::broker_configs`]. No node has this id.
 pub(crate) const ALL_BROKERS: NodeId = NodeId(0);
+/// A node that has missed more deletions asks a majority which of its logs are obsolete.
+const MAX_DELETED_IDS: usize = 1000;
+
+/// Whether a topic does not count toward `max.partitions`. Groups, transactions and schemas must work at the limit.
+pub(crate) fn is_exempt_from_limit(topic: &str) -> bool {
+    is_internal(topic) || topic == SCHEMAS_TOPIC
+}
+
+fn is_internal(topic: &str) -> bool {
+    matches!(topic, "__consumer_offsets" | "__transaction_state")
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct PartitionImage {
@@ -96,10 +109,7 @@ impl TopicImage {
 
     /// Whether Kafka creates this topic itself and hides it from wildcard subscriptions.
     pub(crate) fn is_internal(&self) -> bool {
-        matches!(
-            self.name.as_str(),
-            "__consumer_offsets" | "__transaction_state"
-        )
+        is_internal(&self.name)
     }
 }
 
@@ -107,10 +117,10 @@ impl TopicImage {
 pub(crate) struct MetadataImage {
     /// The last log index of the metadata group that this image includes.
     pub applied: u64,
-    pub topics: BTreeMap<String, Arc<TopicImage>>,
-    /// Ids of deleted topics. If a node was killed before it removed the logs of a deleted topic,
-    /// it finds these logs by the topic's id after its restart.
-    pub deleted: BTreeSet<TopicId>,
+    pub topics: TopicTable,
+    /// The ids of the last [`MAX_DELETED_IDS`] deleted topics, oldest first. If a node was killed before it removed the
+    /// logs of a deleted topic, it finds these logs by the topic's id after its restart.
+    pub deleted: VecDeque<TopicId>,
     /// The first producer id that is still free.
     pub next_producer_id: i64,
     /// Configs that were set for brokers while they run.
@@ -123,17 +133,30 @@ pub(crate) struct MetadataImage {
     pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
     /// The topics whose deletion this node has applied within the last [`defaults::FENCING_TIMEOUT`], and perhaps
     /// older ones. Other nodes may not know of these deletions yet.
-    #[serde(skip)]
+    #[serde(serialize_with = "serialize_open_deletions")]
     pub recently_deleted: Vec<DeletedTopic>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeletedTopic {
     pub topic: Arc<TopicImage>,
     /// A metadata log index that includes the deletion.
     pub index: u64,
-    /// By then each node has applied the deletion or is fenced.
+    /// By then each node has applied the deletion or is fenced. After a snapshot is restored, the wait begins again.
+    #[serde(skip, default = "fencing_deadline")]
     pub closed_by: Instant,
+}
+
+fn fencing_deadline() -> Instant {
+    Instant::now() + defaults::FENCING_TIMEOUT
+}
+
+fn serialize_open_deletions<S: Serializer>(
+    deletions: &[DeletedTopic],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let now = Instant::now();
+    serializer.collect_seq(deletions.iter().filter(|deleted| deleted.closed_by > now))
 }
 
 impl MetadataImage {
@@ -149,25 +172,46 @@ impl MetadataImage {
         }
     }
 
-    /// Adds the topics that were deleted since `previous_image` to [`Self::recently_deleted`]. They stay listed until
-    /// `now + FENCING_TIMEOUT`, because a node that missed the deletion may commit records to them until then.
-    pub(crate) fn record_deletions(&mut self, previous_image: &Self, now: Instant) {
-        let is_gone =
-            |old: &&Arc<TopicImage>| self.topic(&old.name).is_none_or(|new| new.id != old.id);
-        let new = previous_image
-            .topics
-            .values()
-            .filter(is_gone)
-            .map(|topic| DeletedTopic {
-                topic: Arc::clone(topic),
-                index: self.applied,
-                closed_by: now + defaults::FENCING_TIMEOUT,
-            });
-        let recent = previous_image
-            .recently_deleted
-            .iter()
-            .filter(|deleted| deleted.closed_by > now);
-        self.recently_deleted = recent.cloned().chain(new).collect();
+    /// Removes a topic by the log entry at `index`. Returns false if the topic does not exist.
+    pub(crate) fn delete_topic(&mut self, id: TopicId, index: u64) -> bool {
+        let Some(topic) = self.topics.remove(id) else {
+            return false;
+        };
+        if self.has_forgotten_deletions() {
+            self.deleted.pop_front();
+        }
+        self.deleted.push_back(id);
+        self.note_recent_deletion(topic, index);
+        true
+    }
+
+    /// Whether [`Self::deleted`] may lack a topic.
+    pub(crate) fn has_forgotten_deletions(&self) -> bool {
+        self.deleted.len() >= MAX_DELETED_IDS
+    }
+
+    /// Replaces this image by that of a snapshot. The topics that the snapshot lacks count as recently deleted.
+    pub(crate) fn replace_by_snapshot(&mut self, snapshot: Self) {
+        let previous = std::mem::replace(self, snapshot);
+        self.recently_deleted.extend(previous.recently_deleted);
+        for topic in previous.topics.values() {
+            if self.topic_by_id(topic.id).is_none() {
+                self.note_recent_deletion(Arc::clone(topic), self.applied);
+            }
+        }
+    }
+
+    /// A topic stays listed for [`defaults::FENCING_TIMEOUT`], because a node that missed the deletion may commit records to
+    /// it until then.
+    fn note_recent_deletion(&mut self, topic: Arc<TopicImage>, index: u64) {
+        let now = Instant::now();
+        self.recently_deleted
+            .retain(|deleted| deleted.closed_by > now);
+        self.recently_deleted.push(DeletedTopic {
+            topic,
+            index,
+            closed_by: fencing_deadline(),
+        });
     }
 
     /// Returns the configs that were set at runtime for `broker`, together with those set for all brokers.
@@ -193,9 +237,9 @@ impl MetadataImage {
         self.topics.get(name)
     }
 
-    /// The topic with this id, found by a linear search; `None` if it does not exist.
+    /// The topic with this id; `None` if it does not exist.
     pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
-        self.topics.values().find(|topic| topic.id == id)
+        self.topics.by_id(id)
     }
 
     /// The name of a Raft group for users, such as `orders/0`. Falls back to the group's id if its topic is unknown.
@@ -231,10 +275,11 @@ impl MetadataImage {
             .get(id.partition as usize)
     }
 
-    /// Number of partitions of all topics.
+    /// The number of partitions that count toward `max.partitions`.
     pub(crate) fn partition_count(&self) -> usize {
         self.topics
             .values()
+            .filter(|topic| !is_exempt_from_limit(&topic.name))
             .map(|topic| topic.partitions.len())
             .sum()
     }

@@ -9,11 +9,13 @@ mod config_change;
 mod image;
 mod reassignment;
 pub(crate) mod scram;
+mod topic_table;
 
 pub(crate) use applier::MetadataApplier;
 pub(crate) use command::{Command, PRODUCER_ID_BLOCK};
 pub(crate) use config_change::{ConfigChange, ConfigOperation, ListChange};
 pub(crate) use image::{
     ALL_BROKERS, DeletedTopic, MetadataImage, PartitionImage, RecordLoss, TopicImage,
+    is_exempt_from_limit,
 };
 pub(crate) use reassignment::{Assignment, Reassignment};

@@ -13,7 +13,7 @@ use super::Offsets;
 use super::producers::{BatchKey, ProducerTable};
 use crate::planted_bugs;
 use crate::raft::{Applier, ApplyResult};
-use crate::storage::{CompactionPlan, GroupLog, LogPosition, decode_clock, decode_log_start};
+use crate::storage::{CompactionPlan, GroupLog, LogPosition, ProducerClock, decode_log_start};
 
 /// The producer table as of the last applied entry. The proposer detects duplicate batches with it.
 pub(super) type SharedProducers = Arc<RwLock<ProducerTable>>;
@@ -135,11 +135,11 @@ impl Applier for PartitionApplier {
             self.publish(self.high_watermark());
             return ApplyResult::Nothing;
         }
-        if let Some(now_ms) = decode_clock(data) {
+        if let Some(clock) = ProducerClock::decode(data) {
             self.producers
                 .write()
                 .expect("no holder panics")
-                .set_time(now_ms);
+                .set_time(clock);
             return ApplyResult::Nothing;
         }
         if let Some(plan) = CompactionPlan::decode(data) {

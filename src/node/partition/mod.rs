@@ -260,6 +260,11 @@ impl Partition {
         self.appending.clone()
     }
 
+    /// Watches the leader epoch; `None` while this replica does not lead.
+    pub(crate) fn watch_leading(&self) -> watch::Receiver<Option<i32>> {
+        self.leading.clone()
+    }
+
     /// This replica's current offsets, such as log start, last stable offset, high watermark and log end.
     pub(crate) fn offsets(&self) -> Offsets {
         let applied = *self.offsets.borrow();

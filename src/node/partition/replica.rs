@@ -16,7 +16,7 @@ use crate::leadership::{Announcer, GossipSender, LeaderTable};
 use crate::link::PeerTable;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::raft::RaftGroup;
-use crate::storage::{RetentionLimits, encode_clock, encode_log_start};
+use crate::storage::{ProducerClock, RetentionLimits, encode_log_start};
 use crate::{now_ms, planted_bugs};
 
 /// Number of ticks (seconds) between two purges of entries that were compacted or deleted. A purge must fall
@@ -273,14 +273,18 @@ impl Replica {
         let configs = image.topic_configs(&topic, (self.group.node_id(), &settings));
         let term = self.append_permission().map(|permission| permission.term);
         let stable = self.offsets.borrow().last_stable;
+        let clock = ProducerClock {
+            now_ms: now_ms(),
+            expiration_ms: settings.producer_id_expiration().as_millis() as i64,
+        };
         if let Some(term) = term
             && self
                 .producers
                 .read()
                 .expect("no holder panics")
-                .needs_time_entry(now_ms())
+                .needs_time_entry(clock)
         {
-            self.group.propose_in_task(encode_clock(now_ms()), term);
+            self.group.propose_in_task(clock.encode(), term);
         }
         let checks = count / settings.retention_check_ms().div_ceil(1000);
         self.is_retention_due |= self

@@ -18,7 +18,7 @@ use crate::link::{Links, PeerError, PeerHandler, PeerMethod, RequestBody};
 use crate::raft::{
     GroupDeps, GroupEvents, GroupMembership, LogLoss, MembershipChange, ReplicaNodes,
 };
-use crate::storage::{LogKind, Storage, StorageOptions, encode_clock};
+use crate::storage::{LogKind, ProducerClock, Storage, StorageOptions};
 
 const ME: NodeId = NodeId(1);
 const WAIT: Duration = Duration::from_secs(20);
@@ -263,7 +263,14 @@ async fn a_partition_leader_shuts_down_without_waiting_for_uncommitted_raft_entr
 
     // Both tasks run before openraft's, so the entry is still uncommitted when the absent node becomes a
     // voter. In the other order, openraft would reject the entry.
-    group.propose_in_task(encode_clock(1), term);
+    group.propose_in_task(
+        ProducerClock {
+            now_ms: 1,
+            expiration_ms: 1,
+        }
+        .encode(),
+        term,
+    );
     let promote = MembershipChange::SetVoters([group.member(), absent].into());
     let changing = Arc::clone(&group);
     group.spawn(async move { drop(changing.change_members(&members, &promote, term).await) });

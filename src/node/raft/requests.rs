@@ -14,7 +14,7 @@ use super::group::{CallGuard, RaftGroup, RecoveryState};
 use super::groups::RaftGroups;
 use super::types::{self, Entry, EntryData, Snapshot, TypeConfig, Vote};
 use crate::link::{PeerError, PeerMethod, RequestBody};
-use crate::storage::{CompactionPlan, SpaceLevel, decode_clock, decode_log_start};
+use crate::storage::{CompactionPlan, ProducerClock, SpaceLevel, decode_log_start};
 
 /// How long a request waits for a group that this node is about to start.
 const GROUP_WAIT: Duration = Duration::from_millis(500);
@@ -123,7 +123,8 @@ fn check_space(
 ) -> Result<(), PeerError> {
     let is_record = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(EntryData { bytes }) => {
-            decode_log_start(bytes).or(decode_clock(bytes)).is_none()
+            decode_log_start(bytes).is_none()
+                && ProducerClock::decode(bytes).is_none()
                 && CompactionPlan::decode(bytes).is_none()
         }
         EntryPayload::Blank | EntryPayload::Membership(_) => false,

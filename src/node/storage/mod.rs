@@ -56,7 +56,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_model::{GroupId, NodeId, SyncMode};
-pub(crate) use clock::{decode_clock, encode_clock};
+pub(crate) use clock::ProducerClock;
 pub(crate) use compacted::{
     CompactedSegments, CompactedWriter, CompactionPlan, CopiedFile, DirtyLog,
 };

@@ -8,7 +8,7 @@ use super::batches::{self, PatchedPayload};
 use super::compacted::CompactionPlan;
 use super::group::VisibleLog;
 use super::record::{EntryKind, StoredEntry};
-use super::{LogEntry, LogKind, Payload, decode_clock, decode_log_start, rejected};
+use super::{LogEntry, LogKind, Payload, ProducerClock, decode_log_start, rejected};
 
 impl VisibleLog {
     /// Checks that the entries continue the log, and sets the offsets of their batches. Changes
@@ -45,7 +45,8 @@ impl VisibleLog {
                 (EntryKind::Data, opaque(bytes))
             }
             Payload::Data(bytes)
-                if decode_log_start(&bytes).is_some() || decode_clock(&bytes).is_some() =>
+                if decode_log_start(&bytes).is_some()
+                    || ProducerClock::decode(&bytes).is_some() =>
             {
                 (EntryKind::Control, opaque(bytes))
             }

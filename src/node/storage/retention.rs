@@ -129,6 +129,18 @@ impl GroupLog {
             .find(|seal| self.inner.snapshots.has(*seal))
     }
 
+    /// Returns the position up to which a log without records may be purged: its second newest snapshot. So a follower that
+    /// lags a little gets entries instead of a snapshot, and the log survives the damage of its newest snapshot.
+    pub(crate) fn purge_point(&self) -> Option<LogPosition> {
+        let ends: Vec<LogPosition> = kept(&self.inner.lock().view)
+            .map(|segment| segment.last)
+            .collect();
+        ends.into_iter()
+            .rev()
+            .filter(|end| self.inner.snapshots.has(*end))
+            .nth(1)
+    }
+
     /// Applies retention to the compacted segments of this log, oldest first. A segment is removed if it exceeds
     /// `limits`, or if a DeleteRecords request has deleted all its records. Fails if the log was removed or the storage
     /// has stopped.

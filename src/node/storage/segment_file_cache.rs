@@ -8,14 +8,12 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use chronik_model::defaults::MAX_OPEN_SEGMENT_FILES;
 
 use super::disk::{Disk, DiskFile};
 use super::index_row::{IndexRow, ROW};
 use super::view::Segment;
 use super::{GroupId, damaged};
-
-/// Below the usual limit of 1,024 open files, with room for sockets.
-const MAX_OPEN: usize = 384;
 
 pub(crate) struct SegmentFileCache {
     disk: Arc<Disk>,
@@ -145,7 +143,7 @@ impl SegmentFileCache {
 
 impl OpenFiles {
     fn insert(&mut self, path: &str, file: &Arc<DiskFile>) {
-        if self.files.len() >= MAX_OPEN {
+        if self.files.len() >= MAX_OPEN_SEGMENT_FILES {
             self.close_oldest();
         }
         self.clock += 1;

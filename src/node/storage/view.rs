@@ -18,6 +18,13 @@ use super::index_row::IndexRow;
 use super::record::{EntryKind, LogChange, StoredEntry};
 use super::{LogKind, LogPosition, Lost, SavedVote, sealed};
 
+/// The metadata log has smaller segments, because it gets a snapshot at the end of each, and a start replays the entries
+/// after that. By default they have 64 KiB, or about 400 entries. Scenarios with small segments get a snapshot every few
+/// entries.
+const METADATA_SEGMENT_DIVISOR: u64 = 1024;
+const MIN_METADATA_SEGMENT_BYTES: u64 = 1 << 10;
+const MAX_METADATA_SEGMENT_BYTES: u64 = 64 << 10;
+
 /// Consecutive entries in one pair of files.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct Segment {
@@ -114,8 +121,14 @@ impl LogView {
             .then_some(first)
     }
 
-    /// Whether the next appended entry starts a new segment. `segment_bytes` is the size at which a segment is full.
+    /// Whether the next appended entry starts a new segment. `segment_bytes` is the size at which a segment of records is
+    /// full.
     pub(crate) fn opens_segment(&self, segment_bytes: u64) -> bool {
+        let segment_bytes = match self.kind {
+            Some(LogKind::Opaque) => (segment_bytes / METADATA_SEGMENT_DIVISOR)
+                .clamp(MIN_METADATA_SEGMENT_BYTES, MAX_METADATA_SEGMENT_BYTES),
+            _ => segment_bytes,
+        };
         let full = |segment: &Segment| segment.bytes >= segment_bytes;
         self.must_open || self.segments.last().is_none_or(full)
     }

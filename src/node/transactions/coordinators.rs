@@ -49,7 +49,7 @@ impl TransactionCoordinators {
         let settings = &cluster.spec().settings;
         let nodes = cluster.spec().node_ids().len();
         let topic = InternalTopic::new(STATE_TOPIC, settings.transaction_topic(nodes));
-        let create = |_: &Cluster| TransactionTable::default();
+        let create = |cluster: &Cluster| TransactionTable::new(&cluster.spec().settings);
         let hosted = Arc::new(HostedCoordinators::new(cluster, topic, create));
         Self { hosted }
     }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-/// Kafka's `transactional.id.expiration.ms`.
-pub(super) const ID_EXPIRATION: Duration = Duration::from_hours(7 * 24);
 /// Maximum bytes of a transactional id. Kafka allows 32 KiB, but no readable name is that long.
 pub(super) const ID: usize = 1024;
 /// Maximum number of transactional ids per partition of `__transaction_state`. Clients that make up

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
+use chronik_model::{Limit, Settings};
 use chronik_protocol::records::{Marker, TransactionResult};
 use kafka_protocol::ResponseError;
 
@@ -13,6 +14,7 @@ use crate::coordinator::records::{LogRecord, RecordError};
 use crate::coordinator::{
     self, EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine, Timers,
 };
+use crate::report::report_limit;
 
 pub(super) type Effects = coordinator::Effects<TransactionResponse, TransactionWrite>;
 
@@ -41,8 +43,10 @@ pub(crate) struct PendingMarkers {
     pub epoch: i32,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct TransactionTable {
+    /// The setting `transactional.id.expiration.ms`.
+    id_expiration: Duration,
     by_id: HashMap<String, Transaction>,
     timers: Timers,
     /// The ids whose transactions are ending, but whose markers no task writes yet.
@@ -57,6 +61,18 @@ pub(crate) struct TransactionTable {
 }
 
 impl TransactionTable {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self {
+            id_expiration: settings.transactional_id_expiration(),
+            by_id: HashMap::new(),
+            timers: Timers::default(),
+            unsent: BTreeSet::new(),
+            failed: HashMap::new(),
+            epoch: 0,
+            valid_from: 0,
+        }
+    }
+
     /// Returns the state of the transactional id `id`. Returns `None` if the id is unknown, or is so new that the
     /// coordinator has not stored it in its log yet.
     pub(crate) fn get(&self, id: &str) -> Option<&Transaction> {
@@ -91,6 +107,7 @@ impl TransactionTable {
     ) {
         if !self.by_id.contains_key(transactional_id) {
             if self.by_id.len() >= limits::IDS {
+                report_limit(Limit::TransactionalIds(limits::IDS));
                 let code = ResponseError::CoordinatorNotAvailable;
                 return effects.responses.push((request, Err(code)));
             }
@@ -248,7 +265,7 @@ impl TransactionTable {
             self.unsent.remove(id);
         }
         let deadline = transaction
-            .and_then(Transaction::expires_at)
+            .and_then(|transaction| transaction.expires_at(self.id_expiration))
             .and_then(|at| {
                 let wait = u64::try_from(at.saturating_sub(now.wall_ms)).unwrap_or(0);
                 now.at.checked_add(Duration::from_millis(wait))

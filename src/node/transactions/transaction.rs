@@ -4,11 +4,11 @@
 //! log; until then, other changes get CONCURRENT_TRANSACTIONS.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 
-use super::limits;
 use super::records::{
     NO_EPOCH, NO_PRODUCER_ID, ProtocolVersion, TransactionState, TransactionValue,
 };
@@ -444,7 +444,7 @@ impl Transaction {
 
     /// The Unix time in ms at which the open transaction times out. Without an open transaction, the time at which the
     /// transactional id expires. `None` while a commit or abort is in progress.
-    pub(crate) fn expires_at(&self) -> Option<i64> {
+    pub(crate) fn expires_at(&self, id_expiration: Duration) -> Option<i64> {
         match self.stored.state {
             TransactionState::Ongoing => {
                 let timeout = i64::from(self.stored.timeout_ms);
@@ -454,7 +454,7 @@ impl Transaction {
             TransactionState::Empty
             | TransactionState::CompleteCommit
             | TransactionState::CompleteAbort => {
-                let unused = limits::ID_EXPIRATION.as_millis() as i64;
+                let unused = id_expiration.as_millis() as i64;
                 Some(self.stored.updated_at.saturating_add(unused))
             }
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -24,13 +24,11 @@ const NO_PASSWORD: &str =
 pub struct Access {
     /// The host names that containers dial. `None` if containers do not use the port.
     pub container_hosts: Option<BTreeSet<String>>,
-    /// The loopback ports whose pages may also send requests. With these, a page outlives the node that served it.
-    pub page_ports: Vec<u16>,
     /// If these options require authentication, each request needs Basic credentials (RFC 7617).
     pub security: Option<Security>,
 }
 
-/// Passes an allowed request on, and implements CORS for the allowed pages.
+/// Passes an allowed request on.
 pub(super) async fn check(
     State(access): State<Arc<Access>>,
     request: Request,
@@ -39,15 +37,7 @@ pub(super) async fn check(
     if let Some(reason) = access.refusal(request.headers()) {
         return (StatusCode::FORBIDDEN, reason).into_response();
     }
-    let origin = request.headers().get(header::ORIGIN).cloned();
-    // A preflight request has no credentials.
-    let mut response = if origin.is_some() && request.method() == Method::OPTIONS {
-        [(
-            header::ACCESS_CONTROL_ALLOW_HEADERS,
-            "authorization, content-type",
-        )]
-        .into_response()
-    } else if access.is_authenticated(request.headers()) {
+    let mut response = if access.is_authenticated(request.headers()) {
         next.run(request).await
     } else {
         let challenge = [(
@@ -62,41 +52,36 @@ pub(super) async fn check(
         HeaderValue::from_static("nosniff"),
     );
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    if let Some(origin) = origin {
-        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    }
     response
 }
 
 impl Access {
+    /// For a port that shows records: it needs a password if the Kafka port does.
+    pub fn for_records(security: &Security) -> Self {
+        Self {
+            container_hosts: None,
+            security: Some(security.clone()),
+        }
+    }
+
     /// Why a request with these headers is forbidden; `None` if it is allowed.
     fn refusal(&self, headers: &HeaderMap) -> Option<&'static str> {
         let text = |name| Some(headers.get(name)?.to_str().unwrap_or_default());
         let Some(dialed) = text(header::HOST).filter(|dialed| self.allows_host(dialed)) else {
             return Some(FOREIGN_HOST);
         };
-        let is_own_page =
-            text(header::ORIGIN).is_none_or(|origin| self.allows_page(origin, dialed));
-        (!is_own_page).then_some(FOREIGN_PAGE)
+        let is_allowed = text(header::ORIGIN).is_none_or(|origin| is_own_page(origin, dialed));
+        (!is_allowed).then_some(FOREIGN_PAGE)
     }
 
     /// DNS rebinding needs a public name, which has a dot. The names of containers count on loopback too, because
     /// Docker Desktop forwards their connections to it.
     fn allows_host(&self, authority: &str) -> bool {
-        let (name, _) = split_port(authority);
+        let name = host_name(authority);
         let is_for_containers = |hosts: &BTreeSet<String>| {
             !name.contains('.') || name.ends_with(".internal") || hosts.contains(name)
         };
         is_loopback(name) || self.container_hosts.as_ref().is_some_and(is_for_containers)
-    }
-
-    /// The port that was dialed may be a forwarded one, which is not in `page_ports`.
-    fn allows_page(&self, origin: &str, dialed: &str) -> bool {
-        origin.strip_prefix("http://").is_some_and(|authority| {
-            let (name, port) = split_port(authority);
-            is_loopback(name)
-                && (authority == dialed || port.is_some_and(|port| self.page_ports.contains(&port)))
-        })
     }
 
     fn is_authenticated(&self, headers: &HeaderMap) -> bool {
@@ -107,14 +92,18 @@ impl Access {
     }
 }
 
+fn is_own_page(origin: &str, dialed: &str) -> bool {
+    origin.strip_prefix("http://") == Some(dialed) && is_loopback(host_name(dialed))
+}
+
 fn is_loopback(name: &str) -> bool {
     matches!(name, "localhost" | "127.0.0.1" | "[::1]")
 }
 
-fn split_port(authority: &str) -> (&str, Option<u16>) {
+fn host_name(authority: &str) -> &str {
     match authority.rsplit_once(':') {
-        Some((name, port)) if let Ok(port) = port.parse() => (name, Some(port)),
-        _ => (authority, None),
+        Some((name, port)) if port.parse::<u16>().is_ok() => name,
+        _ => authority,
     }
 }
 
@@ -193,25 +182,20 @@ mod tests {
     }
 
     #[test]
-    fn only_the_pages_of_the_cluster_are_allowed_as_the_origin() {
-        let access = Access {
-            page_ports: vec![9095],
-            ..Access::default()
-        };
+    fn only_a_page_of_the_same_port_is_allowed_as_the_origin() {
+        let access = Access::default();
+        assert!(allows(
+            &access,
+            "localhost:9095",
+            Some("http://localhost:9095")
+        ));
         for origin in [
             "http://localhost:9195",
-            "http://localhost:9095",
-            "http://127.0.0.1:9095",
-        ] {
-            assert!(allows(&access, "localhost:9195", Some(origin)), "{origin}");
-        }
-        for origin in [
-            "http://localhost:3000",
             "http://evil.example:9095",
-            "http://evil.example",
+            "https://localhost:9095",
             "null",
         ] {
-            assert!(!allows(&access, "localhost:9195", Some(origin)), "{origin}");
+            assert!(!allows(&access, "localhost:9095", Some(origin)), "{origin}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The server loop of all HTTP ports: metrics, search with the browser page, and the Schema Registry.
+//! The server loop of all HTTP ports: metrics, search, the browser page and the Schema Registry.
 //!
 //! The loop limits the number of connections and the size and time of each request, and checks who may send one
 //! ([`Access`]). `axum::serve` does none of that.
@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
+pub use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{from_fn_with_state, map_response};

@@ -241,15 +241,20 @@ impl ProjectFile {
                 "a topic cannot have more replicas than the cluster has nodes",
             ));
         }
+        let mut configs = self.configs(
+            &["topics", name, "config"],
+            &keys.config,
+            check_topic_config,
+        )?;
+        // A seed is written only once, so by default it never expires.
+        if keys.seed.is_some() && configs.iter().all(|(key, _)| key != "retention.ms") {
+            configs.push(("retention.ms".into(), "-1".into()));
+        }
         Ok(NewTopic {
             name: name.to_owned(),
             partitions: keys.partitions.map(NonZeroU32::get),
             replication_factor,
-            configs: self.configs(
-                &["topics", name, "config"],
-                &keys.config,
-                check_topic_config,
-            )?,
+            configs,
         })
     }
 

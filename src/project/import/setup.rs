@@ -107,7 +107,8 @@ impl ImportedSetup {
     /// Without `ports`, the cluster takes its default ports, which containers may publish. With one, the others are random.
     pub(super) fn avoid_default_ports(&mut self, published: &BTreeSet<u16>) {
         let mut usual = defaults::PORT_BASE
-            ..defaults::PORT_BASE + self.nodes().min(defaults::MAX_NODES) * defaults::PORT_STRIDE;
+            ..defaults::PORT_BASE
+                + (self.nodes().min(defaults::MAX_NODES) + 1) * defaults::PORT_STRIDE;
         if self.host_ports().is_empty() && published.range(usual.clone()).next().is_some() {
             self.ports
                 .extend(usual.find(|port| !published.contains(port)));

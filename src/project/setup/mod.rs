@@ -70,8 +70,8 @@ impl<'a> ProjectSetup<'a> {
                 seeds: BTreeMap::new(),
             },
             project,
-            brokers: BrokerAddresses::direct(&spec.ports.0, &BrokerProfile::of(&spec)),
-            registry: RegistryClient::of(&spec.ports.0),
+            brokers: BrokerAddresses::direct(&spec.ports.nodes, &BrokerProfile::of(&spec)),
+            registry: RegistryClient::of(&spec.ports.nodes),
             engine: spec.engine,
             dir,
             warnings: Vec::new(),
@@ -334,8 +334,8 @@ impl<'a> ProjectSetup<'a> {
         };
         if seed.has_expired_records {
             self.note(format!(
-                "retention will delete the old records in the seed of {name}; \
-                 \"retention.ms\" = -1 keeps them"
+                "the retention.ms of {name} will delete the old records in its seed; \
+                 remove that setting to keep them"
             ));
         }
         let is_older = older_topics.iter().any(|older| older.name == *name);

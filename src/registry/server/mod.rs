@@ -55,13 +55,13 @@ pub fn start(
     spec: &ClusterSpec,
     trial: SchemaTrial,
 ) -> io::Result<Option<impl Future<Output = ()> + use<>>> {
-    let Some(port) = spec.ports.0[0].registry else {
+    let Some(port) = spec.ports.nodes[0].registry else {
         return Ok(None);
     };
     let listeners = listen(spec, port).map_err(io::Error::other)?;
     let (queue, requests) = mpsc::channel(MAX_QUEUED);
     let store = Store::new(
-        BrokerAddresses::direct(&spec.ports.0, &BrokerProfile::of(spec)),
+        BrokerAddresses::direct(&spec.ports.nodes, &BrokerProfile::of(spec)),
         trial,
     );
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -85,7 +85,7 @@ fn listen(spec: &ClusterSpec, local_port: u16) -> std::result::Result<Vec<TcpLis
     if let Some(containers) = &spec.containers {
         for port in spec.container_registry_ports() {
             let address = SocketAddr::from((containers.address, port));
-            if Some(address) != spec.ports.0[0].registry_address() {
+            if Some(address) != spec.ports.nodes[0].registry_address() {
                 listeners.push(bind_address(address)?);
             }
         }

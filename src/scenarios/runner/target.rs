@@ -234,7 +234,7 @@ impl TargetCluster {
         }
         let mut events = JoinSet::new();
         events.spawn(listen(handle.subscribe().await?, recorder.clone()));
-        let plans = || spec.node_ids().zip(&spec.ports.0);
+        let plans = || spec.node_ids().zip(&spec.ports.nodes);
         // Like other clients, those of a scenario use the client links, and get their faults.
         let kafka = spec
             .node_ids()
@@ -242,8 +242,9 @@ impl TargetCluster {
         let with = |capability| plans().filter(move |_| spec.engine.has(capability));
         let metrics = with(Capability::Metrics)
             .filter_map(|(node, ports)| Some((node, local(ports.metrics?))));
-        let search = with(Capability::Search)
-            .filter_map(|(node, _)| Some((node, HttpServer::search(spec, node)?)));
+        let search = with(Capability::Search).filter_map(|(node, ports)| {
+            Some((node, HttpServer::search(ports.search?, &spec.security)))
+        });
         Ok(Self {
             brokers: brokers(kafka),
             metrics: metrics.collect(),

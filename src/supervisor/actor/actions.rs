@@ -4,6 +4,7 @@ use chronik_model::NodeId;
 use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
+use super::node_entry::NodeEntry;
 use super::{Supervisor, SupervisorExit};
 use crate::api::{ClusterEvent, Command, ControlError, ControlErrorCode, NodeAction, NodeState};
 use crate::process::event::NodeEvent;
@@ -12,9 +13,9 @@ use crate::process::task::ProcessCommand;
 impl Supervisor {
     /// Carries out a control command, such as killing a node, ending a fault or stopping the cluster. Returns without
     /// waiting for processes to start or exit. Fails if a node cannot be started or a fault cannot be ended. While the
-    /// cluster is stopping, every command except `Command::Down` fails.
+    /// cluster is stopping, every command that does not stop it fails.
     pub(crate) fn execute(&mut self, command: Command) -> Result<(), ControlError> {
-        if command != Command::Down {
+        if !matches!(command, Command::Down | Command::Discard) {
             self.require_running()?;
         }
         match command {
@@ -28,6 +29,11 @@ impl Supervisor {
             }),
             Command::Down => {
                 self.stop_all(SupervisorExit::Asked);
+                Ok(())
+            }
+            Command::Discard => {
+                self.stop_all(SupervisorExit::Asked);
+                self.nodes.iter_mut().for_each(NodeEntry::kill);
                 Ok(())
             }
         }

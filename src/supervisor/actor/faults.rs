@@ -140,10 +140,9 @@ impl Supervisor {
             }
             _ => {}
         }
-        match (&self.clients, active.fault.clone()) {
-            (Some(clients), Fault::Client(fault)) => clients.add_fault(active.id, fault),
-            (Some(clients), fault) => clients.recorder().lock().begin_fault(active.id, fault),
-            (None, _) => {}
+        match active.fault.clone() {
+            Fault::Client(fault) => self.clients.add_fault(active.id, fault),
+            fault => self.clients.recorder().lock().begin_fault(active.id, fault),
         }
         self.faults.push(active.clone());
         self.on_change_of(&active.fault);
@@ -183,12 +182,11 @@ impl Supervisor {
 
     /// Removes each fault on client requests that has already affected its configured number of requests.
     pub(crate) fn remove_used_faults(&mut self) {
-        let Some(clients) = &self.clients else { return };
         let used: Vec<FaultId> = self
             .faults
             .iter()
             .filter(|active| {
-                matches!(active.fault, Fault::Client(_)) && !clients.has_fault(active.id)
+                matches!(active.fault, Fault::Client(_)) && !self.clients.has_fault(active.id)
             })
             .map(|active| active.id)
             .collect();
@@ -203,10 +201,8 @@ impl Supervisor {
             .extract_if(.., |active| has_ended(active))
             .collect();
         for ActiveFault { id, fault, .. } in ended {
-            if let Some(clients) = &self.clients {
-                clients.remove_fault(id);
-                clients.recorder().lock().end_fault(id);
-            }
+            self.clients.remove_fault(id);
+            self.clients.recorder().lock().end_fault(id);
             self.on_change_of(&fault);
         }
     }

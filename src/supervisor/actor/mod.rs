@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::BrokerProfile;
-use chronik_model::{ClientListener, ClusterSpec, NodeId};
+use chronik_model::{ClientListener, ClusterSpec, Limit, NodeId, defaults};
 use chronik_ports::PortLease;
 use node_entry::NodeEntry;
 use readiness::ClusterStart;
@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 use self::context::ControlContext;
 use super::api::{
     ActiveFault, ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError,
-    Fault, FaultId, LaunchRequest, NodeView, StartPhase,
+    Fault, FaultId, LaunchRequest, NodeView, ReachedLimit, StartPhase,
 };
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::process::spawn::Spawner;
@@ -57,6 +57,8 @@ pub(crate) enum Event {
     },
     /// A client fault may have hit its last request.
     ClientFaultsChanged,
+    /// A relay has refused a client, because the supervisor has too few files.
+    OutOfFiles,
     /// Ctrl-C or a similar signal.
     Interrupt,
     /// The process that launched this supervisor has exited without sending `detach`.
@@ -89,12 +91,13 @@ pub(crate) struct Supervisor {
     claimed: ClaimedDir,
     _lease: PortLease,
     relays: Option<Relays>,
-    clients: Option<ClientRelays>,
+    clients: ClientRelays,
     spawner: Spawner,
     nodes: Vec<NodeEntry>,
     /// The oldest first.
     faults: Vec<ActiveFault>,
     last_fault: FaultId,
+    limits: Vec<ReachedLimit>,
     /// `None` once the cluster is ready or is stopping.
     start: Option<ClusterStart>,
     /// The result of the supervisor. Set once the cluster is stopping.
@@ -115,11 +118,11 @@ pub(crate) struct Supervisor {
 impl Supervisor {
     /// Creates a supervisor whose nodes are not started yet. The startup timeout counts from `started_at`.
     ///
-    /// `relays` carry the traffic between nodes, and `client_relays` the traffic between Kafka clients and nodes. Each
-    /// is `None` if those connections are direct.
+    /// `relays` carry the traffic between nodes, and `client_relays` the traffic between Kafka clients and nodes. `relays`
+    /// is `None` if the nodes connect directly.
     pub(crate) fn new(
         prepared: PreparedCluster,
-        (relays, client_relays): (Option<Relays>, Option<ClientRelays>),
+        (relays, client_relays): (Option<Relays>, ClientRelays),
         spawner: Spawner,
         (request, started_at): (&LaunchRequest, Instant),
         cluster_events: broadcast::Sender<ClusterEvent>,
@@ -146,6 +149,7 @@ impl Supervisor {
             stopping: None,
             faults: Vec::new(),
             last_fault: FaultId(0),
+            limits: Vec::new(),
             began: started_at,
             phases: Vec::new(),
             took: None,
@@ -187,7 +191,7 @@ impl Supervisor {
     /// Starts the nodes and runs until the cluster has stopped. Returns why it stopped, and an error if the
     /// directory of an ephemeral cluster could not be removed.
     pub(crate) async fn run(mut self) -> (SupervisorExit, Result<(), DirectoryError>) {
-        self.watch_faults();
+        self.watch_client_relays();
         self.complete_phase(StartPhase::Prepared);
         self.start_all();
         loop {
@@ -241,15 +245,39 @@ impl Supervisor {
                 drop(answer.send(injected));
             }
             Event::ClientFaultsChanged => self.remove_used_faults(),
+            Event::OutOfFiles => {
+                self.on_limit(None, Limit::OpenFiles(chronik_platform::open_file_limit()));
+            }
             Event::Interrupt => self.on_interrupt(),
             Event::LauncherGone => self.stop_all(SupervisorExit::Asked),
             Event::DirectoryRemoved => self.fail_without_directory(),
         }
     }
 
+    /// `node` is `None` for a limit of the supervisor.
+    fn on_limit(&mut self, node: Option<NodeId>, limit: Limit) {
+        let now = Instant::now();
+        let reached = ReachedLimit {
+            node,
+            limit,
+            shown_until: Some(now + defaults::LIMIT_SHOWN_FOR),
+        };
+        self.limits.retain(|known| known.shown_until > Some(now));
+        let known = self
+            .limits
+            .iter_mut()
+            .find(|known| known.node == node && known.limit == limit);
+        if let Some(known) = known {
+            *known = reached;
+        } else {
+            self.notice(format!("{reached}; {}", limit.remedy()));
+            self.limits.push(reached);
+        }
+    }
+
     /// The relays for clients, if all clients pass through them, not only those in containers.
     fn client_links(&self) -> Option<&ClientRelays> {
-        self.spec.client_links.as_ref().and(self.clients.as_ref())
+        self.spec.client_links.as_ref().map(|_| &self.clients)
     }
 
     fn emit(&self, event: ClusterEvent) {
@@ -286,11 +314,13 @@ impl Supervisor {
             took_ms: self.took.map(|took| took.as_secs_f64() * 1e3),
             phases: self.phases.clone(),
             bootstrap: self.spec.bootstrap(),
+            page_port: self.spec.ports.page,
             container_bootstrap: self.spec.containers.as_ref().map(ClientListener::bootstrap),
             nodes,
             faults: self.faults.clone(),
             leaderless_partitions: Vec::new(),
             retries: Vec::new(),
+            limits: self.limits.clone(),
             losses: Vec::new(),
             direct: self.spec.direct,
             ephemeral: self.spec.ephemeral,

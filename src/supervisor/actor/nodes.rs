@@ -17,7 +17,6 @@ use crate::engine::poll::NodePoller;
 use crate::probe;
 use crate::process::event::NodeEvent;
 use crate::process::task::{self, MAX_COMMANDS};
-use crate::relay::kafka::ClientRelays;
 use crate::state_dir::DirectoryError;
 
 #[derive(Debug, thiserror::Error)]
@@ -126,10 +125,9 @@ impl Supervisor {
             program: self.spawner.program().to_owned(),
             source,
         })?;
-        if let Some(clients) = &mut self.clients {
-            let listening = clients.listen(node, self.spec.ports.ports_of(node).kafka);
-            listening.map_err(|source| SpawnError::Relay { node, source })?;
-        }
+        self.clients
+            .listen(node, self.spec.ports.ports_of(node).kafka)
+            .map_err(|source| SpawnError::Relay { node, source })?;
         let pid = process
             .pid()
             .expect("a process that was just spawned is not reaped");
@@ -175,7 +173,7 @@ impl Supervisor {
             node,
             parent_pid: Some(std::process::id()),
             ports: self.spec.ports.ports_of(node),
-            all_ports: self.spec.ports.0.clone(),
+            all_ports: self.spec.ports.nodes.clone(),
             advertised_port: Some(self.spec.port_in_metadata(node)),
             peers: peers.map(peer).collect(),
             data_dir: self.claimed.dir().node_data(node),
@@ -190,6 +188,7 @@ impl Supervisor {
         let was_ready = node.observed.ready;
         match event {
             NodeEvent::Report(NodeReport::Notice { text }) => self.notice(format!("{id}: {text}")),
+            NodeEvent::Report(NodeReport::LimitReached { limit }) => self.on_limit(Some(id), limit),
             NodeEvent::Report(report) => self.on_report(id, report),
             // A paused or stopping node fails its polls, as expected.
             NodeEvent::Polled(state) => {
@@ -271,9 +270,7 @@ impl Supervisor {
     }
 
     fn on_exit(&mut self, node: NodeId, exit: ProcessExit) {
-        if let Some(clients) = &mut self.clients {
-            clients.close(node);
-        }
+        self.clients.close(node);
         let unasked = self.nodes[node.position()].on_exit(exit);
         self.emit(ClusterEvent::NodeExited {
             node,
@@ -287,16 +284,19 @@ impl Supervisor {
         }
     }
 
-    /// Spawns a task that notifies the event loop whenever the faults injected into client connections change. Does
-    /// nothing if the cluster has no relays for client connections.
-    pub(crate) fn watch_faults(&mut self) {
-        let Some(mut faults) = self.clients.as_ref().map(ClientRelays::watch) else {
-            return;
-        };
+    /// Spawns a task that notifies the event loop whenever the faults of clients change, or a relay refuses a client.
+    pub(crate) fn watch_client_relays(&mut self) {
+        let mut faults = self.clients.watch();
+        let mut refusals = self.clients.watch_refusals();
         let events = self.events.clone();
         self.tasks.spawn(async move {
-            while faults.changed().await.is_ok() {
-                if events.send(Event::ClientFaultsChanged).await.is_err() {
+            loop {
+                let event = tokio::select! {
+                    Ok(()) = faults.changed() => Event::ClientFaultsChanged,
+                    Ok(()) = refusals.changed() => Event::OutOfFiles,
+                    else => return,
+                };
+                if events.send(event).await.is_err() {
                     return;
                 }
             }

@@ -27,9 +27,9 @@ impl Supervisor {
             }
         });
         let how = match self.spec.engine.file() {
+            // The data is removed anyway, and a graceful stop takes seconds for a JVM or for many partitions.
+            _ if self.spec.ephemeral => ProcessCommand::Signal(Signal::SIGKILL),
             None => ProcessCommand::CloseStdin,
-            // The data is removed anyway, and a JVM takes seconds to stop.
-            Some(_) if self.spec.ephemeral => ProcessCommand::Signal(Signal::SIGKILL),
             Some(file) => ProcessCommand::Signal(file.stop.signal),
         };
         let kill_at = Instant::now() + self.spec.engine.down_grace();

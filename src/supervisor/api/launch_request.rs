@@ -71,7 +71,7 @@ pub struct Features {
 impl Features {
     /// Whether a cluster has these features.
     pub fn are_in(&self, spec: &ClusterSpec) -> bool {
-        let first = &spec.ports.0[0];
+        let first = &spec.ports.nodes[0];
         self.security
             .as_ref()
             .is_none_or(|asked| *asked == spec.security.options)

@@ -84,6 +84,8 @@ fn turns(c: char) -> bool {
 fn tail(path: &Path, from: u64) -> std::io::Result<String> {
     let mut file = File::open(path)?;
     let end = file.metadata()?.len();
+    // The log may have been rotated since.
+    let from = if from > end { 0 } else { from };
     file.seek(SeekFrom::Start(from.max(end.saturating_sub(WINDOW))))?;
     let mut bytes = Vec::new();
     file.take(WINDOW).read_to_end(&mut bytes)?;

@@ -161,4 +161,6 @@ pub(crate) enum Command {
     StartAll,
     /// Stop the cluster.
     Down,
+    /// Stop the cluster by killing its nodes, because the caller will delete their data.
+    Discard,
 }

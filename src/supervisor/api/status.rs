@@ -7,7 +7,7 @@ use std::fmt;
 
 use chronik_client::LeaderlessPartition;
 use chronik_client::status::StatusPort;
-use chronik_model::{ClusterId, LastingRetry, LostRecords, NodeId, NodePorts, ReplicaRole};
+use chronik_model::{ClusterId, LastingRetry, Limit, LostRecords, NodeId, NodePorts, ReplicaRole};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -103,6 +103,8 @@ pub struct ClusterStatus {
     /// The same for clients in containers; absent without `--listen-containers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_bootstrap: Option<String>,
+    /// The loopback port of the browser page and of `_search`.
+    pub page_port: u16,
     /// Sorted by id.
     pub nodes: Vec<NodeView>,
     /// The injected faults that are active.
@@ -113,6 +115,9 @@ pub struct ClusterStatus {
     /// Work that nodes keep retrying; absent if there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retries: Vec<LastingRetry>,
+    /// The limits that have refused something lately; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limits: Vec<ReachedLimit>,
     /// Partitions that have lost records; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<LostRecords>,
@@ -198,24 +203,37 @@ impl ActiveFault {
     }
 }
 
+/// A limit that has refused something.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ReachedLimit {
+    /// `None` for the supervisor.
+    pub node: Option<NodeId>,
+    #[serde(flatten)]
+    pub limit: Limit,
+    /// When the status stops showing it. Only the supervisor knows that.
+    #[serde(skip)]
+    pub shown_until: Option<Instant>,
+}
+
+impl fmt::Display for ReachedLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.node {
+            Some(node) => write!(f, "{node} has reached {}", self.limit),
+            None => write!(f, "the supervisor has reached {}", self.limit),
+        }
+    }
+}
+
 impl ClusterStatus {
-    /// The URL of the web UI, which the first ready node serves on its search port. Returns `None` if no node is ready,
-    /// search is disabled, or the cluster runs an external engine such as Apache Kafka.
-    pub fn page_url(&self) -> Option<String> {
-        let port = self
-            .nodes
-            .iter()
-            .find(|node| node.is_ready())?
-            .ports
-            .search?;
-        self.engine
-            .is_none()
-            .then(|| format!("http://127.0.0.1:{port}/_ui"))
+    /// The address of the browser page.
+    pub fn page_url(&self) -> String {
+        format!("http://127.0.0.1:{}/_ui", self.page_port)
     }
 
-    /// Updates the remaining time of each fault, because the status may have been published a while
+    /// Updates the remaining time of each fault and drops old limits, because the status may have been published a while
     /// ago.
     pub(crate) fn update_remaining_times(&mut self, now: Instant) {
+        self.limits.retain(|limit| limit.shown_until > Some(now));
         for fault in &mut self.faults {
             let left = fault.ends_at.map(|at| at.saturating_duration_since(now));
             fault.ends_in_ms = left.map(|left| left.as_secs_f64() * 1e3);

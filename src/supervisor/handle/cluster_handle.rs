@@ -268,13 +268,22 @@ impl ClusterHandle {
     /// Stops the cluster and waits until its supervisor has exited. Fails if it does not exit in time, or a
     /// broker's port stays open.
     pub async fn down(&self) -> Result<(), ControlError> {
+        self.stop_with(Command::Down).await
+    }
+
+    /// Like [`Self::down`], but kills the nodes. It is for a cluster whose data the caller deletes.
+    pub async fn discard(&self) -> Result<(), ControlError> {
+        self.stop_with(Command::Discard).await
+    }
+
+    async fn stop_with(&self, command: Command) -> Result<(), ControlError> {
         let mut connection = self.dial().await?;
         let spec = self.dir.load_spec().ok().flatten();
         let grace = spec
             .as_ref()
             .map_or(STOP_GRACE, |spec| spec.engine.down_grace());
         let deadline = Instant::now() + grace + ANSWER_TIMEOUT;
-        let request = Request::Command(Command::Down);
+        let request = Request::Command(command);
         match self.exchange(&mut connection, &request, deadline).await {
             // A supervisor without running nodes can exit before it has written its response.
             Err(error) if error.code == ControlErrorCode::NotRunning => {}

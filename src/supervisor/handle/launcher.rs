@@ -126,7 +126,8 @@ impl SupervisorProcess {
     /// Stops the cluster gracefully and waits for the supervisor to exit. If `kill_trigger` completes first, such as on
     /// a second Ctrl-C, the remaining nodes are killed. The result says which of the two happened.
     ///
-    /// Fails if the supervisor does not exit within [`EXIT_TIMEOUT`], or cannot be signaled or waited for.
+    /// Kills the supervisor and fails if it does not exit within [`EXIT_TIMEOUT`]. Also fails if it cannot be signaled or
+    /// waited for.
     pub async fn stop_or_kill(
         mut self,
         mut kill_trigger: impl AsyncFnMut(),
@@ -152,7 +153,12 @@ impl SupervisorProcess {
                 Ok(Ok(_)) => Ok(outcome),
                 Ok(Err(error)) => Err(ControlError::from_error(ControlErrorCode::Bug, &error)),
                 Err(_elapsed) => {
-                    let message = "the supervisor did not exit when it was asked to stop";
+                    // Its nodes end with it. The kill fails only if it has just exited.
+                    drop(self.child.kill().await);
+                    let message = format!(
+                        "the supervisor did not stop within {} s, and was killed",
+                        EXIT_TIMEOUT.as_secs()
+                    );
                     Err(ControlError::new(ControlErrorCode::Bug, message))
                 }
             };

@@ -24,6 +24,13 @@ pub(super) fn reserve(
     let registry_ports = spec.container_registry_ports();
     if let Some(listener) = &mut spec.containers {
         notices.extend(drop_occupied_addresses(listener, &spec.ports));
+        listener.bootstrap_port = spec
+            .ports
+            .forwarded_port()
+            .map(|port| usual_port(listener.address, port))
+            .filter(|port| {
+                !is_occupied(listener.address, *port, &spec.ports) && !registry_ports.contains(port)
+            });
         let fixed = &listener.bootstrap_ports() | &registry_ports;
         for port in fixed
             .iter()
@@ -33,7 +40,7 @@ pub(super) fn reserve(
         }
         let ports = spec
             .ports
-            .0
+            .nodes
             .iter()
             .map(|node| reserve_for_node(lease, listener.address, node, &fixed));
         listener.ports = ports.collect::<Result<_, _>>()?;
@@ -55,7 +62,8 @@ fn client_links(
 ) -> Result<ClientListener, BindError> {
     let mut relays = ClientListener::new(Ipv4Addr::LOCALHOST);
     relays.can_be_bypassed = request.direct_clients;
-    for node in &mut spec.ports.0 {
+    relays.bootstrap_port = spec.ports.forwarded_port();
+    for node in &mut spec.ports.nodes {
         let mut port = lease.reserve_relay(relays.address, 0)?;
         if relays.can_be_bypassed {
             // A client with a fixed address must still reach a relay, so the relays take the ports of the plan.
@@ -80,9 +88,16 @@ fn drop_occupied_addresses(listener: &mut ClientListener, plan: &PortPlan) -> Ve
 }
 
 fn is_occupied(ip: Ipv4Addr, port: u16, plan: &PortPlan) -> bool {
-    let mut planned = plan.0.iter().flat_map(NodePorts::services);
-    (ip == Ipv4Addr::LOCALHOST || ip.is_unspecified())
-        && planned.any(|(_, planned)| planned == port)
+    (ip == Ipv4Addr::LOCALHOST || ip.is_unspecified()) && plan.contains(port)
+}
+
+/// The port on `ip` that corresponds to this port on loopback.
+fn usual_port(ip: Ipv4Addr, loopback_port: u16) -> u16 {
+    if ip.is_unspecified() {
+        loopback_port + WILDCARD_PORT_OFFSET
+    } else {
+        loopback_port
+    }
 }
 
 /// A node gets the same port at each start if it can, because running containers remember it.
@@ -92,11 +107,7 @@ fn reserve_for_node(
     node: &NodePorts,
     fixed: &BTreeSet<u16>,
 ) -> Result<u16, BindError> {
-    let usual = if ip.is_unspecified() {
-        node.kafka + WILDCARD_PORT_OFFSET
-    } else {
-        node.kafka
-    };
+    let usual = usual_port(ip, node.kafka);
     if !fixed.contains(&usual) && !is_occupied(ip, usual, lease.plan()) {
         return lease.reserve_relay(ip, usual);
     }

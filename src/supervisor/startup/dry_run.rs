@@ -55,9 +55,9 @@ pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, 
         }
     };
     if stored.is_none() {
-        notices.extend(loss_of_one(ports.0.len()));
+        notices.extend(loss_of_one(ports.nodes.len()));
     }
-    let many = ports.0.len() > MAX_RELAYED_NODES;
+    let many = ports.nodes.len() > MAX_RELAYED_NODES;
     let engine = request
         .engine
         .as_ref()

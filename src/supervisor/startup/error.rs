@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use chronik_model::{ClusterId, NodePorts};
+use chronik_model::ClusterId;
 use chronik_ports::{BindError, LeaseError, LockError, PortTaken};
 
 use crate::api::ClusterName;
@@ -107,10 +107,7 @@ impl PortConflict {
             .filter(|entry| entry.dir.is_locked())
             .find(|entry| {
                 let spec = entry.dir.load_spec().ok().flatten();
-                let plan = spec.map(|spec| spec.ports.0).unwrap_or_default();
-                plan.iter()
-                    .flat_map(NodePorts::services)
-                    .any(|(_, port)| port == taken_port.port)
+                spec.is_some_and(|spec| spec.ports.contains(taken_port.port))
             });
         Self {
             user: user.map(|entry| entry.name),

@@ -12,9 +12,7 @@ use chronik_model::defaults::{
     ORPHAN_RETRY_PAUSE, PORT_STRIDE, WAL_BYTES,
 };
 use chronik_model::security::Security;
-use chronik_model::{
-    Capability, ClusterId, ClusterSpec, Engine, NodePorts, PortPlan, Service, Settings,
-};
+use chronik_model::{Capability, ClusterId, ClusterSpec, Engine, PortPlan, Service, Settings};
 use chronik_ports::{
     AcquiredPorts, LeaseError, PlanPolicy, PortLayout, PortLease, PortLocks, RegistryPort,
     SearchPortUse,
@@ -159,12 +157,12 @@ async fn spec_with_ports(
     notices.extend(dir.data_loss_warning());
     let mut plan = next_ports(&spec, request)?;
     if plan != spec.ports {
-        let from = spec.ports.0[0].kafka;
-        let to = plan.0[0].kafka;
+        let from = spec.ports.bootstrap;
+        let to = plan.bootstrap;
         notices.push(format!("the cluster moves from port {from} to port {to}"));
     }
     if let Some(registry) = request.features.registry {
-        plan.0[0].registry = registry.resolve(&plan.0[0]);
+        plan.nodes[0].registry = registry.resolve(&plan.nodes[0]);
     }
     let lease = lease_again(&locks, &plan)
         .await
@@ -178,22 +176,23 @@ pub(super) fn next_ports(
     spec: &ClusterSpec,
     request: &LaunchRequest,
 ) -> Result<PortPlan, StartError> {
-    let has_kafka_ports = spec
-        .ports
-        .0
-        .iter()
+    let of_later_nodes = spec.ports.nodes[1..].iter().map(|node| node.kafka);
+    let has_kafka_ports = std::iter::once(spec.ports.bootstrap)
+        .chain(of_later_nodes)
         .zip(&request.kafka_ports)
-        .all(|(node, port)| node.kafka == *port);
-    let search = spec.ports.0[0]
-        .search
-        .map_or(SearchPortUse::Off, |_| SearchPortUse::On);
+        .all(|(stored, asked)| stored == *asked);
+    let search = if spec.has_search {
+        SearchPortUse::On
+    } else {
+        SearchPortUse::Off
+    };
     let layout = PortLayout {
         engine: spec.engine.clone(),
         kafka: request.kafka_ports.clone(),
-        page: spec.ports.0[0].search.filter(|page| {
+        page: Some(spec.ports.page).filter(|page| {
             request.ports == PlanPolicy::RandomExceptPage && !request.kafka_ports.contains(page)
         }),
-        registry: RegistryPort::of(&spec.ports.0[0]),
+        registry: RegistryPort::of(&spec.ports.nodes[0]),
         ..search.into()
     };
     let plan = |base| chronik_ports::plan(spec.node_count(), base, &layout);
@@ -202,7 +201,7 @@ pub(super) fn next_ports(
         _ if has_kafka_ports => Ok(spec.ports.clone()),
         // The other ports stay, unless Kafka now needs one of them.
         _ => {
-            let base = spec.ports.0[0].raft - Service::Raft as u16;
+            let base = chronik_ports::base_port(&spec.ports.nodes[0]);
             plan(base).or_else(|_| plan(base + PORT_STRIDE / 2))
         }
     };
@@ -267,7 +266,7 @@ fn open_ports(spec: &ClusterSpec) -> Option<String> {
             let service = *service.get_ref();
             let ports: Vec<String> = spec
                 .ports
-                .0
+                .nodes
                 .iter()
                 .filter_map(|ports| ports.of(service))
                 .map(|port| port.to_string())
@@ -325,13 +324,13 @@ pub(super) fn acquire(
     request: &LaunchRequest,
 ) -> Result<AcquiredPorts, StartError> {
     // A cluster that cannot be read cannot start either.
-    let plans: Vec<NodePorts> = list(user_dirs)
+    let plans: Vec<PortPlan> = list(user_dirs)
         .unwrap_or_default()
         .into_iter()
         .filter(|entry| !entry.dir.is_locked())
         .filter_map(|entry| entry.dir.load_spec().ok().flatten())
         .filter(|spec| !spec.ephemeral)
-        .flat_map(|spec| spec.ports.0)
+        .map(|spec| spec.ports)
         .collect();
     let dialed_on_loopback = request
         .containers
@@ -341,8 +340,8 @@ pub(super) fn acquire(
     let layout = PortLayout {
         avoided: plans
             .iter()
-            .flat_map(NodePorts::services)
-            .map(|(_, port)| port)
+            .flat_map(PortPlan::all)
+            .map(|planned| planned.port)
             .chain(dialed_on_loopback.map(|address| address.port))
             .collect(),
         ..request.layout()
@@ -384,6 +383,7 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         id: ClusterId::random(),
         secret,
         ports: plan.clone(),
+        has_search: request.search == SearchPortUse::On,
         settings: Settings::default(),
         direct: false,
         client_links: None,
@@ -396,7 +396,6 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
 
 /// Rejects a request that contradicts the stored cluster.
 fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> {
-    let search = spec.ports.0[0].search;
     let nodes = request.nodes.map(usize::from);
     let engine = request.engine.as_ref().unwrap_or(&spec.engine);
     let (stored, asked) = match nodes {
@@ -414,7 +413,7 @@ fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> 
         Some(nodes) if nodes != spec.node_count() => {
             (format!("{} nodes", spec.node_count()), nodes.to_string())
         }
-        _ if request.search == SearchPortUse::Off && search.is_some() => {
+        _ if request.search == SearchPortUse::Off && spec.has_search => {
             ("search".to_owned(), "--no-search".to_owned())
         }
         _ if request.home == DataLocation::Ephemeral && !spec.ephemeral => {
@@ -477,7 +476,7 @@ pub(super) fn checked_spec(
     if let Some(spec) = &spec {
         check(spec, request)?;
         if dir.is_locked() && next_ports(spec, request)? != spec.ports {
-            let base = spec.ports.0[0].kafka;
+            let base = spec.ports.bootstrap;
             return Err(StartError::RunsElsewhere {
                 cluster: request.cluster.clone(),
                 base,

@@ -17,6 +17,7 @@ mod claim;
 pub(crate) mod disk_faults;
 mod identity;
 mod link;
+pub(crate) mod log_rotation;
 pub(crate) mod project_state;
 #[cfg(test)]
 mod tests;

@@ -26,13 +26,18 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         id: ClusterId::random(),
         secret: "s".into(),
         security: chronik_model::security::Security::default(),
-        ports: PortPlan(vec![NodePorts {
-            kafka: 1,
-            raft: 2,
-            metrics: Some(3),
-            search: None,
-            ..NodePorts::default()
-        }]),
+        ports: PortPlan {
+            bootstrap: 1,
+            page: 4,
+            nodes: vec![NodePorts {
+                kafka: 1,
+                raft: 2,
+                metrics: Some(3),
+                search: None,
+                ..NodePorts::default()
+            }],
+        },
+        has_search: false,
         settings: Settings::default(),
         direct: false,
         client_links: None,

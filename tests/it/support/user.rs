@@ -247,7 +247,7 @@ pub(crate) fn subcommands(help: &str) -> impl Iterator<Item = &str> {
         .filter(|name| !["", "help"].contains(name))
 }
 
-/// Returns a new port base at each call, below the ephemeral port range. The ports of its first three
+/// Returns a new port base at each call, below the ephemeral port range. The ports of the cluster and of its first three
 /// nodes are free: the clusters of other tests, such as those with random ports, are in the same range.
 pub(crate) fn base() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
@@ -257,7 +257,7 @@ pub(crate) fn base() -> String {
     })
     .take(100);
     let ports = |base: u32| {
-        [0, 100, 200]
+        [0, 100, 200, 300]
             .into_iter()
             .flat_map(move |node| base + node..base + node + 4)
     };

@@ -89,7 +89,7 @@ async fn test_on_new_cluster(
         () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
     };
     reaper.run_cleanup().await.map_err(failed)?;
-    launched.stop().await?;
+    launch::stop(printer, launched).await;
     report
 }
 

@@ -5,8 +5,10 @@
 
 use std::path::{Path, PathBuf};
 
-use chronik_model::defaults::{MAX_CONNECTIONS, MAX_PARTITIONS, MAX_RELAYED_NODES};
-use chronik_model::{NodeId, PortPlan};
+use chronik_model::PortPlan;
+use chronik_model::defaults::{
+    MAX_CONNECTIONS, MAX_OPEN_SEGMENT_FILES, MAX_RELAYED_NODES, OTHER_OPEN_FILES,
+};
 use chronik_platform::MAX_SOCKET_PATH;
 use chronik_ports::Family;
 use chronik_supervisor::{
@@ -18,8 +20,6 @@ use super::disk;
 use crate::cli::context::container_options::{CONTAINER_HOST, container_bridge};
 use crate::cli::output::advice::{command, for_port};
 
-/// The most files that a node has open for one partition.
-const FILES_PER_PARTITION: usize = 3;
 /// Number of files that the supervisor has open to reserve the ports of one node: lock files and
 /// sockets.
 const FILES_PER_LEASE: usize = 11;
@@ -104,7 +104,7 @@ pub(super) fn check_machine(
     plan: &PortPlan,
     owner: PortPlanOwner<'_>,
 ) -> Vec<Finding> {
-    let mut findings = vec![open_files(plan.0.len()), ipv6(), sockets(user_dirs)];
+    let mut findings = vec![open_files(plan.nodes.len()), ipv6(), sockets(user_dirs)];
     match owner {
         PortPlanOwner::Running(cluster) => findings.push(Finding::good(
             "ports",
@@ -176,7 +176,14 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
         Finding::good("retries", format!("in cluster {cluster}, {retry}"))
             .with_problem(Severity::Poor, &fix)
     });
-    died.chain(leaderless).chain(retries).collect()
+    let limits = status.limits.iter().map(|reached| {
+        Finding::good("limits", format!("in cluster {cluster}, {reached}"))
+            .with_problem(Severity::Poor, reached.limit.remedy())
+    });
+    died.chain(leaderless)
+        .chain(retries)
+        .chain(limits)
+        .collect()
 }
 
 /// The directories that contain clusters: the default one, the temporary one, and those of
@@ -221,7 +228,7 @@ fn files_needed(nodes: usize) -> usize {
         0
     };
     let supervisor = OTHER_FILES + nodes * FILES_PER_LEASE + edges * FILES_PER_RELAY;
-    let node = OTHER_FILES + MAX_CONNECTIONS + MAX_PARTITIONS * FILES_PER_PARTITION;
+    let node = OTHER_OPEN_FILES + MAX_OPEN_SEGMENT_FILES + MAX_CONNECTIONS;
     supervisor.max(node)
 }
 
@@ -269,8 +276,8 @@ fn port_plan(user_dirs: &UserDirs, plan: &PortPlan, stored: Option<&ClusterName>
         Err(error) => return vec![Finding::unknown("ports", error)],
     };
     if taken.is_empty() {
-        let nodes = plan.0.len();
-        let base = plan.ports_of(NodeId(1)).kafka;
+        let nodes = plan.nodes.len();
+        let base = plan.bootstrap;
         let text = format!("the ports of {nodes} nodes from {base} are free");
         return vec![Finding::good("ports", text)];
     }
@@ -366,7 +373,7 @@ mod tests {
             taken: PortTaken {
                 port: 9092,
                 service: Service::Kafka,
-                node: NodeId(1),
+                node: Some(chronik_model::NodeId(1)),
                 holder: None,
             },
             user: user.map(|name| name.parse().unwrap()),

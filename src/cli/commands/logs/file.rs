@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use chronik_model::NodeId;
+use chronik_supervisor::older_log;
 
 use super::line::Line;
 
@@ -57,7 +58,19 @@ impl LogFile {
     /// Returns the complete lines that were added to the log file since the last call. Returns no lines if the file is
     /// missing or unreadable.
     pub(crate) fn read_new_lines(&mut self) -> Vec<Line> {
-        let bytes = self.added().unwrap_or_default();
+        let is_rotated = std::fs::metadata(&self.path).is_ok_and(|file| file.len() < self.read);
+        let mut lines = Vec::new();
+        if is_rotated {
+            lines = self.read_from(&older_log(&self.path));
+            self.read = 0;
+            self.first_line = FirstLine::Complete;
+        }
+        lines.extend(self.read_from(&self.path.clone()));
+        lines
+    }
+
+    fn read_from(&mut self, path: &Path) -> Vec<Line> {
+        let bytes = self.added(path).unwrap_or_default();
         let Some(end) = bytes.iter().rposition(|byte| *byte == b'\n') else {
             return Vec::new();
         };
@@ -75,13 +88,8 @@ impl LogFile {
         lines
     }
 
-    fn added(&mut self) -> std::io::Result<Vec<u8>> {
-        let mut file = File::open(&self.path)?;
-        if file.metadata()?.len() < self.read {
-            // The file was truncated: read the new content from the start.
-            self.read = 0;
-            self.first_line = FirstLine::Complete;
-        }
+    fn added(&self, path: &Path) -> std::io::Result<Vec<u8>> {
+        let mut file = File::open(path)?;
         file.seek(SeekFrom::Start(self.read))?;
         let mut bytes = Vec::new();
         file.take(MAX_READ).read_to_end(&mut bytes)?;

@@ -3,10 +3,11 @@
 mod file;
 mod line;
 
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use chronik_model::parse_duration;
-use chronik_supervisor::{Selector, find, is_error};
+use chronik_model::{NodeId, parse_duration};
+use chronik_supervisor::{Selector, find, is_error, older_log};
 pub(crate) use file::LogFile;
 pub(crate) use line::Line;
 use regex::Regex;
@@ -66,10 +67,14 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let dir = find(&user_dirs(), &cluster.name).expect("its spec was just read");
     block_on(async {
         let nodes = cluster.nodes(&spec, args.select.as_ref()).await?;
-        let mut files: Vec<LogFile> = nodes
-            .into_iter()
-            .map(|node| LogFile::tail(node, dir.node_log(node), file::MAX_READ))
-            .collect();
+        let open = |path_of: &dyn Fn(NodeId) -> PathBuf| -> Vec<LogFile> {
+            nodes
+                .iter()
+                .map(|node| LogFile::tail(*node, path_of(*node), file::MAX_READ))
+                .collect()
+        };
+        let mut files = open(&|node| older_log(&dir.node_log(node)));
+        files.extend(open(&|node| dir.node_log(node)));
         let mut lines = read_new_lines(&mut files);
         let earliest = args.since.map(|since| timestamp(SystemTime::now() - since));
         lines.retain(|line| args.selects(line, earliest.as_deref()));
@@ -84,7 +89,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         }
         print(printer, &lines)?;
         if args.follow {
-            follow(printer, args, &mut files).await?;
+            follow(printer, args, &mut files[nodes.len()..]).await?;
         }
         Ok(Outcome::already_printed())
     })

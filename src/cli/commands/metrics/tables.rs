@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{LatencyScope, NodeDigest, NodeFigures, OperationFigures, Quantile};
 use crate::cli::output::render::tables::or_dash;
-use crate::cli::output::render::{Style, Table, to_json};
+use crate::cli::output::render::{Style, Table, format_bytes, to_json};
 
 /// The blocks of a plot, lowest first.
 const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -88,7 +88,7 @@ fn summary_row(name: String, figures: &NodeFigures, style: Style) -> Vec<String>
         format!("{}/{}{repairing}", figures.led, figures.partitions),
         whole(figures.lag_records),
         cpu(figures.cpu_percent, style),
-        or_dash(figures.memory_bytes.map(bytes)),
+        or_dash(figures.memory_bytes.map(format_bytes)),
         whole(figures.open_files),
         whole(figures.leader_changes),
         whole(figures.candidacies),
@@ -125,7 +125,7 @@ fn traffic(nodes: &[NodeDigest], style: Style) -> String {
             let mut row = vec![
                 std::mem::take(&mut name),
                 what.to_owned(),
-                or_dash(kind.bytes_per_s.map(bytes)),
+                or_dash(kind.bytes_per_s.map(format_bytes)),
                 or_dash(kind.per_s.map(|rate| format!("{rate:.0} {noun}"))),
                 or_dash(latency.map(|latency| quantile(latency.p50, latency.over))),
                 or_dash(latency.map(|latency| quantile(latency.p99, latency.over))),
@@ -161,15 +161,6 @@ fn quantile(quantile: Quantile, over: LatencyScope) -> String {
     match quantile {
         Quantile::About(seconds) => format!("{:.2} ms{star}", seconds * 1e3),
         Quantile::MoreThan(seconds) => format!("> {:.0} ms{star}", seconds * 1e3),
-    }
-}
-
-/// `0 B`, `1.5 kB`, `43.0 MB`.
-fn bytes(bytes: f64) -> String {
-    let units = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
-    match units.into_iter().find(|(size, _)| bytes >= *size) {
-        Some((size, unit)) => format!("{:.1} {unit}", bytes / size),
-        None => format!("{bytes:.0} B"),
     }
 }
 
@@ -250,7 +241,7 @@ mod tests {
 
     #[test]
     fn byte_counts_are_formatted_with_a_unit() {
-        let shown = [0.0, 999.0, 1500.0, 43e6, 2.5e9].map(bytes);
+        let shown = [0.0, 999.0, 1500.0, 43e6, 2.5e9].map(format_bytes);
         assert_eq!(shown, ["0 B", "999 B", "1.5 kB", "43.0 MB", "2.5 GB"]);
     }
 

@@ -182,7 +182,7 @@ async fn rate_and_memory(printer: &Printer, engine: Engine) -> Result<(f64, Opti
         .iter()
         .filter_map(|node| memory(node.pid?))
         .max();
-    launched.stop().await?;
+    launch::stop(printer, launched).await;
     Ok((best.round(), memory))
 }
 

@@ -245,21 +245,12 @@ async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
         .suggest_topic(name, target.require_topic(name).await)
         .await?;
     let is_allowed = target
-        .run_admin(&format!("empty topic {name:?}"), async |admin| {
-            for (partition, range) in admin.offset_ranges(name, None).await? {
-                match admin
-                    .connect_to_leader(name, partition)
-                    .await?
-                    .delete_records(name, partition, range.end)
-                    .await
-                {
-                    Err(error) if error.code() == Some(ErrorCode::POLICY_VIOLATION) => {
-                        return Ok(false);
-                    }
-                    result => result?,
-                }
-            }
-            Ok(true)
+        .run_admin(&format!("empty topic {name:?}"), async |admin| match admin
+            .empty_topic(name)
+            .await
+        {
+            Err(error) if error.code() == Some(ErrorCode::POLICY_VIOLATION) => Ok(false),
+            result => result.map(|()| true),
         })
         .await?;
     if !is_allowed {

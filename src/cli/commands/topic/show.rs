@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 
 use chronik_client::CallError;
 use chronik_client::admin::{
-    Admin, ClusterView, ConfigEntry, ConfigSource, OffsetSpec, PartitionView, TopicView,
+    Admin, ClusterView, ConfigEntry, ConfigSource, OffsetSpec, PartitionView, TopicSize, TopicView,
+    topic_sizes,
 };
 use chronik_model::NodeId;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{List, TIMEOUT, TopicArg, any};
 use crate::cli::output::outcome::{CommandResult, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::Table;
+use crate::cli::output::render::tables::or_dash;
+use crate::cli::output::render::{Table, format_bytes, to_json};
 
 /// Lists all topics. Fails if no broker answers.
 pub(super) async fn list(printer: &Printer, args: &List) -> CommandResult {
@@ -26,8 +29,47 @@ pub(super) async fn list(printer: &Printer, args: &List) -> CommandResult {
         let create = target.command_line("topic create NAME");
         printer.print_progress(format!("no topics; {create} creates one"));
     }
-    let data: Vec<Value> = view.topics.iter().map(summary).collect();
-    Ok(Outcome::new(Value::Array(data)).with_text(list_text(&view.topics)))
+    let sizes = topic_sizes(&view).await;
+    let rows: Vec<_> = view
+        .topics
+        .iter()
+        .map(|topic| ListedTopic {
+            summary: TopicSummary::of(topic),
+            size: sizes[&topic.name],
+        })
+        .collect();
+    Ok(Outcome::new(to_json(&rows)).with_text(list_text(&rows)))
+}
+
+/// A row of `topic list`.
+#[derive(Serialize)]
+struct ListedTopic<'a> {
+    #[serde(flatten)]
+    summary: TopicSummary<'a>,
+    #[serde(flatten)]
+    size: TopicSize,
+}
+
+#[derive(Serialize)]
+struct TopicSummary<'a> {
+    name: &'a str,
+    /// `None` if the brokers have no topic ids.
+    id: Option<String>,
+    partitions: usize,
+    replication_factor: usize,
+    internal: bool,
+}
+
+impl<'a> TopicSummary<'a> {
+    fn of(topic: &'a TopicView) -> Self {
+        Self {
+            name: &topic.name,
+            id: topic.id.map(|id| id.to_string()),
+            partitions: topic.partitions.len(),
+            replication_factor: replicas(topic),
+            internal: topic.internal,
+        }
+    }
 }
 
 fn replicas(topic: &TopicView) -> usize {
@@ -39,27 +81,23 @@ fn replicas(topic: &TopicView) -> usize {
         .unwrap_or(0)
 }
 
-fn summary(topic: &TopicView) -> Value {
-    json!({
-        "name": topic.name,
-        "id": topic.id.map(|id| id.to_string()),
-        "partitions": topic.partitions.len(),
-        "replication_factor": replicas(topic),
-        "internal": topic.internal,
-    })
-}
-
-fn list_text(topics: &[TopicView]) -> String {
+fn list_text(topics: &[ListedTopic<'_>]) -> String {
     if topics.is_empty() {
         return String::new();
     }
-    let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", ""]);
-    for topic in topics {
+    let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "RECORDS", "SIZE", ""]);
+    for ListedTopic {
+        summary: topic,
+        size,
+    } in topics
+    {
         let internal = if topic.internal { "internal" } else { "" };
         table.add_row([
-            topic.name.clone(),
-            topic.partitions.len().to_string(),
-            replicas(topic).to_string(),
+            topic.name.to_owned(),
+            topic.partitions.to_string(),
+            topic.replication_factor.to_string(),
+            or_dash(size.records),
+            or_dash(size.bytes.map(|bytes| format_bytes(bytes as f64))),
             internal.to_owned(),
         ]);
     }
@@ -136,7 +174,7 @@ fn described(topic: &TopicView, extents: &OffsetRanges, configs: &[ConfigEntry])
         })
     };
     let config = |config: &ConfigEntry| json!({ "name": config.name, "value": config.value, "source": source(config.source) });
-    let mut data = summary(topic);
+    let mut data = to_json(&TopicSummary::of(topic));
     data["partitions"] = topic.partitions.iter().map(partition).collect();
     data["configs"] = configs.iter().map(config).collect();
     data

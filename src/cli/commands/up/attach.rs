@@ -249,7 +249,7 @@ fn is_served_by(asked: &ClientListener, open: &ClientListener, spec: &ClusterSpe
     // The start has dropped these addresses with a notice, and a restart would do so again.
     let is_occupied = |port| {
         (open.address == Ipv4Addr::LOCALHOST || open.address.is_unspecified())
-            && spec.ports.0.iter().any(|node| node.kafka == port)
+            && spec.ports.contains(port)
     };
     let mut dialed = asked.dialed.clone();
     dialed.kafka.retain(|address| !is_occupied(address.port));

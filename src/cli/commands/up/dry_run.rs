@@ -16,8 +16,8 @@ pub(super) fn plan(request: &LaunchRequest) -> CommandResult {
     let data = json!({
         "cluster": request.cluster,
         "stored": plan.stored,
-        "nodes": plan.ports.0.len(),
-        "bootstrap": plan.ports.bootstrap(),
+        "nodes": plan.ports.nodes.len(),
+        "bootstrap": plan.ports.bootstrap_address(),
         "directory": plan.directory.as_ref().map(ClusterDir::path),
         "links": plan.links,
         "settings": request.settings,
@@ -38,8 +38,8 @@ fn plan_text(request: &LaunchRequest, plan: &DryRun) -> String {
     format!(
         "{stored} cluster {}, {} nodes, links {links}, bootstrap {}\n{}",
         request.cluster,
-        plan.ports.0.len(),
-        plan.ports.bootstrap(),
+        plan.ports.nodes.len(),
+        plan.ports.bootstrap_address(),
         tables::plan(&plan.ports)
     )
 }

@@ -44,7 +44,7 @@ fn missing_features(asked: &Features, spec: &ClusterSpec) -> Vec<String> {
             missing.push(String::from("--tls"));
         }
     }
-    let served = spec.ports.0[0].registry;
+    let served = spec.ports.nodes[0].registry;
     match asked.registry {
         Some(RegistryPort::Planned) if served.is_none() => {
             missing.push(String::from("--schema-registry"));

@@ -16,8 +16,8 @@ use chronik_ports::{PlanPolicy, SearchPortUse};
 use chronik_project::{Project, refuse_other_project};
 use chronik_supervisor::{
     AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
-    LaunchRequest, LinkMode, Spawner, StartError, SupervisorExit, find, load_spec,
-    remove_abandoned, supervise,
+    LaunchRequest, LinkMode, StartError, SupervisorExit, find, load_spec, remove_abandoned,
+    supervise,
 };
 use clap::builder::FalseyValueParser;
 use tokio::sync::broadcast;
@@ -289,8 +289,6 @@ fn foreground(
     project: &Arc<Project>,
 ) -> CommandResult {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
-    let spawner = Spawner::for_current_exe()
-        .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     let stop = CancellationToken::new();
     let (failed, failure) = std::sync::mpsc::sync_channel(1);
     let setup = ForegroundSetup {
@@ -308,8 +306,7 @@ fn foreground(
         cancel_at_end_of_stdin(stop.clone());
     }
     let exit = supervise(
-        &user_dirs(),
-        spawner,
+        super::supervise::setup()?,
         request,
         |events| watch(setup, events),
         stop.cancelled_owned(),
@@ -426,7 +423,9 @@ mod tests {
             term: Some(1),
             took_ms: Some(212.4),
             phases: Vec::new(),
-            bootstrap: "127.0.0.1:9092,127.0.0.1:9192".into(),
+            bootstrap: "127.0.0.1:9092".into(),
+            page_port: 9095,
+            limits: Vec::new(),
             nodes: Vec::new(),
             faults: Vec::new(),
             leaderless_partitions: Vec::new(),
@@ -442,7 +441,7 @@ mod tests {
         assert_eq!(
             ready_line(&status),
             "STARTED cluster=dev nodes=0 leader=node-1 took=0.21s \
-             bootstrap=127.0.0.1:9092,127.0.0.1:9192"
+             bootstrap=127.0.0.1:9092"
         );
     }
 }

@@ -139,6 +139,15 @@ fn text_of(failure: &Failure, style: Style) -> String {
     lines.join("\n")
 }
 
+/// `0 B`, `1.5 kB`, `43.0 MB`.
+pub(crate) fn format_bytes(bytes: f64) -> String {
+    let units = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
+    match units.into_iter().find(|(size, _)| bytes >= *size) {
+        Some((size, unit)) => format!("{:.1} {unit}", bytes / size),
+        None => format!("{bytes:.0} B"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use chronik_model::closest_match;

@@ -40,7 +40,7 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
             .iter()
             .map(|address| format!("from containers {address}")),
     );
-    parts.extend(status.page_url().map(|url| format!("browser page {url}")));
+    parts.push(format!("browser page {}", status.page_url()));
     let registry = status
         .nodes
         .first()
@@ -59,6 +59,14 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
     parts.extend(waiting);
     let leaderless = status.leaderless_partitions.iter();
     parts.extend(leaderless.map(|names| format!("{} {names}", style.red("no leader:"))));
+    let limits = status.limits.iter().map(|reached| {
+        format!(
+            "{} {reached}; {}",
+            style.yellow("limit:"),
+            reached.limit.remedy()
+        )
+    });
+    parts.extend(limits);
     let retries = status
         .retries
         .iter()
@@ -177,7 +185,7 @@ pub(crate) fn or_dash<T: ToString>(value: Option<T>) -> String {
 /// Formats each node's ports as the table that `up --dry-run` prints.
 pub(crate) fn plan(plan: &PortPlan) -> String {
     let mut table = Table::new(&["NODE", "KAFKA", "RAFT", "METRICS", "SEARCH"]);
-    for (position, ports) in plan.0.iter().enumerate() {
+    for (position, ports) in plan.nodes.iter().enumerate() {
         table.add_row([
             NodeId(position as u64 + 1).to_string(),
             ports.kafka.to_string(),
@@ -191,12 +199,7 @@ pub(crate) fn plan(plan: &PortPlan) -> String {
 
 /// Formats the ports that a cluster would use as JSON, one object per port, for the `up --dry-run` command.
 pub(crate) fn port_plan_json(plan: &PortPlan) -> Value {
-    let rows = plan.0.iter().enumerate().flat_map(|(position, ports)| {
-        let node = position + 1;
-        ports
-            .services()
-            .map(move |(service, port)| json!({ "node": node, "service": service, "port": port }))
-            .collect::<Vec<_>>()
-    });
-    rows.collect()
+    plan.all()
+        .map(|planned| json!({ "node": planned.node, "service": planned.service, "port": planned.port }))
+        .collect()
 }

@@ -11,7 +11,9 @@ use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::try_join_all;
 pub use groups::GroupDescription;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, ListTransactionsRequest};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest, ListTransactionsRequest, TransactionalId,
+};
 pub use records::OffsetRanges;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -211,6 +213,21 @@ impl ClusterAdmin {
             }
         }
         Ok(())
+    }
+
+    /// Registers a transactional id, and fences its earlier producers. Fails if the coordinator is unavailable.
+    pub async fn init_transactional_id(
+        &self,
+        id: &str,
+        timeout: Duration,
+    ) -> Result<(), CallError> {
+        let found = self
+            .any
+            .find_coordinator(CoordinatorOf::TransactionalId, id)
+            .await?;
+        let coordinator = self.broker(Some(found.node)).await?;
+        let request = init_request(&TransactionalId(id.to_owned().into()), timeout);
+        coordinator.check(coordinator.call(request).await?.error_code, None)
     }
 
     async fn coordinator(&self, group: &str) -> Result<&Admin, CallError> {

@@ -55,6 +55,16 @@ impl ClusterAdmin {
         Ok(ranges)
     }
 
+    /// Deletes all records of a topic, and keeps its offsets. Fails with POLICY_VIOLATION if the topic is only compacted,
+    /// and if a leader does not answer.
+    pub async fn empty_topic(&self, topic: &str) -> Result<(), CallError> {
+        for (partition, range) in self.offset_ranges(topic, None).await? {
+            let leader = self.connect_to_leader(topic, partition).await?;
+            leader.delete_records(topic, partition, range.end).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the newest `count` records within the offset `ranges` of `topic`, as (partition, record) pairs, newest
     /// first. Records of one partition are ordered by offset, and the partitions are merged by timestamp. Fails if a
     /// partition's leader does not answer.

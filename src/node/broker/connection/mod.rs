@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use chronik_client::tls::Stream;
-use chronik_model::defaults;
+use chronik_model::{Limit, defaults};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::io::{ReadHalf, WriteHalf};
@@ -27,6 +27,7 @@ use super::append_order::AppendOrder;
 use super::frame_buffer::{FrameBuffer, FrameTooLarge};
 use super::limits::{Limits, MemoryBudget, MemoryPermit};
 use super::response_queue::{EncodedResponse, ResponseQueue};
+use crate::report::report_limit;
 
 /// Whether a request may run concurrently with other requests of its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -433,6 +434,12 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
     fn check_deadlines(&self, timer: &mut Pin<Box<Sleep>>) -> Result<(), CloseReason> {
         let now = Instant::now();
         if let Some((_, what)) = self.deadline().filter(|(at, _)| *at <= now) {
+            if self
+                .memory_held_by_client()
+                .any(MemoryPermit::is_budget_low)
+            {
+                report_limit(Limit::RequestBytes(self.shared.limits.budget_bytes));
+            }
             return Err(CloseReason::Late(what));
         }
         let at = self.next_check().unwrap_or(now + self.shared.limits.idle);

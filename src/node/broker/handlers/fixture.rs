@@ -64,14 +64,15 @@ impl Fixture {
             partitions: partitions.collect(),
             configs: BTreeMap::new(),
         };
-        self.image.topics.insert(name.to_owned(), Arc::new(topic));
+        self.image.topics.insert(topic);
         id
     }
 
     /// Sets a config of `topic`. Panics if the topic does not exist.
     pub(super) fn config(&mut self, topic: &str, key: &str, value: &str) {
-        let topic = Arc::make_mut(self.image.topics.get_mut(topic).unwrap());
+        let mut topic = TopicImage::clone(&self.image.topics[topic]);
         topic.configs.insert(key.to_owned(), value.to_owned());
+        self.image.topics.insert(topic);
     }
 
     /// Marks a node as down. Its partitions then have no leader.

@@ -69,8 +69,6 @@ fn ongoing(index: i32, partition: &PartitionImage) -> OngoingPartitionReassignme
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
     use kafka_protocol::messages::{ApiKey, ResponseKind};
 
@@ -82,7 +80,7 @@ mod tests {
     fn moving() -> Fixture {
         let mut fixture = Fixture::new();
         fixture.topic("a", 2);
-        let topic = Arc::make_mut(fixture.image.topics.get_mut("a").unwrap());
+        let mut topic = fixture.image.topics["a"].as_ref().clone();
         topic.partitions[1].replicas = vec![NodeId(1), NodeId(2)];
         topic.partitions[1].start_reassignment(
             &Assignment {
@@ -91,6 +89,7 @@ mod tests {
             },
             9,
         );
+        fixture.image.topics.insert(topic);
         fixture
     }
 

@@ -1,5 +1,6 @@
 //! Passes each request to its group. JoinGroup and OffsetCommit may create the group.
 
+use chronik_model::Limit;
 use kafka_protocol::ResponseError;
 
 use super::Coordinator;
@@ -196,12 +197,12 @@ impl Coordinator {
     fn check_member_bytes(&self, offered: usize) -> Result<(), ResponseError> {
         let held: usize = self.groups.values().map(ConsumerGroup::member_bytes).sum();
         let fits = (offered + held <= limits::PARTITION_METADATA).then_some(());
-        fits.ok_or(ResponseError::GroupMaxSizeReached)
+        fits.ok_or_else(|| limits::refuse(Limit::CoordinatorBytes(limits::PARTITION_METADATA)))
     }
 
     fn create_group(&mut self, id: &str, now: EventTime) -> Result<(), ResponseError> {
         if self.groups.len() >= limits::GROUPS {
-            return Err(ResponseError::GroupMaxSizeReached);
+            return Err(limits::refuse(Limit::Groups(limits::GROUPS)));
         }
         let group = ConsumerGroup::new(id, self.initial_delay, now);
         self.groups.insert(id.to_owned(), group);

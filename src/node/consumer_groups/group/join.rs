@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_model::Limit;
 use kafka_protocol::ResponseError;
 
 use super::{
@@ -95,7 +96,7 @@ impl ConsumerGroup {
         let is_known = replaced.is_some() || self.pending.contains_key(&join.member_id);
         let size = self.members.len() + self.pending.len();
         if !is_known && (size >= join.group_max_size || planted_bugs::is_group_full(size)) {
-            return Err(ResponseError::GroupMaxSizeReached);
+            return Err(limits::refuse(Limit::GroupMembers(join.group_max_size)));
         }
         let bytes = self
             .members
@@ -105,7 +106,7 @@ impl ConsumerGroup {
             .sum::<usize>()
             + join.metadata_bytes();
         if bytes > limits::GROUP_METADATA {
-            return Err(ResponseError::GroupMaxSizeReached);
+            return Err(limits::refuse(Limit::GroupBytes(limits::GROUP_METADATA)));
         }
         Ok(())
     }

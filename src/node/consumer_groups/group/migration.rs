@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::Limit;
 use chronik_protocol::assign;
 use kafka_protocol::ResponseError;
 
@@ -89,7 +90,8 @@ impl ConsumerGroup {
     /// Half of the record stays free for the assignments.
     fn check_record_size(&self, added_bytes: usize) -> Result<(), ResponseError> {
         let fits = added_bytes == 0 || self.member_bytes() + added_bytes <= limits::RECORD / 2;
-        fits.then_some(()).ok_or(ResponseError::GroupMaxSizeReached)
+        fits.then_some(())
+            .ok_or_else(|| limits::refuse(Limit::GroupBytes(limits::RECORD / 2)))
     }
 
     /// Handles JoinGroup in a group of either protocol. An empty group becomes a classic one.

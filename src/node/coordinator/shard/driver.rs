@@ -51,10 +51,11 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             let seen = *appending.borrow_and_update();
             if let Some(epoch) = seen {
                 tokio::select! {
-                    () = self.lead(epoch, standby, &mut suspended) => {}
+                    biased;
                     // Any change ends this coordinator, even if the epoch is the same again by now: requests
                     // and marker tasks have ended meanwhile. An error means that the replica was closed.
                     _ = appending.changed() => {}
+                    () = self.lead(epoch, standby, &mut suspended) => {}
                 }
                 suspended = self.unload(CoordinatorState::Inactive).or(suspended);
                 standby = self.new_standby();

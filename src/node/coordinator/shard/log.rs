@@ -17,6 +17,10 @@ pub(crate) trait StateLog: Send + Sync + 'static {
     /// Watches the leader epoch in which this replica takes appends. `None` while it takes none:
     /// another node may then be the coordinator and have newer records.
     fn watch_appending(&self) -> watch::Receiver<Option<i32>>;
+    /// Watches the epoch in which this replica leads, even if it takes no appends.
+    fn watch_leading(&self) -> watch::Receiver<Option<i32>> {
+        self.watch_appending()
+    }
     /// Succeeds after a majority has confirmed that this replica still leads.
     fn confirm_leadership(&self) -> impl Future<Output = Result<(), ResponseError>> + Send;
     fn offsets(&self) -> Offsets;
@@ -49,6 +53,10 @@ impl StateLog for Partition {
 
     fn watch_appending(&self) -> watch::Receiver<Option<i32>> {
         Partition::watch_appending(self)
+    }
+
+    fn watch_leading(&self) -> watch::Receiver<Option<i32>> {
+        Partition::watch_leading(self)
     }
 
     async fn confirm_leadership(&self) -> Result<(), ResponseError> {

@@ -10,6 +10,7 @@
 //! batch. The log therefore has the writes in the order in which the coordinator made them, and the
 //! coordinator handles their results in the same order. While this replica accepts no appends,
 //! because another node leads or this node reaches no majority, every request gets NOT_COORDINATOR.
+//! The leader of consumer groups first waits a moment, because a stall of the machine has the same effect.
 
 mod driver;
 mod load;
@@ -22,14 +23,16 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use chronik_model::Limit;
 use kafka_protocol::ResponseError;
 pub(crate) use log::StateLog;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Effects, EventTime, RequestId, StateMachine, limits};
 use crate::now_ms;
 use crate::partition::TransactionGuard;
+use crate::report::report_limit;
 
 type EffectsOf<M> = Effects<<M as StateMachine>::Response, <M as StateMachine>::Write>;
 
@@ -122,7 +125,12 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
     ) -> Result<R, ResponseError> {
         self.wait_until_loaded().await?;
-        self.log.confirm_leadership().await?;
+        if self.log.confirm_leadership().await.is_err() {
+            // A stall of the machine ends the first attempt.
+            self.wait_until_loaded().await?;
+            self.log.confirm_leadership().await?;
+        }
+        self.wait_until_loaded().await?;
         self.with_active(|active| active.apply(request))
     }
 
@@ -181,8 +189,21 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         self.with_active(|active| active.apply(work)).ok()
     }
 
+    /// Waits up to [`StateMachine::RESUME_WAIT`] while this replica leads, but takes no appends.
+    async fn wait_until_resumed(&self) {
+        let mut appending = self.log.watch_appending();
+        let mut leading = self.log.watch_leading();
+        tokio::select! {
+            biased;
+            _ = appending.wait_for(Option::is_some) => {}
+            _ = leading.wait_for(Option::is_none) => {}
+            () = sleep(M::RESUME_WAIT) => {}
+        }
+    }
+
     /// Waits up to [`limits::LOAD_WAIT`] until the log is loaded.
     async fn wait_until_loaded(&self) -> Result<(), ResponseError> {
+        self.wait_until_resumed().await;
         let mut state = self.state.subscribe();
         let appending = self.log.watch_appending();
         let settled = state.wait_for(|state| match (state, *appending.borrow()) {
@@ -270,6 +291,7 @@ impl<M: StateMachine> ActiveCoordinator<M> {
         request: impl FnOnce(&mut M, RequestId, &mut EffectsOf<M>),
     ) -> Result<oneshot::Receiver<(M::Response, ResponseBasis)>, ResponseError> {
         if self.queue.len() >= limits::QUEUED_WRITES {
+            report_limit(Limit::CoordinatorWrites(limits::QUEUED_WRITES));
             return Err(ResponseError::CoordinatorNotAvailable);
         }
         self.last_request += 1;

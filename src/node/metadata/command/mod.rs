@@ -1,14 +1,13 @@
 //! Metadata commands: the changes that nodes propose, how they are applied, and their results.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use chronik_model::{GroupId, MetadataOutcome, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::Assignment;
 use super::config_change::ConfigChange;
-use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage};
+use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage, is_exempt_from_limit};
 use super::scram::ScramChanges;
 
 /// Number of producer ids that a node gets at a time.
@@ -95,7 +94,7 @@ impl Command {
                 topic,
                 max_partitions,
             } => create(image, topic, max_partitions, index),
-            Self::DeleteTopic { id } => delete(image, id),
+            Self::DeleteTopic { id } => delete(image, id, index),
             Self::AlterConfigs { topic, change } => alter_topic(image, topic, change, index),
             Self::AlterBrokerConfigs { broker, change } => {
                 alter_configs(&mut image.broker_configs, broker, change, index)
@@ -184,11 +183,10 @@ fn alter_topic(
     change: ConfigChange,
     at: u64,
 ) -> MetadataOutcome {
-    let Some(topic) = find(image, topic) else {
-        return MetadataOutcome::NoSuchTopic;
-    };
-    change.apply(&mut topic.configs);
-    MetadataOutcome::ConfigsAltered { index: at }
+    change_topic(image, topic, |topic| {
+        change.apply(&mut topic.configs);
+        MetadataOutcome::ConfigsAltered { index: at }
+    })
 }
 
 fn alter_configs<K: Ord>(
@@ -219,19 +217,22 @@ fn create(
         };
     }
     let have = image.partition_count();
-    if have + topic.partitions.len() > max {
+    if have + topic.partitions.len() > max && !is_exempt_from_limit(&topic.name) {
         return MetadataOutcome::TooManyPartitions { have, max };
     }
-    image.topics.insert(topic.name.clone(), Arc::new(topic));
+    image.topics.insert(topic);
     MetadataOutcome::Done
 }
 
-fn find(image: &mut MetadataImage, id: TopicId) -> Option<&mut TopicImage> {
+fn change_topic(
+    image: &mut MetadataImage,
+    id: TopicId,
+    change: impl FnOnce(&mut TopicImage) -> MetadataOutcome,
+) -> MetadataOutcome {
     image
         .topics
-        .values_mut()
-        .find(|topic| topic.id == id)
-        .map(Arc::make_mut)
+        .update(id, change)
+        .unwrap_or(MetadataOutcome::NoSuchTopic)
 }
 
 fn create_partitions(
@@ -241,51 +242,39 @@ fn create_partitions(
     max: usize,
 ) -> MetadataOutcome {
     let have = image.partition_count();
-    let Some(topic) = find(image, id) else {
-        return MetadataOutcome::NoSuchTopic;
-    };
-    let existing = topic.partitions.len();
-    let known = existing.checked_sub(first);
-    let missing = known
-        .and_then(|known| partitions.get(known..))
-        .unwrap_or_default();
-    if missing.is_empty() {
-        return MetadataOutcome::PartitionsExist { have: existing };
-    }
-    if have + missing.len() > max {
-        return MetadataOutcome::TooManyPartitions { have, max };
-    }
-    topic.partitions.extend_from_slice(missing);
-    MetadataOutcome::Done
+    change_topic(image, id, |topic| {
+        let existing = topic.partitions.len();
+        let known = existing.checked_sub(first);
+        let missing = known
+            .and_then(|known| partitions.get(known..))
+            .unwrap_or_default();
+        if missing.is_empty() {
+            return MetadataOutcome::PartitionsExist { have: existing };
+        }
+        if have + missing.len() > max {
+            return MetadataOutcome::TooManyPartitions { have, max };
+        }
+        topic.partitions.extend_from_slice(missing);
+        MetadataOutcome::Done
+    })
 }
 
-fn delete(image: &mut MetadataImage, id: TopicId) -> MetadataOutcome {
-    let name = image.topic_by_id(id).map(|topic| topic.name.clone());
-    let Some(name) = name else {
-        return MetadataOutcome::NoSuchTopic;
-    };
-    image.topics.remove(&name);
-    image.deleted.insert(id);
-    MetadataOutcome::Done
+fn delete(image: &mut MetadataImage, id: TopicId, index: u64) -> MetadataOutcome {
+    if image.delete_topic(id, index) {
+        MetadataOutcome::Done
+    } else {
+        MetadataOutcome::NoSuchTopic
+    }
 }
 
 fn cancel_move(image: &mut MetadataImage, id: TopicId, partition: u32, at: u64) -> MetadataOutcome {
-    let Some(partition) = find_partition(image, id, partition) else {
-        return MetadataOutcome::NoSuchTopic;
-    };
-    if !partition.reassignment.is_active() {
+    let found = image.partition(GroupId::partition(id, partition));
+    if found.is_some_and(|partition| !partition.reassignment.is_active()) {
         return MetadataOutcome::NoMove;
     }
-    partition.start_reassignment(&partition.original_assignment(), at);
-    MetadataOutcome::Done
-}
-
-fn find_partition(
-    image: &mut MetadataImage,
-    id: TopicId,
-    index: u32,
-) -> Option<&mut PartitionImage> {
-    find(image, id)?.partitions.get_mut(index as usize)
+    change_partition(image, id, partition, |partition| {
+        partition.start_reassignment(&partition.original_assignment(), at);
+    })
 }
 
 fn change_partition(
@@ -294,11 +283,13 @@ fn change_partition(
     partition: u32,
     change: impl FnOnce(&mut PartitionImage),
 ) -> MetadataOutcome {
-    let Some(partition) = find_partition(image, id, partition) else {
-        return MetadataOutcome::NoSuchTopic;
-    };
-    change(partition);
-    MetadataOutcome::Done
+    change_topic(image, id, |topic| {
+        let Some(partition) = topic.partitions.get_mut(partition as usize) else {
+            return MetadataOutcome::NoSuchTopic;
+        };
+        change(partition);
+        MetadataOutcome::Done
+    })
 }
 
 #[cfg(test)]

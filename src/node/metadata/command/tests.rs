@@ -175,3 +175,23 @@ fn the_completion_of_a_superseded_partition_reassignment_is_ignored() {
     let cancel = Command::CancelMove { topic, partition };
     assert_eq!(cancel.apply(&mut image, 14), MetadataOutcome::NoMove);
 }
+
+#[test]
+fn a_snapshot_keeps_the_deletions_that_other_nodes_may_not_know_yet() {
+    let id = TopicId::random();
+    let mut image = MetadataImage::default();
+    image.topics.insert(TopicImage {
+        name: "orders".into(),
+        id,
+        created_at: 1,
+        next_producer_id: 0,
+        partitions: Vec::new(),
+        configs: BTreeMap::new(),
+    });
+    Command::DeleteTopic { id }.apply(&mut image, 2);
+
+    let snapshot = serde_json::to_vec(&image).unwrap();
+    let mut restarted = MetadataImage::default();
+    restarted.replace_by_snapshot(serde_json::from_slice(&snapshot).unwrap());
+    assert_eq!(restarted.recently_deleted[0].topic.id, id);
+}

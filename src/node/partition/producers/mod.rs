@@ -12,16 +12,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use chronik_model::defaults::PRODUCER_ID_EXPIRATION;
 use chronik_protocol::records::BatchHeader;
 use kafka_protocol::ResponseError;
 
 pub(crate) use self::transactions::{AbortedTransaction, TransactionGuard};
 use self::transactions::{ProducerTransaction, Transactions};
 use crate::planted_bugs;
+use crate::storage::ProducerClock;
 
-/// The least time between two clock entries (see [`ProducerTable`]).
-const EXPIRE_EVERY_MS: i64 = 3_600_000;
+/// The most clock entries (see [`ProducerTable`]) within `producer.id.expiration.ms`. By default that is one each hour.
+const CLOCK_ENTRIES: i64 = 24;
 /// Stands for a time that no clock entry has given yet.
 const NO_TIME: i64 = -1;
 
@@ -199,28 +199,27 @@ impl ProducerTable {
 
     /// Whether the leader should append its current time to the log. Replicas use these logged times to expire idle
     /// producers.
-    pub(crate) fn needs_time_entry(&self, now_ms: i64) -> bool {
-        let would_change = |producer: &ProducerEntry| {
-            producer.idle_since == NO_TIME || producer.is_expired(now_ms)
-        };
-        now_ms.abs_diff(self.time) >= EXPIRE_EVERY_MS as u64
+    pub(crate) fn needs_time_entry(&self, clock: ProducerClock) -> bool {
+        let would_change =
+            |producer: &ProducerEntry| producer.idle_since == NO_TIME || producer.is_expired(clock);
+        clock.now_ms.abs_diff(self.time) >= (clock.expiration_ms / CLOCK_ENTRIES) as u64
             && self.by_id.values().any(would_change)
     }
 
-    /// Sets the table's clock to `now_ms` (Unix time), and removes expired producers. A producer expires if it has no
-    /// open transaction and has been idle for longer than [`PRODUCER_ID_EXPIRATION`].
+    /// Sets the table's clock, and removes expired producers. A producer expires if it has no
+    /// open transaction and has been idle for longer than `producer.id.expiration.ms`.
     ///
-    /// `now_ms` must be a timestamp from the replicated log, so that all replicas remove the same producers.
-    pub(crate) fn set_time(&mut self, now_ms: i64) {
-        self.time = now_ms;
+    /// `clock` must come from the replicated log, so that all replicas remove the same producers.
+    pub(crate) fn set_time(&mut self, clock: ProducerClock) {
+        self.time = clock.now_ms;
         for producer in self.by_id.values_mut() {
             if producer.idle_since == NO_TIME {
-                producer.idle_since = now_ms;
+                producer.idle_since = clock.now_ms;
             }
         }
         let expired = self
             .by_id
-            .extract_if(.., |_, producer| producer.is_expired(now_ms));
+            .extract_if(.., |_, producer| producer.is_expired(clock));
         if let Some((id, _)) = expired.last() {
             self.expired_upto = self.expired_upto.max(id);
         }
@@ -341,8 +340,8 @@ impl ProducerEntry {
         })
     }
 
-    fn is_expired(&self, now_ms: i64) -> bool {
-        let oldest = now_ms.saturating_sub(PRODUCER_ID_EXPIRATION.as_millis() as i64);
+    fn is_expired(&self, clock: ProducerClock) -> bool {
+        let oldest = clock.now_ms.saturating_sub(clock.expiration_ms);
         (0..oldest).contains(&self.idle_since) && self.transaction.first_offset.is_none()
     }
 

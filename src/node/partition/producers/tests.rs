@@ -21,6 +21,13 @@ fn check(producers: &ProducerTable, key: &BatchKey) -> Result<SequenceCheck, Res
     producers.check(key, [].iter(), 0)
 }
 
+pub(super) fn clock(now_ms: i64) -> ProducerClock {
+    ProducerClock {
+        now_ms,
+        expiration_ms: DAY,
+    }
+}
+
 #[test]
 fn a_duplicate_batch_gets_the_offset_of_the_original_batch() {
     let producers = noted(&[(0, 4), (5, 9)]);
@@ -126,19 +133,19 @@ fn a_partition_remembers_the_offsets_of_only_the_last_five_batches_of_a_producer
     );
 }
 
-const DAY: i64 = PRODUCER_ID_EXPIRATION.as_millis() as i64;
+const DAY: i64 = chronik_model::defaults::PRODUCER_ID_EXPIRATION.as_millis() as i64;
 
 #[test]
 fn a_partition_expires_the_state_of_a_producer_that_has_been_idle_for_over_a_day() {
     let mut producers = ProducerTable::default();
     producers.record_batch(&key(0, 4), 100);
-    producers.set_time(DAY);
-    producers.set_time(2 * DAY);
+    producers.set_time(clock(DAY));
+    producers.set_time(clock(2 * DAY));
     assert_eq!(
         check(&producers, &key(0, 4)),
         Ok(SequenceCheck::Duplicate(100))
     );
-    producers.set_time(2 * DAY + EXPIRE_EVERY_MS);
+    producers.set_time(clock(2 * DAY + DAY / CLOCK_ENTRIES));
     assert!(producers.by_id.is_empty());
     // The expired producer continues with its next sequence. A producer that is new must start
     // at 0.
@@ -154,9 +161,9 @@ fn a_partition_expires_the_state_of_a_producer_that_has_been_idle_for_over_a_day
 #[test]
 fn a_retried_batch_is_still_detected_as_a_duplicate_after_days_of_cluster_downtime() {
     let mut producers = noted(&[(0, 4)]);
-    producers.set_time(DAY);
+    producers.set_time(clock(DAY));
     producers.record_batch(&key(5, 9), 105);
-    producers.set_time(9 * DAY);
+    producers.set_time(clock(9 * DAY));
     assert_eq!(
         check(&producers, &key(5, 9)),
         Ok(SequenceCheck::Duplicate(105))
@@ -165,24 +172,28 @@ fn a_retried_batch_is_still_detected_as_a_duplicate_after_days_of_cluster_downti
 
 #[test]
 fn the_producer_expiry_check_needs_a_new_timestamp_only_at_intervals() {
-    assert!(!ProducerTable::default().needs_time_entry(DAY));
+    assert!(!ProducerTable::default().needs_time_entry(clock(DAY)));
     let mut producers = noted(&[(0, 4)]);
-    assert!(producers.needs_time_entry(DAY));
-    producers.set_time(DAY);
-    assert!(!producers.needs_time_entry(2 * DAY) && producers.needs_time_entry(2 * DAY + 1));
+    assert!(producers.needs_time_entry(clock(DAY)));
+    producers.set_time(clock(DAY));
+    assert!(
+        !producers.needs_time_entry(clock(2 * DAY))
+            && producers.needs_time_entry(clock(2 * DAY + 1))
+    );
     producers.record_batch(&key(5, 9), 105);
     assert!(
-        !producers.needs_time_entry(DAY + 1) && producers.needs_time_entry(DAY + EXPIRE_EVERY_MS)
+        !producers.needs_time_entry(clock(DAY + 1))
+            && producers.needs_time_entry(clock(DAY + DAY / CLOCK_ENTRIES))
     );
 }
 
 #[test]
 fn producer_state_is_unchanged_after_encoding_and_decoding() {
     let mut producers = noted(&[(0, 4), (5, 9)]);
-    producers.set_time(DAY);
+    producers.set_time(clock(DAY));
     producers.record_batch(&key(10, 10), 110);
     let mut out = BytesMut::new();
-    producers.set_time(DAY + 1);
+    producers.set_time(clock(DAY + 1));
     producers.encode(&mut out);
     let mut bytes = out.freeze();
     let decoded = ProducerTable::decode(&mut bytes).unwrap();

@@ -44,7 +44,7 @@ impl EndContext {
             NO_PRODUCER_ID
         };
         // A node that loses records waits until its peers know that, but only those that it reaches.
-        if request.committed && !cluster.reaches_all_nodes() {
+        if request.committed && (!cluster.reaches_all_nodes() || cluster.was_paused_lately()) {
             let is_current = cluster.read_barrier().await;
             is_current.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
         }

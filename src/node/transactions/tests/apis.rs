@@ -37,7 +37,11 @@ fn leading() -> Shard {
 }
 
 fn over(log: Arc<MemoryLog>) -> Shard {
-    let shard = CoordinatorShard::new(log, TransactionTable::default, Arc::default());
+    let shard = CoordinatorShard::new(
+        log,
+        || TransactionTable::new(&Settings::default()),
+        Arc::default(),
+    );
     let shard = Arc::new(shard);
     TaskTracker::new().spawn(Arc::clone(&shard).run(CancellationToken::new()));
     shard
@@ -91,7 +95,7 @@ fn image() -> MetadataImage {
         configs: [].into(),
     };
     let mut image = MetadataImage::default();
-    image.topics.insert("a".to_owned(), Arc::new(topic));
+    image.topics.insert(topic);
     image
 }
 

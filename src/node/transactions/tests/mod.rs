@@ -7,6 +7,7 @@ mod rules;
 
 use std::time::{Duration, Instant};
 
+use chronik_model::Settings;
 use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 
@@ -45,7 +46,7 @@ impl Bench {
             wall_ms: 1_000_000,
         };
         Self {
-            table: TransactionTable::default(),
+            table: TransactionTable::new(&Settings::default()),
             effects: Effects::new(now),
             log: Vec::new(),
             last_request: 0,
@@ -206,7 +207,7 @@ impl Bench {
 
     /// Replaces the table with one that reads the log from its start.
     fn reload(&mut self) {
-        self.table = TransactionTable::default();
+        self.table = TransactionTable::new(&Settings::default());
         self.effects = Effects::new(self.effects.now);
         for offset in 0..self.log.len() {
             self.replay(offset, ReplayMode::Load);

@@ -1,5 +1,6 @@
 use ResponseError as E;
 use TransactionResult::{Abort, Commit};
+use chronik_model::defaults::TRANSACTIONAL_ID_EXPIRATION;
 
 use super::*;
 
@@ -250,7 +251,7 @@ fn the_coordinator_aborts_a_transaction_that_exceeds_its_transaction_timeout() {
 fn an_unused_transactional_id_expires() {
     let mut bench = Bench::new();
     bench.session();
-    bench.advance(limits::ID_EXPIRATION);
+    bench.advance(TRANSACTIONAL_ID_EXPIRATION);
     bench.end_writes(Ok(()));
     assert_eq!(bench.state(), None);
     assert_eq!(bench.log.last().unwrap().value, None);
@@ -316,7 +317,7 @@ fn the_coordinator_retries_a_failed_write_of_a_transaction_commit() {
 fn an_expired_transactional_id_can_be_reused_once_its_failed_deletion_is_retried() {
     let mut bench = Bench::new();
     bench.session();
-    bench.advance(limits::ID_EXPIRATION);
+    bench.advance(TRANSACTIONAL_ID_EXPIRATION);
     bench.fail(Failure::Late);
     let busy = Err(ResponseError::ConcurrentTransactions);
     assert_eq!(bench.init(None), busy);

@@ -5,6 +5,7 @@ pub(super) mod compatibility;
 mod editions;
 pub(super) mod record;
 pub(super) mod text;
+mod value_count;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;

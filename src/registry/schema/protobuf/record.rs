@@ -11,10 +11,11 @@ use prost_reflect::{
 };
 use serde_json::{Map, Value};
 
+use super::value_count::fits_in_memory;
 use crate::schema::input::Input;
 use crate::schema::{Result, error, require, within};
 
-const ANY: &str = "google.protobuf.Any";
+pub(super) const ANY: &str = "google.protobuf.Any";
 /// The JSON mapping has no form for an `Any` whose type is unknown. With this end of its URL, the crate converts its
 /// `value` as base64.
 const OPAQUE: &str = "/chronik.opaque/google.protobuf.BytesValue";
@@ -210,7 +211,7 @@ fn set_any(message: &mut DynamicMessage, type_url: String, value: Vec<u8>) -> Re
         .map_err(error)
 }
 
-fn packed_type(any: &MessageDescriptor, url: &str) -> Option<MessageDescriptor> {
+pub(super) fn packed_type(any: &MessageDescriptor, url: &str) -> Option<MessageDescriptor> {
     any.parent_pool()
         .get_message_by_name(url.rsplit_once('/')?.1)
 }
@@ -242,9 +243,10 @@ pub(crate) fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<Value> {
     let indexes = take_indexes(&mut data).ok_or_else(|| error("the record names no message"))?;
     let mut message = message_types(file, &indexes)
         .into_iter()
+        .filter(|candidate| fits_in_memory(candidate, data))
         .filter_map(|candidate| DynamicMessage::decode(candidate, data).ok())
         .min_by_key(|message| message.unknown_fields().count())
-        .ok_or_else(|| error("the record fits no message of the schema"))?;
+        .ok_or_else(|| error("the record fits no message of the schema, or has too many values"))?;
     visit(&mut message, 0, &mut wrap_opaque)?;
 
     // As text, a float keeps its shortest form.
@@ -270,7 +272,8 @@ fn take_indexes(data: &mut &[u8]) -> Option<Vec<usize>> {
 }
 
 /// The types that the indexes can mean, the more likely one first. Confluent's serializers count the entry types of maps
-/// among the nested messages. Only the Java serializer skips them, if it normalizes the schema or has it from a text with `map`.
+/// among the nested messages. Only the Java serializer skips them, if it normalizes the schema or has it from a text with
+/// `map`.
 fn message_types(file: &FileDescriptor, indexes: &[usize]) -> Vec<MessageDescriptor> {
     let follow = |is_counted: fn(&MessageDescriptor) -> bool| {
         let outer = file.messages().nth(indexes[0])?;

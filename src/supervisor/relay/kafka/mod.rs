@@ -6,9 +6,11 @@
 //!              connection   reads frames, keeps their order, applies the faults
 //!              rewrite      error responses, and the addresses of brokers
 //!              observer     turns messages into the events of `traffic`
+//!              bootstrap    passes a connection to the cluster's port on to a running node
 //!              deleted_topics  copies the logs of a topic before its deletion
 //! ```
 
+mod bootstrap;
 mod connection;
 mod deleted_topics;
 mod observer;
@@ -19,41 +21,60 @@ mod rewrite;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::sync::Arc;
 
 use chronik_client::tls::Transport;
 use chronik_client::{BrokerAddress, BrokerProfile};
 use chronik_model::{ClientListener, ClusterSpec, NodeId};
-use chronik_ports::{BindError, accept, bind_address};
+use chronik_ports::{BindError, Family, accept, bind_address, bind_listener, bind_loopback};
 use connection::{ClientRoute, LateRequests};
+use futures::FutureExt;
 use recorder::SharedRecorder;
-use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
+use self::bootstrap::BootstrapTarget;
 use self::connection::ActiveClientFault;
 use super::runtime::RelayRuntime;
 use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
-
-/// A bootstrap port tries all nodes with each of these in turn. The second is for a busy machine.
-const PROBE_TIMEOUTS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 
 #[derive(Debug)]
 pub(crate) struct ClientRelays {
     listeners: Vec<ClientListener>,
     brokers: Vec<BrokerAddress>,
     transport: Transport,
-    max_connections: usize,
+    slots: ConnectionSlots,
     faults: watch::Sender<Vec<ActiveClientFault>>,
     late_requests: LateRequests,
     recorder: SharedRecorder,
     /// The relays of the nodes that have a process.
     open: BTreeMap<NodeId, JoinSet<()>>,
+    /// The bootstrap port on loopback, unless it is among the ports of `listeners`.
+    direct_bootstrap_port: Option<u16>,
+    /// Empty while no node has a process.
     bootstrap_relays: JoinSet<()>,
     /// The last field, because the tasks above run on it.
     runtime: RelayRuntime,
+}
+
+/// Limits the connections of all relays, so that the supervisor keeps files for its own work. The nodes enforce
+/// `max.connections`.
+#[derive(Debug, Clone)]
+struct ConnectionSlots {
+    free: Arc<Semaphore>,
+    refusals: watch::Sender<()>,
+}
+
+impl ConnectionSlots {
+    /// A connection has two sockets. They may use two thirds of the files.
+    fn new() -> Self {
+        let files = chronik_platform::open_file_limit().min(u32::MAX.into());
+        Self {
+            free: Arc::new(Semaphore::new(files as usize / 3)),
+            refusals: watch::Sender::default(),
+        }
+    }
 }
 
 /// Builds the error for a request that needs relays between clients and nodes when the cluster has none.
@@ -64,29 +85,26 @@ pub(crate) fn no_client_links(cluster: &str) -> ControlError {
 }
 
 impl ClientRelays {
-    /// Starts the thread for the relays between clients and nodes; [`Self::listen`] opens their ports. `None`
-    /// if the cluster has no such relays. Fails if the thread cannot start, or a bootstrap port cannot be bound.
-    pub(crate) fn start(spec: &ClusterSpec) -> io::Result<Option<Self>> {
+    /// Starts the thread for the relays between clients and nodes; [`Self::listen`] opens their ports. Fails if the thread
+    /// cannot start.
+    pub(crate) fn start(spec: &ClusterSpec) -> io::Result<Self> {
         let listeners: Vec<_> = spec
             .client_links
             .iter()
             .chain(&spec.containers)
             .cloned()
             .collect();
-        if listeners.is_empty() {
-            return Ok(None);
-        }
         let profile = BrokerProfile::of(spec);
-        let mut relays = Self {
+        Ok(Self {
             listeners,
             brokers: spec
                 .ports
-                .0
+                .nodes
                 .iter()
                 .map(|ports| profile.on_loopback(ports.kafka))
                 .collect(),
             transport: Transport::of(&spec.security),
-            max_connections: spec.settings.max_connections(),
+            slots: ConnectionSlots::new(),
             faults: watch::Sender::default(),
             late_requests: LateRequests::default(),
             recorder: spec
@@ -94,34 +112,45 @@ impl ClientRelays {
                 .as_ref()
                 .map_or_else(SharedRecorder::disabled, |_| SharedRecorder::new()),
             open: BTreeMap::new(),
+            direct_bootstrap_port: spec
+                .ports
+                .forwarded_port()
+                .filter(|_| spec.client_links.is_none()),
             bootstrap_relays: JoinSet::new(),
             runtime: RelayRuntime::open("client-relays")?,
-        };
-        relays
-            .open_bootstrap_ports(spec)
-            .map_err(io::Error::other)?;
-        Ok(Some(relays))
+        })
     }
 
-    /// A container often knows only one address, which must work after a kill. Metadata never names these ports. Each
-    /// connection begins with another node, so that a retry gets past an isolated one.
-    fn open_bootstrap_ports(&mut self, spec: &ClusterSpec) -> Result<(), BindError> {
-        let _entered = self.runtime.handle().enter();
+    fn open_bootstrap_ports(&self) -> Result<JoinSet<()>, BindError> {
+        let kafka_ports: Vec<u16> = self
+            .brokers
+            .iter()
+            .map(|broker| broker.socket.port())
+            .collect();
+        let mut ports = Vec::new();
+        if let Some(port) = self.direct_bootstrap_port {
+            let targets = kafka_ports.iter().copied().map(BootstrapTarget::Node);
+            ports.push((bind_loopback(port)?, targets.collect::<Vec<_>>()));
+        }
         for listener in &self.listeners {
+            let targets: Vec<_> = (1..)
+                .zip(&kafka_ports)
+                .map(|(id, port)| {
+                    BootstrapTarget::Relay(Box::new(self.route(listener, NodeId(id), *port)))
+                })
+                .collect();
             for port in listener.bootstrap_ports() {
-                let socket = bind_address((listener.address, port).into())?;
-                let mut routes: Vec<_> = spec
-                    .node_ids()
-                    .map(|node| self.route(listener, node, spec.ports.ports_of(node).kafka))
-                    .collect();
-                self.bootstrap_relays
-                    .spawn(serve([socket], self.max_connections, move |client| {
-                        routes.rotate_left(1);
-                        relay_to_first_running(client, routes.clone())
-                    }));
+                ports.push((bind(listener, port)?, targets.clone()));
             }
         }
-        Ok(())
+        let tasks = ports.into_iter().map(|(sockets, mut targets)| {
+            serve(sockets, self.slots.clone(), move |client| {
+                // Each connection begins with another node, so that a retry gets past an isolated one.
+                targets.rotate_left(1);
+                bootstrap::forward(client, targets.clone())
+            })
+        });
+        Ok(tasks.collect())
     }
 
     fn route(&self, listener: &ClientListener, node: NodeId, kafka_port: u16) -> ClientRoute {
@@ -138,24 +167,31 @@ impl ClientRelays {
     }
 
     /// Starts to accept Kafka clients for `node` on each configured listener address, and forwards their connections to
-    /// `kafka_port`. Fails if a port cannot be bound.
+    /// `kafka_port`. The first node also opens the bootstrap ports. Fails if a port cannot be bound.
     pub(crate) fn listen(&mut self, node: NodeId, kafka_port: u16) -> Result<(), BindError> {
         let _entered = self.runtime.handle().enter();
         let mut tasks = JoinSet::new();
         for listener in &self.listeners {
-            let socket = bind_address((listener.address, listener.ports[node.position()]).into())?;
+            let sockets = bind(listener, listener.ports[node.position()])?;
             let route = self.route(listener, node, kafka_port);
-            tasks.spawn(serve([socket], self.max_connections, move |client| {
+            tasks.spawn(serve(sockets, self.slots.clone(), move |client| {
                 connection::relay(client, route.clone())
             }));
+        }
+        if self.open.is_empty() {
+            self.bootstrap_relays = self.open_bootstrap_ports()?;
         }
         self.open.insert(node, tasks);
         Ok(())
     }
 
-    /// Closes the connections to a node. New ones are refused, as they are by a dead broker.
+    /// Closes the connections to a node. New ones are refused, as they are by a dead broker. The last node also closes the
+    /// bootstrap ports.
     pub(crate) fn close(&mut self, node: NodeId) {
         self.open.remove(&node);
+        if self.open.is_empty() {
+            self.bootstrap_relays = JoinSet::new();
+        }
     }
 
     /// Starts applying `fault` to the traffic between clients and brokers. Pass `id` to [`Self::remove_fault`] to end
@@ -182,6 +218,11 @@ impl ClientRelays {
         self.faults.subscribe()
     }
 
+    /// Changes when a client is refused, because the supervisor has too few files.
+    pub(crate) fn watch_refusals(&self) -> watch::Receiver<()> {
+        self.slots.refusals.subscribe()
+    }
+
     /// Returns a handle to the recorder of Kafka client traffic. It only records if the cluster was started with
     /// `--client-links`.
     pub(crate) fn recorder(&self) -> SharedRecorder {
@@ -189,9 +230,19 @@ impl ClientRelays {
     }
 }
 
+/// Many clients resolve `localhost` to `[::1]`, so a listener on loopback has both families.
+fn bind(listener: &ClientListener, port: u16) -> Result<Vec<TcpListener>, BindError> {
+    let mut sockets = vec![bind_address((listener.address, port).into())?];
+    if listener.address == Ipv4Addr::LOCALHOST {
+        // The host may lack IPv6.
+        sockets.extend(bind_listener(port, Family::V6));
+    }
+    Ok(sockets)
+}
+
 async fn serve<F>(
-    listener: [TcpListener; 1],
-    max_connections: usize,
+    listener: Vec<TcpListener>,
+    slots: ConnectionSlots,
     mut relay: impl FnMut(TcpStream) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
@@ -199,27 +250,13 @@ async fn serve<F>(
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            (client, _) = accept(&listener) => if connections.len() < max_connections {
-                connections.spawn(relay(client));
+            (client, _) = accept(&listener) => match Arc::clone(&slots.free).try_acquire_owned() {
+                Ok(slot) => {
+                    connections.spawn(relay(client).map(|()| drop(slot)));
+                }
+                Err(_exhausted) => slots.refusals.send_replace(()),
             },
             Some(_ended) = connections.join_next() => {}
         }
     }
-}
-
-async fn relay_to_first_running(client: TcpStream, routes: Vec<ClientRoute>) {
-    for limit in PROBE_TIMEOUTS {
-        for route in &routes {
-            if let Ok(Ok(())) = timeout(limit, probe(route.kafka_port)).await {
-                return connection::relay(client, route.clone()).await;
-            }
-        }
-    }
-}
-
-/// The kernel also accepts connections for a paused node, but only a running one closes its side.
-async fn probe(port: u16) -> io::Result<()> {
-    let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
-    node.shutdown().await?;
-    node.peek(&mut [0]).await.map(drop)
 }

@@ -66,7 +66,7 @@ impl Relays {
             data: RelayRuntime::open("relays")?,
         };
         let _entered = runtimes.pings.handle().enter();
-        let nodes: BTreeSet<NodeId> = (1..=plan.0.len() as u64).map(NodeId).collect();
+        let nodes: BTreeSet<NodeId> = (1..=plan.nodes.len() as u64).map(NodeId).collect();
         let mut edges = Vec::new();
         let mut controls = Vec::new();
         for from in &nodes {

@@ -78,6 +78,10 @@ impl LaunchedCluster {
         self.ports[node.position()]
     }
 
+    pub(super) fn port_base(&self) -> u16 {
+        self.base.parse().expect("the base is a port")
+    }
+
     pub(super) fn log(&self, node: NodeId) -> String {
         let log = std::fs::read(&self.logs[node.position()]).unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()

@@ -89,6 +89,11 @@ impl Cluster {
         NODES.map(|node| self.kafka(node)).to_vec()
     }
 
+    /// The address that belongs to the cluster, and not to a node.
+    pub(crate) fn bootstrap_port(&self) -> BrokerAddress {
+        BrokerProfile::anonymous().on_loopback(self.launched.port_base())
+    }
+
     pub(crate) fn kafka(&self, node: NodeId) -> BrokerAddress {
         BrokerProfile::anonymous().on_loopback(self.launched.ports(node).kafka)
     }

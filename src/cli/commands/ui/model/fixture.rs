@@ -46,6 +46,7 @@ pub(crate) fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
         sync_delay_us: None,
         leaving: false,
         metadata: MetadataStatus {
+            log_start: 0,
             leader: Some(NodeId(1)),
             term: 1,
             applied: 12,
@@ -81,7 +82,9 @@ pub(crate) fn cluster() -> ClusterStatus {
         term: Some(1),
         took_ms: Some(212.4),
         phases: Vec::new(),
-        bootstrap: "127.0.0.1:9092,127.0.0.1:9192,127.0.0.1:9292".into(),
+        bootstrap: "127.0.0.1:9092".into(),
+        page_port: 9095,
+        limits: Vec::new(),
         nodes: (1..=3).map(view).collect(),
         faults: Vec::new(),
         leaderless_partitions: Vec::new(),

@@ -43,7 +43,7 @@ pub(super) async fn brokers(cluster: &ClusterName) -> Result<Vec<BrokerAddress>,
     let supervisor = ClusterHandle::connect(&user_dirs(), cluster).await?;
     let spec = load_spec(&user_dirs(), cluster)?;
     let profile = supervisor.broker_profile(&spec);
-    let ports = spec.ports.0.iter();
+    let ports = spec.ports.nodes.iter();
     Ok(ports
         .map(|ports| profile.on_loopback(ports.kafka))
         .collect())

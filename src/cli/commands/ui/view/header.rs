@@ -34,18 +34,15 @@ pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rec
     if let Some(status) = model.status() {
         let used: usize = spans.iter().map(Span::width).sum();
         let room = usize::from(area.width).saturating_sub(used);
-        spans.push(theme.span(Tone::Quiet, addresses(&status.bootstrap, room)));
+        spans.push(theme.span(Tone::Quiet, address(&status.bootstrap, room)));
     }
     frame.render_widget(Line::from(spans), area);
 }
 
-/// All addresses if they fit, otherwise the first one. An address is never cut.
-fn addresses(bootstrap: &str, room: usize) -> String {
-    let first = bootstrap.split(',').next().unwrap_or_default();
-    let choices = [format!("  {bootstrap}"), format!("  {first},…")];
-    choices
-        .into_iter()
-        .find(|text| text.chars().count() <= room)
+/// The bootstrap address if it fits. It is never cut.
+fn address(bootstrap: &str, room: usize) -> String {
+    Some(format!("  {bootstrap}"))
+        .filter(|text| text.chars().count() <= room)
         .unwrap_or_default()
 }
 

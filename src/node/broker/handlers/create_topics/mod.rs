@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_model::configs::{self, ConfigLayers, DefaultValueInputs};
-use chronik_model::{NodeId, NodeSpec};
+use chronik_model::{Limit, NodeId, NodeSpec};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{
@@ -19,7 +19,8 @@ use super::checks::{check_new_name, check_replicas, duplicates};
 use super::view::ClusterView;
 use super::{HandlerContext, bounded_timeout, text};
 use crate::cluster::{ApiError, CreateMode, NewTopic};
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::{MetadataImage, TopicImage, is_exempt_from_limit};
+use crate::report::report_limit;
 
 /// Requests the default number of partitions or replication factor (KIP-464).
 const DEFAULT: i32 = -1;
@@ -162,6 +163,9 @@ impl NewTopicValidator<'_> {
     }
 
     fn count(&mut self, new: &NewTopic) -> Result<(), ApiError> {
+        if is_exempt_from_limit(&new.name) {
+            return Ok(());
+        }
         let settings = &self.spec.settings;
         let default = settings.num_partitions() as usize;
         let requested = match &new.assignments {
@@ -174,6 +178,7 @@ impl NewTopicValidator<'_> {
             self.partitions += requested;
             return Ok(());
         }
+        report_limit(Limit::Partitions(limit));
         let message = format!(
             "{requested} more partitions would make {}, but the limit is {limit}: create \
              fewer, or start the cluster with --set max.partitions=N",

@@ -45,7 +45,7 @@ fn image_of(id: TopicId) -> MetadataImage {
         configs: BTreeMap::new(),
     };
     MetadataImage {
-        topics: BTreeMap::from([("t".to_owned(), Arc::new(topic))]),
+        topics: [topic].into_iter().collect(),
         ..MetadataImage::default()
     }
 }

@@ -1,23 +1,19 @@
 //! Tests of offsets whose topic is deleted, or deleted and created again.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use super::*;
 use crate::metadata::{MetadataImage, TopicImage};
 
 /// Metadata with these topics.
 fn image(topics: &[(&str, TopicId)]) -> MetadataImage {
-    let topic = |(name, id): &(&str, TopicId)| {
-        let topic = TopicImage {
-            name: (*name).to_owned(),
-            id: *id,
-            created_at: 0,
-            next_producer_id: 0,
-            partitions: Vec::new(),
-            configs: BTreeMap::new(),
-        };
-        (topic.name.clone(), Arc::new(topic))
+    let topic = |(name, id): &(&str, TopicId)| TopicImage {
+        name: (*name).to_owned(),
+        id: *id,
+        created_at: 0,
+        next_producer_id: 0,
+        partitions: Vec::new(),
+        configs: BTreeMap::new(),
     };
     MetadataImage {
         topics: topics.iter().map(topic).collect(),

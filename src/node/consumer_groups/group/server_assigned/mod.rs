@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 pub(crate) use assignor::Assignor;
-use chronik_model::TopicId;
+use chronik_model::{Limit, TopicId};
 pub(crate) use heartbeat::{
     GroupContext, Heartbeat, HeartbeatAccepted, JOIN_EPOCH, STATIC_LEAVE_EPOCH,
 };
@@ -26,6 +26,7 @@ use topics::SubscribedTopics;
 pub(crate) use topics::{Subscription, compile_pattern};
 
 use super::{AssignmentProtocol, CommitIdentity, OffsetChange};
+use crate::consumer_groups::limits;
 use crate::metadata::MetadataImage;
 use crate::planted_bugs;
 
@@ -273,7 +274,7 @@ impl ServerAssignedGroup {
         let member = match predecessor.and_then(|old| self.members.remove(&old)) {
             Some(member) => member,
             None if self.members.len() >= max_size => {
-                return Err(ResponseError::GroupMaxSizeReached);
+                return Err(limits::refuse(Limit::GroupMembers(max_size)));
             }
             None => {
                 self.begin_epoch();

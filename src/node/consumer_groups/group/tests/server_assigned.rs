@@ -25,7 +25,9 @@ fn image(partitions: usize) -> MetadataImage {
     });
     MetadataImage {
         applied: partitions as u64,
-        topics: [("orders".into(), serde_json::from_value(topic).unwrap())].into(),
+        topics: [serde_json::from_value(topic).unwrap()]
+            .into_iter()
+            .collect(),
         ..MetadataImage::default()
     }
 }

@@ -3,6 +3,7 @@ use proptest::prelude::*;
 
 use super::super::{BatchKey, SequenceCheck};
 use super::*;
+use crate::partition::producers::tests::clock;
 
 const PRODUCER: i64 = 7;
 
@@ -173,13 +174,13 @@ fn a_producer_with_an_open_transaction_never_expires() {
     const DAY: i64 = PRODUCER_ID_EXPIRATION.as_millis() as i64;
     let mut table = ProducerTable::default();
     append(&mut table, PRODUCER, 10);
-    table.set_time(DAY);
-    table.set_time(9 * DAY);
+    table.set_time(clock(DAY));
+    table.set_time(clock(9 * DAY));
     assert_eq!(table.first_unstable_offset(), Some(10));
     assert!(table.transaction_guard(PRODUCER).is_open(0));
     table.end_transaction(&marker(TransactionResult::Abort), 11);
-    table.set_time(10 * DAY);
-    table.set_time(18 * DAY);
+    table.set_time(clock(10 * DAY));
+    table.set_time(clock(18 * DAY));
     assert_eq!(table.states().count(), 0);
 }
 

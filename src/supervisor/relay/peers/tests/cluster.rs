@@ -34,7 +34,12 @@ impl Cluster {
             });
             nodes.push(listener);
         }
-        let relays = Relays::start(&PortPlan(plan), &chronik_model::Engine::Own).unwrap();
+        let plan = PortPlan {
+            bootstrap: 0,
+            page: 0,
+            nodes: plan,
+        };
+        let relays = Relays::start(&plan, &chronik_model::Engine::Own).unwrap();
         Self { relays, nodes }
     }
 

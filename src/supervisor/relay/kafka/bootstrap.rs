@@ -1,0 +1,79 @@
+//! Forwards a connection to a bootstrap port to a node that runs.
+//!
+//! Many clients know only one address, which must work after a kill. Metadata never names a bootstrap port, so clients use
+//! it only to find the brokers, as they use a load balancer in production.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::connection::{self, ClientRoute};
+
+/// A paused node delays a new client by this time.
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+/// If no node has answered the first probes, the machine may be busy. So the timeout doubles up to this value.
+const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// How long a connection waits for nodes that are starting or paused. This is the request timeout of most clients.
+const NODE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The way from a bootstrap port to one node.
+#[derive(Debug, Clone)]
+pub(super) enum BootstrapTarget {
+    /// The node's Kafka port. The bytes pass unchanged, so TLS and SASL end at the node.
+    Node(u16),
+    /// The connection gets the faults and the recording of the node's relay.
+    Relay(Box<ClientRoute>),
+}
+
+impl BootstrapTarget {
+    fn kafka_port(&self) -> u16 {
+        match self {
+            Self::Node(port) => *port,
+            Self::Relay(route) => route.kafka_port,
+        }
+    }
+}
+
+/// Serves `client` through the first of `targets` whose node runs. Closes the connection if none does in time.
+pub(super) async fn forward(client: TcpStream, targets: Vec<BootstrapTarget>) {
+    match timeout(NODE_TIMEOUT, first_running(&targets)).await {
+        // The client sees the error too, and reconnects.
+        Ok(BootstrapTarget::Node(port)) => drop(copy(client, *port).await),
+        Ok(BootstrapTarget::Relay(route)) => {
+            connection::relay(client, ClientRoute::clone(route)).await;
+        }
+        Err(_elapsed) => {}
+    }
+}
+
+async fn first_running(targets: &[BootstrapTarget]) -> &BootstrapTarget {
+    let mut limit = FIRST_PROBE_TIMEOUT;
+    loop {
+        for target in targets {
+            if let Ok(Ok(())) = timeout(limit, probe(target.kafka_port())).await {
+                return target;
+            }
+        }
+        limit = MAX_PROBE_TIMEOUT.min(2 * limit);
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The kernel also accepts connections for a paused node, but only a running one closes its side.
+async fn probe(port: u16) -> io::Result<()> {
+    let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    node.shutdown().await?;
+    node.peek(&mut [0]).await.map(drop)
+}
+
+async fn copy(mut client: TcpStream, port: u16) -> io::Result<()> {
+    let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    client.set_nodelay(true)?;
+    node.set_nodelay(true)?;
+    copy_bidirectional(&mut client, &mut node).await.map(drop)
+}

@@ -1,0 +1,44 @@
+//! A stall of the whole machine is no failure of a coordinator.
+
+use std::time::Duration;
+
+use chronik_client::admin::{Admin, CoordinatorOf};
+
+use crate::support::cluster::{Cluster, Data};
+use crate::support::wait::until;
+
+/// The nodes are fenced after the longer pause, but not after the shorter one.
+#[tokio::test]
+async fn a_group_request_waits_through_a_pause_of_all_nodes() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic("orders", 1).await;
+    cluster
+        .run("group reset billing --topic orders --to end")
+        .await;
+    let found = cluster
+        .controller()
+        .await
+        .find_coordinator(CoordinatorOf::Group, "billing")
+        .await;
+    let address = cluster.kafka(found.unwrap().node);
+    let coordinator = Admin::connect(&address, Duration::from_secs(30))
+        .await
+        .unwrap();
+    for pause in ["1600ms", "4500ms"] {
+        until("the coordinator answers", async || {
+            coordinator
+                .group_offsets("billing")
+                .await
+                .map_err(|error| error.to_string())
+        })
+        .await;
+        cluster.run(&format!("pause all --for {pause}")).await;
+        for _ in 0..100 {
+            assert_eq!(
+                coordinator.group_offsets("billing").await.unwrap().len(),
+                1,
+                "{pause}"
+            );
+        }
+    }
+}

@@ -1,27 +1,37 @@
 """What a user waits for besides records, and what a cluster costs while it is not used."""
 
 import os
+import subprocess
 import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from multiprocessing import get_context
 from pathlib import Path
 
-from registries import HERE, run
+from applications import command
+from registries import HERE, PROGRAMS, run
 
 from .subject import ROUNDS, Usage, election_ms, in_turns, running
 
 FEW, MANY = 10, 1000
 # The seconds after a topic's creation that do not count as idle, and the seconds of one sample.
 SETTLING, SAMPLE = 20, 5
-OLD_TOPICS, TOPICS_AT_ONCE = 20_000, 100
+OLD_TESTS = 20_000
+SHORT_EXPIRY = [
+    "offsets.retention.minutes=1",
+    "offsets.retention.check.interval.ms=1000",
+    "producer.id.expiration.ms=20000",
+    "transactional.id.expiration.ms=20000",
+]
 STARTS = 2000
 STARTS_AT_ONCE = 8
 # All clusters of a user share these, so they stay.
 SHARED_DIRECTORIES = {"chronik-dev", "chronik-dev/clusters", "chronik-dev/supervisors"}
 # In seconds.
 BUILD_TIMEOUT = 3 * 3600
+HISTORY_TIMEOUT = 3600
 
 
 @contextmanager
@@ -80,25 +90,18 @@ def commands(subjects, figures):
             run(subject.binary, "scenario", "all")
 
 
-def add_history(cluster):
-    for first in range(0, OLD_TOPICS, TOPICS_AT_ONCE):
-        names = [f"old-{number}" for number in range(first, first + TOPICS_AT_ONCE)]
-        cluster.run("topic", "create", *names)
-        cluster.run("produce", names[0], "--count", "10")
-        cluster.run("group", "reset", names[0], "--topic", "few", "--to", "end")
-        cluster.run("topic", "delete", *names)
-
-
 def start_after_history(subjects, figures):
-    """`up` after SIGKILL of all nodes. Both clusters have one topic of 10 partitions. In one of them, 20,000 other topics
-    were created and deleted before.
+    """`up` after SIGKILL of all nodes. Both clusters have the same topics. One of them has served 20,000 tests before,
+    each with a topic, a group and a transactional producer of its own. The topics were deleted, and the groups and
+    producers have expired.
     """
-    with subjects[0].cluster() as new, subjects[0].cluster() as old:
-        clusters = {"new": new, "after 20,000 topics": old}
-        for cluster in clusters.values():
+    subject = replace(subjects[0], settings=SHORT_EXPIRY)
+    with subject.cluster() as new, subject.cluster() as old:
+        for cluster, tests in (new, 1), (old, OLD_TESTS):
             cluster.run("topic", "create", "few", "--partitions", str(FEW))
-            cluster.run("group", "reset", "billing", "--topic", "few", "--to", "end")
-        add_history(old)
+            history = [*command(PROGRAMS / "history.py"), cluster.bootstrap, str(tests), "few"]
+            subprocess.run(history, check=True, timeout=HISTORY_TIMEOUT)
+        clusters = {"new": new, f"after {OLD_TESTS:,} tests": old}
         for number, (name, cluster) in enumerate(in_turns(clusters.items())):
             cluster.run("kill", "all")
             cluster.run("down")

@@ -29,7 +29,7 @@ export type Config = Record<string, string | number | boolean>;
 /** Runs until `close`, or the end of this process. */
 export interface Cluster {
   readonly name: string;
-  /** Addresses, separated by commas. */
+  /** The address for a Kafka client. It works while any node runs. */
   readonly bootstrapServers: string;
   readonly schemaRegistryUrl: string | undefined;
   /** The addresses and security settings for a client, with the names of librdkafka. */

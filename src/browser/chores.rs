@@ -27,13 +27,13 @@ enum Chore {
     },
     ResetGroup {
         group: String,
-        to: LogEnd,
+        to: ResetTarget,
     },
 }
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum LogEnd {
+enum ResetTarget {
     Earliest,
     Latest,
 }
@@ -83,7 +83,7 @@ fn explain_policy(error: CallError) -> BrowseError {
 }
 
 /// Moves the offsets of all topics that the group has read.
-async fn reset_group(admin: &ClusterAdmin, name: &str, to: LogEnd) -> Result<()> {
+async fn reset_group(admin: &ClusterAdmin, name: &str, to: ResetTarget) -> Result<()> {
     let group = admin.group(name).await?.ok_or(BrowseError::NoGroup)?;
     if !group.members.is_empty() {
         return Err(BrowseError::ActiveGroup);
@@ -95,8 +95,8 @@ async fn reset_group(admin: &ClusterAdmin, name: &str, to: LogEnd) -> Result<()>
             .await?
             .into_iter()
             .map(|(partition, range)| match to {
-                LogEnd::Earliest => (partition, range.start),
-                LogEnd::Latest => (partition, range.end),
+                ResetTarget::Earliest => (partition, range.start),
+                ResetTarget::Latest => (partition, range.end),
             })
             .collect();
         admin.commit(name, &topic, &offsets).await?;

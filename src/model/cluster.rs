@@ -123,7 +123,7 @@ pub struct PortPlan {
 }
 
 /// One port of a [`PortPlan`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct PlannedPort {
     /// `None` for a port of the whole cluster.
     pub node: Option<NodeId>,

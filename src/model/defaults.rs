@@ -81,10 +81,25 @@ pub const FIRST_FRAME_BYTES: usize = 64 << 10;
 pub const MAX_CONNECTIONS: usize = 1024;
 /// Maximum number of partitions in a cluster, unless `max.partitions` is set. A partition costs memory, but no open file.
 pub const MAX_PARTITIONS: usize = 10_000;
+/// The timeouts for new partitions grow by this time for each one. A partition takes about 2 ms on two idle cores.
+pub const TIME_PER_PARTITION: Duration = Duration::from_millis(10);
 /// The segment files that a node keeps open, however many partitions it has.
 pub const MAX_OPEN_SEGMENT_FILES: usize = 384;
 /// The other files of a node that are not connections of Kafka clients: its write-ahead log, peers and HTTP clients.
 pub const OTHER_OPEN_FILES: usize = 128;
+/// A node accepts this many clients under any limit of open files. With few partitions, its storage needs few files.
+pub const MIN_CONNECTIONS: usize = 64;
+/// The metadata lists this many ids of deleted topics. A node that has missed more deletions removes the logs of all
+/// topics that it does not know, after a majority has confirmed its metadata.
+pub const MAX_DELETED_TOPIC_IDS: usize = 1000;
+/// A segment of the metadata log is this many times smaller than `log.segment.bytes`. Each ends with a snapshot, and a start
+/// replays the entries after the last snapshot. So a scenario with small segments gets a snapshot every few entries.
+pub const METADATA_SEGMENT_DIVISOR: u64 = 1024;
+/// The bounds of that size. The upper one is about 400 entries.
+pub const METADATA_SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 1 << 10..=64 << 10;
+/// How long a group request waits for a coordinator that leads, but accepts no writes. After a stall of the machine, the
+/// coordinator needs one round trip to its peers. A longer wait would delay the clients of an isolated coordinator.
+pub const GROUP_RESUME_WAIT: Duration = Duration::from_secs(1);
 /// `status` and `doctor` show a limit for this long after it has refused something.
 pub const LIMIT_SHOWN_FOR: Duration = Duration::from_mins(10);
 /// In a stored cluster, a node's log of this size becomes `node.log.1`. That is about 15,000 lines.

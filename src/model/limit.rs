@@ -23,10 +23,12 @@ pub enum Limit {
     TransactionalIds(usize),
     /// For each node.
     Connections(usize),
+    /// For each HTTP port.
+    HttpConnections(usize),
     /// For each process.
     OpenFiles(u64),
     /// Bytes of a node's memory for unfinished requests, and for unread responses.
-    RequestBytes(usize),
+    ConnectionBytes(usize),
 }
 
 impl Limit {
@@ -40,7 +42,7 @@ impl Limit {
                 "delete groups, or start the cluster with a lower --set offsets.retention.minutes=N"
             }
             Self::GroupMembers(_) => {
-                "use fewer consumers, or raise group.max.size, which allows up to 1000"
+                "use fewer consumers in the group; the setting cannot be higher than 1000"
             }
             Self::GroupBytes(_) => "use fewer consumers, or subscribe to fewer topics",
             Self::CoordinatorBytes(_) => {
@@ -55,10 +57,11 @@ impl Limit {
             Self::Connections(_) => {
                 "close unused clients, or start the cluster with --set max.connections=N"
             }
+            Self::HttpConnections(_) => "send fewer HTTP requests at the same time",
             Self::OpenFiles(_) => {
                 "close unused clients, or raise the hard limit (ulimit -Hn) and start the cluster again"
             }
-            Self::RequestBytes(_) => {
+            Self::ConnectionBytes(_) => {
                 "resume or close the clients that have stopped in the middle of a request or a response"
             }
         }
@@ -96,8 +99,9 @@ impl fmt::Display for Limit {
                 "{count} transactional ids in a partition of __transaction_state"
             ),
             Self::Connections(count) => write!(f, "{count} connections (max.connections)"),
+            Self::HttpConnections(count) => write!(f, "{count} connections to an HTTP port"),
             Self::OpenFiles(count) => write!(f, "{count} open files"),
-            Self::RequestBytes(bytes) => write!(
+            Self::ConnectionBytes(bytes) => write!(
                 f,
                 "{} MiB of memory for requests and responses",
                 bytes >> 20

@@ -18,6 +18,7 @@ mod leadership;
 mod link;
 mod logging;
 mod metadata;
+mod pacing;
 mod partition;
 mod planted_bugs;
 mod raft;

@@ -1,29 +1,17 @@
 //! Reports from the node to its parent: JSON lines on stdout.
 
-use std::collections::BTreeMap;
 use std::io::Write;
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
 
-use chronik_model::{Limit, NodeReport};
+use chronik_model::NodeReport;
+use chronik_ports::LimitReports;
 
-/// A client may retry thousands of times a second.
-const LIMIT_REPORT_PAUSE: Duration = Duration::from_secs(10);
-
-/// Names a limit that has refused something, in the log and for `status` and `doctor`.
-pub(crate) fn report_limit(limit: Limit) {
-    static REPORTED_AT: Mutex<BTreeMap<Limit, Instant>> = Mutex::new(BTreeMap::new());
-    let mut reported_at = REPORTED_AT.lock().unwrap_or_else(PoisonError::into_inner);
-    if reported_at
-        .get(&limit)
-        .is_some_and(|at| at.elapsed() < LIMIT_REPORT_PAUSE)
-    {
-        return;
+/// Names each limit that refuses something, in the log and for `status` and `doctor`. Never returns.
+pub(crate) async fn forward_limit_reports(mut reports: LimitReports) {
+    loop {
+        let limit = reports.next().await;
+        tracing::warn!("the node has reached {limit}; {}", limit.remedy());
+        report(&NodeReport::LimitReached { limit });
     }
-    reported_at.insert(limit, Instant::now());
-    drop(reported_at);
-    tracing::warn!("the node has reached {limit}; {}", limit.remedy());
-    report(&NodeReport::LimitReached { limit });
 }
 
 /// Sends `report` to the parent process as one JSON line on stdout. Write errors are ignored. They mean that the parent

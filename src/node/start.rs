@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use chronik_model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec};
+use chronik_ports::LimitReports;
 use chronik_ports::http::Access;
 use futures::future::{join, join_all};
 use tokio::sync::{mpsc, watch};
@@ -12,9 +13,9 @@ use tokio_util::task::TaskTracker;
 
 use super::broker::Broker;
 use super::cluster::{
-    Cluster, KafkaPortGate, Readiness, monitor_disk_space, purge_metadata_log, reconcile_replicas,
-    run_metadata_contact, run_node_maintenance, run_preferred_leaders, run_readiness,
-    run_reassignments, run_recovery,
+    Cluster, FenceTimer, KafkaPortGate, Readiness, monitor_disk_space, purge_metadata_log,
+    reconcile_replicas, run_metadata_contact, run_node_maintenance, run_preferred_leaders,
+    run_readiness, run_reassignments, run_recovery,
 };
 use super::error::FatalError;
 use super::identity::{self, StoredIndex};
@@ -240,6 +241,9 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
 
 fn spawn_background_work(cluster: &Cluster, leaving: watch::Receiver<bool>) {
     let tasks = &cluster.tasks;
+    tasks.spawn(crate::report::forward_limit_reports(
+        LimitReports::subscribe(),
+    ));
     tasks.spawn(run_recovery(cluster.clone()));
     tasks.spawn(reconcile_replicas(cluster.clone()));
     tasks.spawn(purge_metadata_log(cluster.clone()));
@@ -312,7 +316,8 @@ async fn connect(
         partitions: Arc::default(),
         producer_ids: Arc::default(),
         stuck: Arc::default(),
-        last_pause: Arc::default(),
+        initializer_queue: Arc::default(),
+        fence_timer: Arc::new(FenceTimer::new(std::time::Instant::now()).into()),
         spec: Arc::new(spec),
     };
     Ok((cluster, requests))

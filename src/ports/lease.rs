@@ -14,7 +14,7 @@ use super::plan::PlanError;
 
 /// A port of the plan that another process uses.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("port {port} ({service}{}) is taken{}", of(*node), by(holder.as_ref()))]
+#[error("port {port} ({service}{}) is taken{}", of_node(*node), by(holder.as_ref()))]
 pub struct PortTaken {
     pub port: u16,
     pub service: Service,
@@ -24,7 +24,7 @@ pub struct PortTaken {
     pub holder: Option<PortHolder>,
 }
 
-fn of(node: Option<NodeId>) -> String {
+fn of_node(node: Option<NodeId>) -> String {
     node.map_or_else(String::new, |node| format!(" of {node}"))
 }
 

@@ -21,6 +21,7 @@ mod acquire;
 mod holder;
 pub mod http;
 mod lease;
+mod limit_reports;
 mod locks;
 mod loopback;
 mod plan;
@@ -30,6 +31,7 @@ mod tests;
 pub use acquire::{AcquiredPorts, PlanPolicy, acquire};
 pub use holder::{PortHolder, holder_of};
 pub use lease::{LeaseError, PortLease, PortTaken, find_taken, lease};
+pub use limit_reports::{LimitReports, report_limit};
 pub use locks::{LockError, PortLocks, create_private_dir};
 pub use loopback::{
     ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,

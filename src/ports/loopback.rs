@@ -7,10 +7,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::task::Poll;
 use std::time::Duration;
 
-use chronik_model::Service;
+use chronik_model::{Limit, Service};
 use chronik_platform::HOLDS_PORTS;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
+
+use crate::report_limit;
 
 /// Maximum number of connections that wait in the kernel until the node accepts them.
 const BACKLOG: i32 = 1024;
@@ -199,6 +201,9 @@ pub async fn accept(listeners: &[TcpListener]) -> (TcpStream, SocketAddr) {
         match accepted.await {
             Ok(accepted) => return accepted,
             Err(error) => {
+                if error.raw_os_error() == Some(nix::libc::EMFILE) {
+                    report_limit(Limit::OpenFiles(chronik_platform::open_file_limit()));
+                }
                 tracing::warn!(%error, "cannot accept a connection; will retry");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }

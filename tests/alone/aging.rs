@@ -55,7 +55,7 @@ async fn a_second_history_adds_at_most_a_tenth_to_memory_and_disk() {
     cluster.assert_no_panic();
 }
 
-/// Node 1 is never killed, so its memory shows whatever a process fails to forget.
+/// Node 1 and the supervisor are never killed, so their memory shows whatever a process fails to forget.
 async fn age(cluster: &Cluster, first_step: usize) -> Costs {
     let brokers = BrokerAddresses::Direct(cluster.bootstrap());
     for step in first_step..first_step + STEPS {

@@ -1,9 +1,10 @@
-//! Clusters with hundreds of partitions.
+//! Clusters with hundreds or thousands of partitions.
 
 use chronik_client::admin::NewTopic;
 use chronik_model::NodeId;
 
 use crate::support::cluster::{Cluster, Data, SOON};
+use crate::support::user::User;
 use crate::support::wait::until;
 use crate::{TURN, produce};
 
@@ -64,6 +65,22 @@ async fn hundreds_of_partitions_get_leaders_after_a_restart() {
     cluster.up_again().await;
     for name in TOPICS {
         cluster.in_sync(name).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "takes both cores for about a minute"]
+async fn three_thousand_partitions_survive_a_kill_and_a_restart_with_few_open_files() {
+    let _turn = TURN.lock().await;
+    let user = User::new();
+    let run = |command: &str| user.script(&format!("ulimit -n 10240; chronik-dev {command}"));
+    run("up -d");
+    run("topic create wide --partitions 3000");
+    for (round, fault) in (1..).zip(["kill leader", "start all", "down; chronik-dev up -d"]) {
+        run(fault);
+        run("produce wide --count 10000");
+        let records = run("consume wide --from-beginning").lines().count();
+        assert_eq!(records, round * 10_000, "after {fault}");
     }
 }
 

@@ -5,8 +5,6 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::time::Duration;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::support::user::{User, describe_output, gone_within, pids};
@@ -163,6 +161,7 @@ fn an_interrupted_command_keeps_its_exit_code_and_gets_neither_a_fail_nor_a_plai
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn run_keeps_the_exit_code_of_its_command_if_the_cluster_does_not_stop() {
     let user = User::new();
     let script = "chronik-dev status --json | tr -d '\\n'; echo; read finished; exit 9";
@@ -178,20 +177,14 @@ fn run_keeps_the_exit_code_of_its_command_if_the_cluster_does_not_stop() {
         .read_line(&mut line)
         .unwrap();
     let status: Value = serde_json::from_str(&line).unwrap();
-    let supervisor = Pid::from_raw(status["data"]["supervisor_pid"].as_i64().unwrap() as i32);
-    kill(supervisor, Signal::SIGSTOP).unwrap();
+    // The supervisor stops at the end of its stdin, which never comes while the pipe has another writer.
+    let pipe = format!("/proc/{}/fd/0", status["data"]["supervisor_pid"]);
+    let _writer = std::fs::File::options().write(true).open(pipe).unwrap();
     run.stdin = None;
-    // `run` resumes a paused supervisor, and kills it after a timeout.
-    while kill(supervisor, Signal::SIGSTOP).is_ok() {
-        std::thread::sleep(Duration::from_micros(200));
-    }
     let output = run.wait_with_output().unwrap();
-    assert_eq!(
-        output.status.code(),
-        Some(9),
-        "{}",
-        describe_output(&output)
-    );
+    let described = describe_output(&output);
+    assert_eq!(output.status.code(), Some(9), "{described}");
+    assert!(described.contains("did not stop"), "{described}");
     gone_within(&pids(&status["data"]), Duration::from_secs(20));
 }
 

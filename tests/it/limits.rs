@@ -26,6 +26,8 @@ async fn the_limit_of_partitions_is_named_and_exempts_the_internal_topics() {
     assert!(!user.ok(&["status"]).contains("limit"));
     user.fails(&["topic", "create", "invoices"], 5, "max.partitions");
     assert_named(&user, "the limit of 2 partitions (max.partitions)").await;
+    let huge = ["topic", "create", "_schemas", "--partitions", "2000000000"];
+    user.fails(&huge, 5, "max.partitions");
 }
 
 #[tokio::test]

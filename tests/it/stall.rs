@@ -1,8 +1,10 @@
 //! A stall of the whole machine is no failure of a coordinator.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::admin::{Admin, BrokerAddresses, CoordinatorOf};
 
 use crate::support::cluster::{Cluster, Data};
 use crate::support::wait::until;
@@ -41,4 +43,27 @@ async fn a_group_request_waits_through_a_pause_of_all_nodes() {
             );
         }
     }
+}
+
+#[tokio::test]
+async fn offset_commits_that_are_in_progress_succeed_after_a_pause_of_all_nodes() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.create_topic("orders", 1).await;
+    cluster
+        .run("group reset billing --topic orders --to end")
+        .await;
+    let brokers = BrokerAddresses::Direct(cluster.bootstrap());
+    let admin = brokers.connect().await.unwrap();
+    let offsets = BTreeMap::from([(0, 0)]);
+    let has_resumed = Cell::new(false);
+    let pause = async {
+        cluster.run("pause all --for 2500ms").await;
+        has_resumed.set(true);
+    };
+    let commit = async {
+        while !has_resumed.get() {
+            admin.commit("billing", "orders", &offsets).await.unwrap();
+        }
+    };
+    tokio::join!(pause, commit);
 }

@@ -118,8 +118,8 @@ def test_reset_restores_the_seed_and_discards_the_traffic(tmp_path, monkeypatch)
     (tmp_path / "seed").write_text('{"value": "seed"}')
     monkeypatch.chdir(tmp_path)
     with start() as cluster:
-        node, _, _ = cluster.command("status")["nodes"]
-        assert node["ports"]["kafka"] != 9092
+        assert len(cluster.command("status")["nodes"]) == 3
+        assert cluster.bootstrap_servers != "127.0.0.1:9092"
         producer = Producer({"bootstrap.servers": cluster.bootstrap_servers, "enable.idempotence": True})
         produce(producer, range(10))
         monkeypatch.chdir("/")

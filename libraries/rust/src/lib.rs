@@ -83,7 +83,7 @@ impl Cluster {
         Self::prepare(cli, options.topics, Some(supervisor))
     }
 
-    /// Addresses, separated by commas.
+    /// The address for a Kafka client. It works while any node runs.
     pub fn bootstrap_servers(&self) -> &str {
         &self.env["BOOTSTRAP_SERVERS"]
     }

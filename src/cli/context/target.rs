@@ -19,6 +19,7 @@ use super::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
+use crate::cli::output::render::first_few;
 
 /// After this time without a leader, a partition is reported as unavailable. An election takes less
 /// than a second, so the partition will not get a leader by itself.
@@ -313,8 +314,7 @@ impl Target {
 
 /// A message such as `no leader for orders/0, orders/1`.
 pub(crate) fn no_leader_message(partitions: &[LeaderlessPartition]) -> String {
-    let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
-    format!("no leader for {}", partitions.join(", "))
+    format!("no leader for {}", first_few(partitions).join(", "))
 }
 
 fn with_facts(failure: Failure, reasons: &[CallError]) -> Failure {

@@ -15,7 +15,7 @@ mod view;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chronik_model::{NodeId, TopicId};
+use chronik_model::{NodeId, TopicId, defaults};
 pub use cluster::{BrokerAddresses, ClusterAdmin, GroupDescription, OffsetRanges};
 pub use configs::{ConfigEntry, ConfigSource};
 use kafka_protocol::messages::create_topics_request::{
@@ -24,8 +24,8 @@ use kafka_protocol::messages::create_topics_request::{
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
-    InitProducerIdRequest, MetadataRequest, TopicName,
+    BrokerId, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
+    DescribeQuorumRequest, InitProducerIdRequest, MetadataRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 pub use offsets::{Coordinator, CoordinatorOf, OffsetSpec, group_id};
@@ -171,12 +171,25 @@ impl Admin {
     }
 
     async fn create(&self, topic: CreatableTopic) -> Result<Option<TopicId>, CallError> {
-        let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(self.timeout_ms());
-        let created = self.only(self.call(request).await?.topics)?;
+        let created = self.only(self.request_creation(vec![topic]).await?.topics)?;
         self.check(created.error_code, created.error_message.as_ref())?;
         Ok((!created.topic_id.is_nil()).then_some(TopicId(created.topic_id)))
+    }
+
+    /// The timeout grows with the number of partitions, because the broker waits until each has a leader.
+    async fn request_creation(
+        &self,
+        topics: Vec<CreatableTopic>,
+    ) -> Result<CreateTopicsResponse, ClientError> {
+        let partitions = topics
+            .iter()
+            .map(|topic| topic.num_partitions.max(1).cast_unsigned());
+        let partitions = partitions.fold(0, u32::saturating_add);
+        let timeout = self.timeout + defaults::TIME_PER_PARTITION * partitions;
+        let request = CreateTopicsRequest::default()
+            .with_topics(topics)
+            .with_timeout_ms(broker_timeout_ms(timeout));
+        self.connection.call(request, timeout).await
     }
 
     /// Deletes the topic `name`. Fails if the broker gives no valid response or rejects the deletion, for example
@@ -216,9 +229,13 @@ impl Admin {
     }
 
     fn timeout_ms(&self) -> i32 {
-        // The broker's timeout is shorter, so that its error arrives before the client gives up.
-        i32::try_from(self.timeout.as_millis() * 4 / 5).unwrap_or(i32::MAX)
+        broker_timeout_ms(self.timeout)
     }
+}
+
+/// The broker's timeout is shorter, so that its error arrives before the client gives up.
+fn broker_timeout_ms(client_timeout: Duration) -> i32 {
+    i32::try_from(client_timeout.as_millis() * 4 / 5).unwrap_or(i32::MAX)
 }
 
 /// Requests the metadata of `topics` from the broker at `addr`, on a new connection. `None` requests all topics. Fails

@@ -69,7 +69,8 @@ pub struct PartitionView {
 impl ClusterView {
     /// The metadata of the topic `name`; `None` if this view does not list it.
     pub fn topic(&self, name: &str) -> Option<&TopicView> {
-        self.topics.iter().find(|topic| topic.name == name)
+        let position = self.topics.binary_search_by_key(&name, |topic| &topic.name);
+        self.topics.get(position.ok()?)
     }
 
     /// The leader of a partition. `None` if the partition is not in this view, or has no leader.
@@ -105,6 +106,7 @@ impl ClusterView {
             });
             known.partitions.dedup_by_key(|partition| partition.index);
         }
+        self.topics.sort_by(|one, other| one.name.cmp(&other.name));
         self
     }
 
@@ -130,9 +132,10 @@ impl ClusterView {
 impl TopicView {
     /// The metadata of partition `index`; `None` if the topic has no such partition.
     pub fn partition(&self, index: u32) -> Option<&PartitionView> {
-        self.partitions
-            .iter()
-            .find(|partition| partition.index == index)
+        let position = self
+            .partitions
+            .binary_search_by_key(&index, |partition| partition.index);
+        self.partitions.get(position.ok()?)
     }
 }
 

@@ -13,11 +13,11 @@ use crate::error::CallError;
 
 impl Consumer {
     /// Looks up the start and end offsets of all partitions. After a retriable error, refreshes the metadata and tries
-    /// again. Fails on any other error, or once the timeout `ConsumerSettings::place_within` has passed.
+    /// again. Fails on any other error, or once one partition has taken `ConsumerSettings::place_within`.
     pub(crate) async fn find_offsets(&mut self) -> Result<(), ConsumeError> {
         let mut admins: BTreeMap<NodeId, Admin> = BTreeMap::new();
-        let give_up = Instant::now() + self.settings.place_within;
         for at in 0..self.readers.len() {
+            let give_up = Instant::now() + self.settings.place_within;
             while let Err(source) = self.find_offsets_of(at, &mut admins).await {
                 let partition = self.readers[at].partition;
                 if !source.is_retriable() {

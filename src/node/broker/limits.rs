@@ -16,9 +16,6 @@ const SHARES: usize = 4;
 /// which clients fetch from one partition by default.
 const SCARCE_BELOW: usize = 32;
 
-/// A node with few partitions does not need all the files that its storage may open.
-const MIN_CONNECTIONS: usize = 64;
-
 #[derive(Debug, Clone)]
 pub(super) struct Limits {
     /// Maximum number of open connections.
@@ -81,14 +78,14 @@ impl Limits {
         }
     }
 
-    /// The limit that forbids another connection beside these. Clients must leave files for the storage, which cannot go
-    /// on without them.
+    /// The limit that one more connection would exceed, if there is one. Clients must leave enough files for the storage,
+    /// because a node exits if it cannot open a segment.
     pub(super) fn refusing_limit(&self, open_connections: usize) -> Option<Limit> {
         let files =
             open_connections + defaults::MAX_OPEN_SEGMENT_FILES + defaults::OTHER_OPEN_FILES;
         if open_connections >= self.connections {
             Some(Limit::Connections(self.connections))
-        } else if open_connections >= MIN_CONNECTIONS && files as u64 >= self.open_files {
+        } else if open_connections >= defaults::MIN_CONNECTIONS && files as u64 >= self.open_files {
             Some(Limit::OpenFiles(self.open_files))
         } else {
             None

@@ -12,7 +12,6 @@ use tracing::{debug, error, info};
 
 use super::connection::{self, CloseReason, ConnectionContext, FrameHandler};
 use super::stats::BrokerStats;
-use crate::report::report_limit;
 
 /// After shutdown, connections end on their own within [`Limits::drain`](super::limits::Limits).
 /// Connections that are still open this much later are aborted.
@@ -40,7 +39,7 @@ pub(super) async fn serve<S: FrameHandler>(
             (stream, client) = chronik_ports::accept(&listeners) => {
                 if let Some(limit) = shared.limits.refusing_limit(connections.len()) {
                     stats.refused.add(1);
-                    report_limit(limit);
+                    chronik_ports::report_limit(limit);
                     continue;
                 }
                 stats.accepted.add(1);

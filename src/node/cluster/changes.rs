@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::{GroupId, Limit, MetadataOutcome, NodeId, TopicId, defaults};
+use chronik_ports::report_limit;
 use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
@@ -24,7 +25,6 @@ use crate::metadata::{
     Command, MetadataImage, PRODUCER_ID_BLOCK, PartitionImage, Reassignment, RecordLoss, TopicImage,
 };
 use crate::raft::{ApplyResult, WriteError};
-use crate::report::report_limit;
 
 /// Timeout of a request to the metadata leader.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -19,6 +19,8 @@ use crate::metadata::Command;
 
 /// Timeout of a metadata change. A later tick proposes a failed change again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node with more replicas looks at them only as often as an idle node does. Each takes about 20 µs.
+const MAX_REPLICAS_PER_SECOND: usize = 2000;
 
 /// Removes the entries of the metadata log that snapshots have replaced. Runs until shutdown.
 pub(crate) async fn purge_metadata_log(cluster: Cluster) {
@@ -90,7 +92,8 @@ pub(crate) async fn run_node_maintenance(
 impl Cluster {
     /// Replicas check their retention on ticks of a certain number, so an idle node keeps those too.
     fn is_partition_tick(&self, count: u64) -> bool {
-        !self.links.is_idle()
+        let replicas = self.partitions.read().expect("no holder panics").len();
+        (!self.links.is_idle() && replicas <= MAX_REPLICAS_PER_SECOND)
             || count.is_multiple_of(defaults::IDLE_PARTITION_TICKS)
             || count.is_multiple_of(self.spec.settings.retention_check_ms().div_ceil(1000))
     }

@@ -4,16 +4,17 @@
 //! no appends until it has caught up again; see `NodeContext::is_metadata_current`.
 
 use std::collections::BTreeSet;
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use chronik_model::{GroupId, NodeId, defaults};
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout_at;
 
-use super::Cluster;
 use super::requests::ForwardReadIndex;
 use super::space::hand_over_partitions;
 use super::topic_update::TopicUpdate;
+use super::{Cluster, FenceTimer};
 use crate::leadership::{next_candidate, transfer_partition_leadership};
 use crate::link::PeerTable;
 use crate::metadata::{DeletedTopic, PartitionImage, TopicImage};
@@ -24,8 +25,6 @@ use crate::raft::ReplicaNodes;
 const TRANSFER_AFTER_TICKS: u32 = 2;
 /// A fenced node hands its partitions over after this many ticks. A short fence ends earlier.
 const HAND_OVER_AFTER_TICKS: u32 = 2;
-/// A node whose tick is this late was paused, so its view of the peers is from before the pause.
-const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 
 /// Checks every second, until shutdown, that this node can reach the metadata leader. A node that loses contact may
 /// have stale metadata, so it rejects appends and transfers its partition leaderships.
@@ -36,28 +35,22 @@ pub(crate) async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
 }
 
-/// Counts time, not ticks, so that a pause of this process counts as time without contact.
 async fn fence(cluster: &Cluster) {
     let mut ticks = cluster.context.ticks.clone();
-    let mut fence_at = Instant::now() + defaults::FENCE_AFTER;
-    let mut last_tick = Instant::now();
     loop {
-        let next_tick = timeout_at(fence_at.into(), ticks.changed()).await;
-        if Instant::now() >= fence_at {
+        let deadline = cluster.lock_fence_timer().deadline();
+        let next_tick = timeout_at(deadline.into(), ticks.changed()).await;
+        let now = Instant::now();
+        let mut timer = cluster.lock_fence_timer();
+        if timer.take_expiry(now) {
             cluster.set_metadata_outdated();
-            fence_at = Instant::now() + defaults::FENCE_AFTER;
         }
         match next_tick {
-            Ok(Ok(())) => {}
+            Ok(Ok(())) if cluster.reaches_controller() => timer.on_tick_with_contact(now),
+            Ok(Ok(())) => timer.on_tick(now),
             Ok(Err(_closed)) => return,
-            Err(_elapsed) => continue,
+            Err(_elapsed) => {}
         }
-        if last_tick.elapsed() > PAUSED_AFTER {
-            *cluster.last_pause.lock().expect("no holder panics") = Some(Instant::now());
-        } else if cluster.reaches_controller() {
-            fence_at = Instant::now() + defaults::FENCE_AFTER;
-        }
-        last_tick = Instant::now();
     }
 }
 
@@ -156,8 +149,11 @@ impl Cluster {
 
     /// Whether this process was paused a moment ago. Its peers may have stopped waiting for it meanwhile.
     pub(crate) fn was_paused_lately(&self) -> bool {
-        let last_pause = *self.last_pause.lock().expect("no holder panics");
-        last_pause.is_some_and(|ended| ended.elapsed() < defaults::FENCING_TIMEOUT)
+        self.lock_fence_timer().was_paused_lately(Instant::now())
+    }
+
+    fn lock_fence_timer(&self) -> MutexGuard<'_, FenceTimer> {
+        self.fence_timer.lock().expect("no holder panics")
     }
 
     fn reaches_controller(&self) -> bool {

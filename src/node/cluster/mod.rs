@@ -6,7 +6,9 @@
 mod alter_topics;
 mod changes;
 mod failover;
+mod fence_timer;
 mod forwarding;
+mod initializer;
 mod maintenance;
 mod metadata_contact;
 mod placement;
@@ -27,6 +29,7 @@ use std::sync::{Arc, Mutex, RwLock};
 pub(crate) use alter_topics::NewPartitions;
 pub(crate) use changes::{CreateMode, too_many_partitions};
 use chronik_model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
+pub(crate) use fence_timer::FenceTimer;
 use kafka_protocol::ResponseError;
 pub(crate) use maintenance::{purge_metadata_log, run_node_maintenance};
 pub(crate) use metadata_contact::run_metadata_contact;
@@ -108,8 +111,8 @@ pub(crate) struct Cluster {
     pub partitions: Arc<RwLock<HashMap<GroupId, Arc<Partition>>>>,
     /// The producer ids that this node may still assign.
     pub producer_ids: Arc<Mutex<Range<i64>>>,
-    /// When this process has last noticed that it was paused.
-    pub last_pause: Arc<Mutex<Option<std::time::Instant>>>,
+    pub initializer_queue: Arc<initializer::InitializerQueue>,
+    pub fence_timer: Arc<Mutex<FenceTimer>>,
     /// The Raft groups that have no leader and whose replica on this node may have lost entries.
     /// The value lists the voters that must report the ends of their logs before the replica can
     /// recover.

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Cluster;
+use crate::metadata::MetadataImage;
 use crate::report::report;
 
 /// Pause between the readiness checks of a node that is not ready yet. A change of peers, leaders
@@ -17,6 +18,8 @@ const READ_INDEX_RETRY: Duration = Duration::from_millis(20);
 /// leaders. Elections take milliseconds, but a busy machine with a thousand partitions needs
 /// seconds.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The node waits longer, as long as a further partition gets a leader within this time.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The Kafka port opens after this part of that wait, because the node may already lead other
 /// partitions, whose clients need it.
 const PORT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -53,6 +56,34 @@ pub(crate) struct LeaderlessPartition {
     pub voters: usize,
 }
 
+/// The wait of a starting node for the leaders of partitions.
+struct LeaderWait {
+    since: Instant,
+    deadline: Instant,
+    fewest_leaderless: usize,
+    /// A partition that the last scan has found without a leader. No scan is needed while it has none.
+    blocker: Option<GroupId>,
+}
+
+impl LeaderWait {
+    fn new() -> Self {
+        let since = Instant::now();
+        Self {
+            since,
+            deadline: since + LEADERS_TIMEOUT,
+            fewest_leaderless: usize::MAX,
+            blocker: None,
+        }
+    }
+
+    fn note_leaderless(&mut self, count: usize) {
+        if count < self.fewest_leaderless {
+            self.fewest_leaderless = count;
+            self.deadline = self.deadline.max(Instant::now() + PROGRESS_TIMEOUT);
+        }
+    }
+}
+
 /// Lets the broker open the Kafka port once the node is ready, or waits only for leaders of partitions.
 pub(crate) struct KafkaPortGate {
     /// Tells the broker to open the Kafka port.
@@ -75,7 +106,7 @@ pub(crate) async fn run_readiness(
     let mut leaders = cluster.watch_leaders();
     let mut image = cluster.watch_image();
     let mut is_current = cluster.context.is_metadata_current.subscribe();
-    let mut waits_since = None;
+    let mut leader_wait = None;
     let mut was_ready = false;
     let mut last_report = LastReport::default();
     loop {
@@ -90,17 +121,17 @@ pub(crate) async fn run_readiness(
         let caught_up = *is_current.borrow_and_update();
         let now = match cluster.waits_for() {
             Some(reason) => {
-                waits_since = None;
+                leader_wait = None;
                 reason
             }
             None if !caught_up => Readiness::NotReady(cluster.waits_for_metadata()),
             None if *ready.borrow() == Readiness::Ready => Readiness::Ready,
             None => {
-                let since = *waits_since.get_or_insert_with(Instant::now);
-                if since.elapsed() >= PORT_TIMEOUT {
+                let wait = leader_wait.get_or_insert_with(LeaderWait::new);
+                if wait.since.elapsed() >= PORT_TIMEOUT {
                     port.open.send_replace(true);
                 }
-                cluster.waits_for_leaders(since + LEADERS_TIMEOUT)
+                cluster.waits_for_leaders(wait)
             }
         };
         if now == Readiness::Ready && !was_ready {
@@ -241,13 +272,22 @@ impl Cluster {
 
     /// Returns `Ready` when every partition with a majority of live replicas has a leader. After
     /// `until`, returns `Ready` anyway, and reports a partition without a leader as a notice.
-    fn waits_for_leaders(&self, until: Instant) -> Readiness {
-        let mut leaderless = self.leaderless_partitions().into_iter();
-        let Some(partition) = leaderless.find(|one| one.running > one.voters / 2) else {
+    fn waits_for_leaders(&self, wait: &mut LeaderWait) -> Readiness {
+        let image = self.image();
+        let live = self.live_nodes();
+        let awaits_election = |id: &GroupId| {
+            self.without_leader(&image, *id, &live)
+                .is_some_and(|partition| partition.running > partition.voters / 2)
+        };
+        if !wait.blocker.as_ref().is_some_and(awaits_election) || Instant::now() >= wait.deadline {
+            let leaderless: Vec<GroupId> = partition_ids(&image).filter(awaits_election).collect();
+            wait.note_leaderless(leaderless.len());
+            wait.blocker = leaderless.first().copied();
+        }
+        let Some(partition) = wait.blocker.map(|id| image.name_of(id)) else {
             return Readiness::Ready;
         };
-        let partition = partition.name;
-        if Instant::now() < until {
+        if Instant::now() < wait.deadline {
             return Readiness::NotReady(format!("a leader of {partition}"));
         }
         let text = format!("{partition} has no leader, although most of its voters run");
@@ -259,24 +299,38 @@ impl Cluster {
     pub(crate) fn leaderless_partitions(&self) -> Vec<LeaderlessPartition> {
         let image = self.image();
         let live = self.live_nodes();
-        let partitions = image.topics.values().flat_map(|topic| {
-            (0..)
-                .zip(&topic.partitions)
-                .map(move |(index, partition)| (topic, index, partition))
-        });
-        partitions
-            .filter(|(topic, index, _)| self.leadership(topic.group(*index)).leader.is_none())
-            .map(|(topic, index, partition)| LeaderlessPartition {
-                name: format!("{}/{index}", topic.name),
-                running: partition
-                    .original_assignment()
-                    .nodes()
-                    .filter(|node| live.contains(node))
-                    .count(),
-                voters: partition.original_assignment().nodes().count(),
-            })
+        partition_ids(&image)
+            .filter_map(|id| self.without_leader(&image, id, &live))
             .collect()
     }
+
+    /// `None` if the partition has a leader, or does not exist.
+    fn without_leader(
+        &self,
+        image: &MetadataImage,
+        id: GroupId,
+        live: &[NodeId],
+    ) -> Option<LeaderlessPartition> {
+        if self.leadership(id).leader.is_some() {
+            return None;
+        }
+        let assignment = image.partition(id)?.original_assignment();
+        Some(LeaderlessPartition {
+            name: image.name_of(id),
+            running: assignment
+                .nodes()
+                .filter(|node| live.contains(node))
+                .count(),
+            voters: assignment.nodes().count(),
+        })
+    }
+}
+
+fn partition_ids(image: &MetadataImage) -> impl Iterator<Item = GroupId> {
+    image
+        .topics
+        .values()
+        .flat_map(|topic| (0..topic.partitions.len() as u32).map(|index| topic.group(index)))
 }
 
 fn names(nodes: &[NodeId]) -> String {

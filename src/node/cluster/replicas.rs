@@ -76,7 +76,6 @@ impl Cluster {
             if let Some(partition) = running.get(group) {
                 let nodes = ReplicaNodes::from(&topic.partitions[*index as usize]);
                 partition.raft().set_nodes(nodes);
-                self.initialize(partition.raft(), topic, *index);
                 // Check a recovering replica again later: if its group turns out to be new, this
                 // node may have to initialize it.
                 complete &= partition.raft().recovery_state() == RecoveryState::Complete;
@@ -86,6 +85,10 @@ impl Cluster {
                 tracing::error!(%group, topic = topic.name, %error, "cannot start the replica");
                 failure = Some((*group, error));
             }
+        }
+        // This comes last, because the other nodes need as long to start their replicas.
+        for id in wanted.keys() {
+            self.initialize_if_new(*id);
         }
         complete &= failure.is_none();
         retry.record_attempt("start the replica", failure);
@@ -173,7 +176,7 @@ impl Cluster {
         let mut obsolete = self.storage.group_ids();
         obsolete.retain(|id| {
             let may_be_obsolete =
-                image.topic_by_id(id.topic).is_some() || image.has_forgotten_deletions();
+                image.topic_by_id(id.topic).is_some() || image.may_lack_deletions();
             may_be_obsolete && !id.is_metadata() && !wanted.contains_key(id)
         });
         let Some(&first) = obsolete.first() else {
@@ -228,8 +231,7 @@ impl Cluster {
             .write()
             .expect("no holder panics")
             .insert(id, partition);
-        self.groups.insert(Arc::clone(&group));
-        self.initialize(&group, topic, index);
+        self.groups.insert(group);
         Ok(())
     }
 
@@ -250,22 +252,6 @@ impl Cluster {
             tasks: &self.tasks,
         };
         RaftGroup::start(id, members, log, applier, deps).await
-    }
-
-    /// Initializes a new group if metadata names this node as its initializer.
-    fn initialize(&self, group: &Arc<RaftGroup>, topic: &TopicImage, index: u32) {
-        let partition = &topic.partitions[index as usize];
-        let me = self.spec.node;
-        // A partition whose replicas have moved was initialized before.
-        let named = partition.initializer == me && partition.reassignment.since.is_empty();
-        let is_new = group.log().state().last.is_none()
-            && group.recovery_state() == RecoveryState::Complete
-            && self.image().loss(group.id()).is_none()
-            && self.leadership(group.id()).epoch < 0;
-        if named && is_new {
-            let group = Arc::clone(group);
-            self.tasks.spawn(async move { group.initialize().await });
-        }
     }
 
     /// Whether this node may have had records of a partition on a disk that was lost. As long as

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use chronik_model::Limit;
+use chronik_ports::report_limit;
 use kafka_protocol::ResponseError;
 
 pub(super) use crate::coordinator::limits::{RECORD, RESPONSE_SLACK};
-use crate::report::report_limit;
 
 /// A new member is removed if the response to its first JoinGroup takes longer than this, as in
 /// Kafka. The session timeout applies only after that response, when the member sends heartbeats.

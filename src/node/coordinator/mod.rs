@@ -62,8 +62,8 @@ pub(crate) trait StateMachine: Send + 'static {
     type Retained: Default + Send;
     /// What the partition stores, for log messages.
     const CONTENT: &'static str;
-    /// How long a request waits for a leader that takes no appends, before it gets NOT_COORDINATOR. It must be zero if
-    /// requests depend on metadata that they have read before, as the commit of a transaction does.
+    /// How long a request waits for a leader that takes no appends, before it gets NOT_COORDINATOR. Transactions do not
+    /// wait: EndTxn reads the metadata first, and that copy would be out of date after the wait.
     const RESUME_WAIT: Duration = Duration::ZERO;
 
     /// Applies a record. Records come in log order.

@@ -10,9 +10,13 @@
 //! known leader reaches no majority. So one broken connection never makes two nodes depose each
 //! other again and again.
 //!
+//! A round of the task checks all groups. With thousands of groups that takes too long to do after each election, so the
+//! rounds in between check only the groups whose campaigns have news or a deadline.
+//!
 //! [`defaults::NEXT_CANDIDATE`]: chronik_model::defaults::NEXT_CANDIDATE
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::iter::from_fn;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,7 +27,9 @@ use tokio::sync::{mpsc, watch};
 use super::GossipSender;
 use super::campaign::{Campaign, LastLeader, VoterView};
 use super::gossip::{GossipMessage, LogEnds};
+use super::waiting_campaigns::WaitingCampaigns;
 use crate::link::PeerTable;
+use crate::pacing::pause_after_scan;
 use crate::planted_bugs;
 use crate::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups};
 
@@ -34,9 +40,6 @@ const MAX_CONCURRENT_ELECTIONS: usize = 16;
 /// If [`MAX_CONCURRENT_ELECTIONS`] delays a campaign, the task checks again after this time, or as
 /// soon as a leader announces itself.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(5);
-/// In a round the election task checks all groups. After a round that is shorter than this, the
-/// task does not pause.
-const SHORT_ROUND: Duration = Duration::from_micros(500);
 
 /// Events that wake the election task, in addition to changes of peers, leaders and groups.
 pub(crate) struct ElectionTriggers {
@@ -69,15 +72,19 @@ pub(crate) async fn run_elections(
         delay,
         campaigns: HashMap::new(),
         unconfirmed: HashMap::new(),
+        waiting: WaitingCampaigns::default(),
+        with_news: HashSet::new(),
+        next_full_round: Instant::now(),
+        has_unchecked_groups: false,
     };
-    let mut earliest = Instant::now();
-    let mut next_round = earliest;
     loop {
-        let wake = elections.campaigns.values().map(Campaign::wake_at).min();
-        let wake =
-            OptionFuture::from(wake.map(|at| tokio::time::sleep_until(at.max(earliest).into())));
+        let wake = elections.wake_at();
+        let wake = OptionFuture::from(wake.map(|at| tokio::time::sleep_until(at.into())));
         let alive = tokio::select! {
-            changed = elections.peers.changed() => changed.is_ok(),
+            changed = elections.peers.changed() => {
+                elections.on_peer_change();
+                changed.is_ok()
+            }
             changed = leaders.changed() => changed.is_ok(),
             changed = started.changed() => changed.is_ok(),
             changed = triggers.leader_lost.changed() => changed.is_ok(),
@@ -94,31 +101,16 @@ pub(crate) async fn run_elections(
         }
         if *triggers.leaving.borrow() {
             elections.campaigns.clear();
+            elections.waiting = WaitingCampaigns::default();
+            elections.has_unchecked_groups = false;
             continue;
         }
-        tokio::time::sleep_until(next_round.into()).await;
+        // Other tasks that are ready run first, so that one round handles the events of several groups.
+        tokio::task::yield_now().await;
         while let Ok(ends) = triggers.log_ends.try_recv() {
             elections.receive(ends);
         }
-        let began = Instant::now();
-        let outcome = elections.run_round();
-        let ended = Instant::now();
-        next_round = ended + pause_after(ended - began);
-        earliest = match outcome {
-            RoundOutcome::All => ended,
-            RoundOutcome::Throttled => ended + THROTTLE_PAUSE,
-        };
-    }
-}
-
-/// The pause after a round. In a round the task checks all groups, even after an event of a single
-/// group. With many groups this could take all CPU time, so rounds are limited to a fifth of the
-/// time.
-fn pause_after(round: Duration) -> Duration {
-    if round < SHORT_ROUND {
-        Duration::ZERO
-    } else {
-        round * 4
+        elections.run_round();
     }
 }
 
@@ -133,13 +125,14 @@ struct ElectionTask {
     /// Groups whose elected leader has not announced itself yet: its term, and when this node first
     /// saw that term.
     unconfirmed: HashMap<GroupId, (u64, Instant)>,
-}
-
-/// Whether every campaign that was due has started.
-enum RoundOutcome {
-    All,
-    /// Some campaigns were postponed because of [`MAX_CONCURRENT_ELECTIONS`].
-    Throttled,
+    /// These campaigns are not in `campaigns`.
+    waiting: WaitingCampaigns,
+    /// The groups that the next round must check, because a peer has sent its log end or their turn has come.
+    with_news: HashSet<GroupId>,
+    /// A round before this time checks only the groups of [`Self::urgent_groups`].
+    next_full_round: Instant,
+    /// Whether the last round has checked only those.
+    has_unchecked_groups: bool,
 }
 
 impl ElectionTask {
@@ -158,67 +151,104 @@ impl ElectionTask {
         for (group, end) in ends {
             self.campaign(group, Instant::now())
                 .record_log_end(from, end);
+            self.with_news.insert(group);
         }
     }
 
     fn campaign(&mut self, group: GroupId, now: Instant) -> &mut Campaign {
-        let campaign = self.campaigns.entry(group);
-        campaign.or_insert_with(|| Campaign::new(now))
+        self.campaigns.entry(group).or_insert_with(|| {
+            self.waiting
+                .remove(group)
+                .unwrap_or_else(|| Campaign::new(now))
+        })
     }
 
-    /// Checks every group, sends log ends to peers, and campaigns where it is this node's turn.
-    fn run_round(&mut self) -> RoundOutcome {
-        let peers = self.peers.borrow_and_update().clone();
+    /// The next round checks all groups, including those whose campaigns wait.
+    fn on_peer_change(&mut self) {
+        self.next_full_round = Instant::now();
+        self.campaigns.extend(from_fn(|| self.waiting.pop()));
+    }
+
+    /// When the next round is needed without another event.
+    fn wake_at(&self) -> Option<Instant> {
+        let full_round = self.has_unchecked_groups.then_some(self.next_full_round);
+        let next_turn = (!self.waiting.is_empty()).then(|| Instant::now() + THROTTLE_PAUSE);
+        let of_campaigns = self.campaigns.values().map(Campaign::wake_at);
+        of_campaigns.chain(full_round).chain(next_turn).min()
+    }
+
+    /// Checks groups, sends log ends to peers, and campaigns where it is this node's turn.
+    fn run_round(&mut self) {
+        if self.peers.has_changed().unwrap_or(false) {
+            self.on_peer_change();
+        }
+        for (id, campaign) in from_fn(|| self.waiting.pop()).take(MAX_CONCURRENT_ELECTIONS) {
+            self.campaigns.insert(id, campaign);
+            self.with_news.insert(id);
+        }
         let now = Instant::now();
-        let groups = self.groups.all();
-        self.forget_stopped();
+        self.has_unchecked_groups = now < self.next_full_round;
+        if self.has_unchecked_groups {
+            let groups = self.urgent_groups(now);
+            self.check_groups(&groups, now);
+        } else {
+            self.forget_stopped();
+            let mut groups = self.groups.all();
+            groups.retain(|group| !self.waiting.contains(group.id()));
+            self.check_groups(&groups, now);
+            self.next_full_round = Instant::now() + pause_after_scan(now.elapsed());
+        }
+        self.with_news.clear();
+    }
+
+    /// The metadata group, and the groups whose campaigns have news, have reached a deadline, or may have been won.
+    fn urgent_groups(&mut self, now: Instant) -> Vec<Arc<RaftGroup>> {
+        let mut ids = std::mem::take(&mut self.with_news);
+        ids.insert(GroupId::METADATA);
+        for (id, campaign) in &self.campaigns {
+            if campaign.wake_at() <= now || campaign.is_pending(now) {
+                ids.insert(*id);
+            }
+        }
+        let mut groups = Vec::new();
+        for id in ids {
+            match self.groups.get(id) {
+                Some(group) => groups.push(group),
+                None => drop(self.campaigns.remove(&id)),
+            }
+        }
+        groups
+    }
+
+    fn check_groups(&mut self, groups: &[Arc<RaftGroup>], now: Instant) {
+        let peers = self.peers.borrow_and_update().clone();
+        let mut leaderless: Vec<_> = groups
+            .iter()
+            .filter_map(|group| Some((group, self.update_campaign(group, &peers, now)?)))
+            .collect();
+        leaderless.sort_by_cached_key(|(group, _)| self.campaigns[&group.id()].last_rank());
         let mut free = self.free(now);
-        let mut outcome = RoundOutcome::All;
         let mut log_ends: BTreeMap<NodeId, LogEnds> = BTreeMap::new();
         let mut due = Vec::new();
-        for group in groups {
+        for (group, view) in leaderless {
             let id = group.id();
-            let end = group.log().state().last;
-            let status = group.status();
-            let view = self.view(&group, &peers, now);
-            if status.leads || !group.can_campaign() || !view.may_campaign() {
-                // Log ends from other voters are kept for a short time: these voters may have
-                // noticed the loss of the leader before this node does.
-                if self
-                    .campaigns
-                    .get(&id)
-                    .is_some_and(|one| one.may_discard(now))
-                {
-                    self.campaigns.remove(&id);
-                }
-                continue;
-            }
-            let confirmed_term = self.confirmed_term(&group);
-            let delay = planted_bugs::election_delay(if id.is_metadata() {
-                Duration::ZERO
-            } else {
-                self.delay
-            });
             let campaign = self.campaign(id, now);
-            campaign.delay_election(now, &view, delay);
-            campaign.start_exchange(now, &view);
-            campaign.observe_voters(now, &view);
-            campaign.back_off(status.term, confirmed_term, now, rand::random());
-            campaign.decide(now, &view, end, rand::random());
-            if campaign.is_due(now) {
-                if id.is_metadata() || free > 0 {
-                    let pause = campaign.count_attempt(status.term + 1, now, rand::random());
-                    free = free.saturating_sub(1);
-                    due.push((Arc::clone(&group), pause));
-                } else {
-                    outcome = RoundOutcome::Throttled;
-                }
+            if campaign.is_due(now) && (id.is_metadata() || free > 0) {
+                let pause = campaign.count_attempt(group.status().term + 1, now, rand::random());
+                free = free.saturating_sub(1);
+                due.push((Arc::clone(group), pause));
             }
             // After each campaign, `peers_to_notify` returns all reached voters again. If the
             // campaign made a leader step down, this node's log end wakes that leader's election
             // task, which then checks the group at once.
             for peer in campaign.peers_to_notify(&view) {
+                let end = group.log().state().last;
                 log_ends.entry(peer).or_default().push((id, end));
+            }
+            if campaign.is_due(now)
+                && let Some(campaign) = self.campaigns.remove(&id)
+            {
+                self.waiting.insert(id, campaign);
             }
         }
         for (peer, ends) in log_ends {
@@ -228,7 +258,45 @@ impl ElectionTask {
             let candidate = Arc::clone(&group);
             group.spawn(async move { candidate.campaign(pause).await });
         }
-        outcome
+    }
+
+    /// Plans a campaign if the group needs a leader and this node may become that leader. Otherwise returns `None`.
+    fn update_campaign<'a>(
+        &mut self,
+        group: &'a RaftGroup,
+        peers: &'a PeerTable,
+        now: Instant,
+    ) -> Option<VoterView<'a>> {
+        let id = group.id();
+        let status = group.status();
+        let view = (!status.leads)
+            .then(|| self.view(group, peers, now))
+            .filter(|view| view.may_campaign() && group.can_campaign());
+        let Some(view) = view else {
+            // Log ends from other voters are kept for a short time: these voters may have
+            // noticed the loss of the leader before this node does.
+            if self
+                .campaigns
+                .get(&id)
+                .is_some_and(|one| one.may_discard(now))
+            {
+                self.campaigns.remove(&id);
+            }
+            return None;
+        };
+        let confirmed_term = self.confirmed_term(group);
+        let delay = planted_bugs::election_delay(if id.is_metadata() {
+            Duration::ZERO
+        } else {
+            self.delay
+        });
+        let campaign = self.campaign(id, now);
+        campaign.delay_election(now, &view, delay);
+        campaign.start_exchange(now, &view);
+        campaign.observe_voters(now, &view);
+        campaign.back_off(status.term, confirmed_term, now, rand::random());
+        campaign.decide(now, &view, group.log().state().last, rand::random());
+        Some(view)
     }
 
     /// Drops the state of groups that no longer run on this node.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_model::{NodeId, defaults};
-use futures::future::join_all;
+use futures::{StreamExt, stream};
 
 use super::{LeaderTable, Leaders};
 use crate::link::{Links, PeerTable};
@@ -13,6 +13,8 @@ use crate::raft::{RaftGroup, RaftGroups};
 
 /// How many entries a follower may be behind when leadership is transferred to it.
 const MAX_LAG: u64 = 64;
+/// If thousands of transfers ran together, none would end in time.
+const MAX_CONCURRENT_TRANSFERS: usize = 64;
 
 /// Transfers the leadership of this node's Raft groups to other nodes before this node stops. Skips groups that would
 /// have no majority without this node.
@@ -20,11 +22,13 @@ const MAX_LAG: u64 = 64;
 /// Waits until the new leaders have announced themselves, because they may need this node's vote to be elected. After
 /// [`defaults::HANDOVER_BUDGET`], logs a warning and gives up.
 pub(crate) async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &LeaderTable) {
-    let led = groups
-        .all()
-        .into_iter()
-        .filter(|group| group.status().leads);
-    let handovers = join_all(led.map(|group| hand_over_one(group, links.clone(), leaders.clone())));
+    let mut led = groups.all();
+    led.retain(|group| group.status().leads);
+    // The metadata group goes first, because the time may not suffice for all groups.
+    led.sort_by_key(|group| !group.id().is_metadata());
+    let handovers = stream::iter(led).for_each_concurrent(MAX_CONCURRENT_TRANSFERS, |group| {
+        hand_over_one(group, links.clone(), leaders.clone())
+    });
     if tokio::time::timeout(defaults::HANDOVER_BUDGET, handovers)
         .await
         .is_err()
@@ -70,17 +74,17 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
 /// partition without an available follower keeps its leader. If a transfer times out, this node steps down, and the
 /// replicas elect a leader.
 pub(crate) async fn move_partitions(groups: &RaftGroups, links: &Links, excluded_nodes: &[NodeId]) {
-    let led = groups
-        .all()
-        .into_iter()
-        .filter(|group| group.status().leads && !group.id().is_metadata());
-    join_all(led.map(async |group| {
+    let mut led = groups.all();
+    led.retain(|group| group.status().leads && !group.id().is_metadata());
+    let transfer = |group: Arc<RaftGroup>| async move {
         let next = next_candidate(&group, &links.peers().borrow(), excluded_nodes);
         if let Some(next) = next {
             transfer_partition_leadership(&group, next, defaults::HANDOVER_BUDGET).await;
         }
-    }))
-    .await;
+    };
+    stream::iter(led)
+        .for_each_concurrent(MAX_CONCURRENT_TRANSFERS, transfer)
+        .await;
 }
 
 /// Transfers the leadership of a partition's Raft group from this node to `successor`. Returns whether this node

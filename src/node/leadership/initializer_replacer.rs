@@ -10,6 +10,7 @@ use chronik_model::{GroupId, NodeId};
 
 use super::LeaderTable;
 use crate::metadata::{Command, MetadataImage};
+use crate::pacing::Backlog;
 
 /// If a new partition's group has no leader after this time, another node has to initialize it.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(500);
@@ -17,17 +18,12 @@ const FIRST_TIMEOUT: Duration = Duration::from_millis(500);
 /// metadata is not changed too often.
 const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A live initializer gets this much longer for each partition that waits for its first leader. Otherwise a large topic
-/// on a busy machine would cause a change of metadata and a second candidate for each of its partitions.
-const TIME_PER_PARTITION: Duration = Duration::from_millis(10);
-
 #[derive(Default)]
 pub(crate) struct InitializerReplacer {
     /// For each partition that has never had a leader: when another node replaces its initializer,
     /// and the timeout that ends then. The next timeout is twice as long.
     leaderless: HashMap<GroupId, (Instant, Duration)>,
-    /// The largest size of `leaderless` since it was last empty.
-    most_leaderless: usize,
+    backlog: Backlog,
 }
 
 impl InitializerReplacer {
@@ -35,7 +31,8 @@ impl InitializerReplacer {
     /// a different replica, one of `live_nodes`, initialize the partition's Raft group.
     ///
     /// A partition's timeout starts at 500 ms and doubles each time it expires, up to `MAX_TIMEOUT`. A live
-    /// initializer also gets [`TIME_PER_PARTITION`].
+    /// initializer also gets the time of its [`Backlog`]. Otherwise a large topic on a busy
+    /// machine would cause a change of metadata and a second candidate for each of its partitions.
     pub(crate) fn replacement_commands(
         &mut self,
         image: &MetadataImage,
@@ -44,7 +41,7 @@ impl InitializerReplacer {
     ) -> Vec<Command> {
         let now = Instant::now();
         let before = std::mem::take(&mut self.leaderless);
-        let backlog = self.backlog_time(before.len());
+        let backlog = self.backlog.extra_time(before.len());
         let mut commands = Vec::new();
         for topic in image.topics.values() {
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -73,26 +70,5 @@ impl InitializerReplacer {
             }
         }
         commands
-    }
-
-    fn backlog_time(&mut self, leaderless: usize) -> Duration {
-        self.most_leaderless = match leaderless {
-            0 => 0,
-            _ => self.most_leaderless.max(leaderless),
-        };
-        (TIME_PER_PARTITION * self.most_leaderless as u32).min(MAX_TIMEOUT)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_topic_keeps_its_extra_time_until_all_partitions_have_leaders() {
-        let mut replacer = InitializerReplacer::default();
-        let millis =
-            [1000, 400, 0, 1].map(|leaderless| replacer.backlog_time(leaderless).as_millis());
-        assert_eq!(millis, [10_000, 10_000, 0, 10]);
     }
 }

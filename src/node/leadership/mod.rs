@@ -20,6 +20,7 @@ mod gossip;
 mod handover;
 mod initializer_replacer;
 mod leader_table;
+mod waiting_campaigns;
 
 pub(crate) use announcer::Announcer;
 pub(crate) use elections::{ElectionTriggers, run_elections};

@@ -15,8 +15,21 @@ use super::topic_table::TopicTable;
 
 /// Stands for all brokers in [`MetadataImage::broker_configs`]. No node has this id.
 pub(crate) const ALL_BROKERS: NodeId = NodeId(0);
-/// A node that has missed more deletions asks a majority which of its logs are obsolete.
-const MAX_DELETED_IDS: usize = 1000;
+
+/// Whether a new topic fits into a cluster that has `present` of at most `limit` partitions. An exempt topic has a limit of
+/// its own.
+pub(crate) fn fits_partition_limit(
+    topic: &str,
+    partitions: usize,
+    present: usize,
+    limit: usize,
+) -> bool {
+    if is_exempt_from_limit(topic) {
+        partitions <= limit.max(defaults::MAX_PARTITIONS)
+    } else {
+        present.saturating_add(partitions) <= limit
+    }
+}
 
 /// Whether a topic does not count toward `max.partitions`. Groups, transactions and schemas must work at the limit.
 pub(crate) fn is_exempt_from_limit(topic: &str) -> bool {
@@ -118,7 +131,7 @@ pub(crate) struct MetadataImage {
     /// The last log index of the metadata group that this image includes.
     pub applied: u64,
     pub topics: TopicTable,
-    /// The ids of the last [`MAX_DELETED_IDS`] deleted topics, oldest first. If a node was killed before it removed the
+    /// The ids of the last [`defaults::MAX_DELETED_TOPIC_IDS`] deleted topics, oldest first. If a node was killed before it removed the
     /// logs of a deleted topic, it finds these logs by the topic's id after its restart.
     pub deleted: VecDeque<TopicId>,
     /// The first producer id that is still free.
@@ -177,17 +190,17 @@ impl MetadataImage {
         let Some(topic) = self.topics.remove(id) else {
             return false;
         };
-        if self.has_forgotten_deletions() {
+        self.deleted.push_back(id);
+        if self.deleted.len() > defaults::MAX_DELETED_TOPIC_IDS {
             self.deleted.pop_front();
         }
-        self.deleted.push_back(id);
         self.note_recent_deletion(topic, index);
         true
     }
 
     /// Whether [`Self::deleted`] may lack a topic.
-    pub(crate) fn has_forgotten_deletions(&self) -> bool {
-        self.deleted.len() >= MAX_DELETED_IDS
+    pub(crate) fn may_lack_deletions(&self) -> bool {
+        self.deleted.len() >= defaults::MAX_DELETED_TOPIC_IDS
     }
 
     /// Replaces this image by that of a snapshot. The topics that the snapshot lacks count as recently deleted.

@@ -16,6 +16,6 @@ pub(crate) use command::{Command, PRODUCER_ID_BLOCK};
 pub(crate) use config_change::{ConfigChange, ConfigOperation, ListChange};
 pub(crate) use image::{
     ALL_BROKERS, DeletedTopic, MetadataImage, PartitionImage, RecordLoss, TopicImage,
-    is_exempt_from_limit,
+    fits_partition_limit, is_exempt_from_limit,
 };
 pub(crate) use reassignment::{Assignment, Reassignment};

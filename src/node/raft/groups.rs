@@ -1,6 +1,7 @@
 //! The Raft groups that run on this node.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -12,10 +13,27 @@ use super::group::RaftGroup;
 
 type Groups = HashMap<GroupId, Arc<RaftGroup>>;
 
+/// Thousands of requests may wait for their groups, so the start of a group wakes only those of its bucket.
+struct StartSignals([watch::Sender<()>; 256]);
+
+impl Default for StartSignals {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| watch::Sender::default()))
+    }
+}
+
+impl StartSignals {
+    fn of(&self, id: GroupId) -> &watch::Sender<()> {
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(id);
+        &self.0[hash as usize % self.0.len()]
+    }
+}
+
 /// Clones share the groups.
 #[derive(Clone, Default)]
 pub(crate) struct RaftGroups {
     groups: watch::Sender<Groups>,
+    start_signals: Arc<StartSignals>,
     /// Set while this node's disk is full and no peer can lead, as when all nodes share a full file system.
     pub no_peer_can_lead: Arc<AtomicBool>,
 }
@@ -23,10 +41,12 @@ pub(crate) struct RaftGroups {
 impl RaftGroups {
     /// Registers a started group. Panics if its id is already registered.
     pub(crate) fn insert(&self, group: Arc<RaftGroup>) {
+        let id = group.id();
         self.groups.send_modify(|groups| {
-            let old = groups.insert(group.id(), group);
+            let old = groups.insert(id, group);
             assert!(old.is_none(), "a group is started once");
         });
+        self.start_signals.of(id).send_replace(());
     }
 
     /// Removes and returns a Raft group, which the caller then shuts down. `None` if it does not run on this node.
@@ -57,10 +77,16 @@ impl RaftGroups {
         if let Some(group) = self.get(id).filter(is_meant) {
             return Some(group);
         }
-        let mut groups = self.groups.subscribe();
-        let started = groups.wait_for(|groups| groups.get(&id).is_some_and(is_meant));
-        let groups = tokio::time::timeout(timeout, started).await.ok()?.ok()?;
-        groups.get(&id).cloned()
+        let mut signal = self.start_signals.of(id).subscribe();
+        let started = async {
+            loop {
+                if let Some(group) = self.get(id).filter(is_meant) {
+                    return Some(group);
+                }
+                signal.changed().await.ok()?;
+            }
+        };
+        tokio::time::timeout(timeout, started).await.ok()?
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<RaftGroup>> {

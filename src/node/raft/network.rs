@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::iter::successors;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use chronik_model::{GroupId, MemberId, NodeId};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
 use openraft::network::v2::RaftNetworkV2;
+use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -33,6 +34,13 @@ const COMMIT_LINGER: Duration = Duration::from_millis(10);
 /// Timeout for the transfer and installation of a snapshot. It begins again as long as the follower
 /// copies compacted segments.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The pause after a failed append request. It doubles with each further failure, up to [`MAX_BACKOFF`].
+const FIRST_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// The pause while the follower's node is down. Its return ends the pause. Retries for thousands of groups would take all
+/// CPU time.
+const BACKOFF_WHILE_DOWN: Duration = Duration::from_mins(1);
 
 /// The followers to which an append request has failed. They may lack the commit index.
 pub(super) type FailedAppends = Arc<Mutex<BTreeSet<NodeId>>>;
@@ -219,6 +227,26 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             response = self.call_on(Channel::Bulk, PeerMethod::Snapshot, payload.into(), Duration::MAX) => Ok(response?),
             () = stalled => Err(rpc_error(&LinkError::Timeout(self.target.node())).into()),
         }
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let peers = self.links.peers();
+        let node = self.target.node();
+        let doubling = successors(Some(FIRST_BACKOFF), |pause| {
+            Some(MAX_BACKOFF.min(2 * *pause))
+        });
+        Some(Backoff::new(doubling.map(move |pause| {
+            let is_connected = peers
+                .borrow()
+                .peers
+                .get(&node)
+                .is_some_and(|peer| peer.linked && peer.alive);
+            if is_connected {
+                pause
+            } else {
+                BACKOFF_WHILE_DOWN
+            }
+        })))
     }
 
     async fn transfer_leader(

@@ -85,8 +85,6 @@ pub(super) fn raft_config() -> Arc<Config> {
         log_stage_capacity: Some(1),
         // Maximum number of entries per request. The log reader limits their size in bytes.
         max_payload_entries: 512,
-        // The backoff is reset as soon as the peer reconnects.
-        backoff: Some("20ms 40ms 80ms ...500ms".to_owned()),
         install_snapshot_timeout: 60_000,
         ..Config::default()
     };

@@ -11,19 +11,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use chronik_model::defaults::{METADATA_SEGMENT_BYTES, METADATA_SEGMENT_DIVISOR};
 use prost::Message;
 
 use super::epochs::EpochTable;
 use super::index_row::IndexRow;
 use super::record::{EntryKind, LogChange, StoredEntry};
 use super::{LogKind, LogPosition, Lost, SavedVote, sealed};
-
-/// The metadata log has smaller segments, because it gets a snapshot at the end of each, and a start replays the entries
-/// after that. By default they have 64 KiB, or about 400 entries. Scenarios with small segments get a snapshot every few
-/// entries.
-const METADATA_SEGMENT_DIVISOR: u64 = 1024;
-const MIN_METADATA_SEGMENT_BYTES: u64 = 1 << 10;
-const MAX_METADATA_SEGMENT_BYTES: u64 = 64 << 10;
 
 /// Consecutive entries in one pair of files.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -125,8 +119,10 @@ impl LogView {
     /// full.
     pub(crate) fn opens_segment(&self, segment_bytes: u64) -> bool {
         let segment_bytes = match self.kind {
-            Some(LogKind::Opaque) => (segment_bytes / METADATA_SEGMENT_DIVISOR)
-                .clamp(MIN_METADATA_SEGMENT_BYTES, MAX_METADATA_SEGMENT_BYTES),
+            Some(LogKind::Opaque) => (segment_bytes / METADATA_SEGMENT_DIVISOR).clamp(
+                *METADATA_SEGMENT_BYTES.start(),
+                *METADATA_SEGMENT_BYTES.end(),
+            ),
             _ => segment_bytes,
         };
         let full = |segment: &Segment| segment.bytes >= segment_bytes;

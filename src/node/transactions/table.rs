@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use chronik_model::{Limit, Settings};
+use chronik_ports::report_limit;
 use chronik_protocol::records::{Marker, TransactionResult};
 use kafka_protocol::ResponseError;
 
@@ -14,7 +15,6 @@ use crate::coordinator::records::{LogRecord, RecordError};
 use crate::coordinator::{
     self, EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine, Timers,
 };
-use crate::report::report_limit;
 
 pub(super) type Effects = coordinator::Effects<TransactionResponse, TransactionWrite>;
 

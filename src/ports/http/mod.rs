@@ -15,6 +15,7 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
+use chronik_model::Limit;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -96,13 +97,13 @@ async fn serve_at_most(most: usize, listeners: Vec<TcpListener>, router: Router)
             accepted = crate::accept(&listeners) => accepted,
             Some(_) = connections.join_next() => continue,
         };
-        match acquire_slot(&permits, &limit_reached).await {
-            Some(permit) => {
-                let close_idle = limit_reached.subscribe();
-                connections.spawn(connection(stream, router.clone(), permit, close_idle));
-            }
-            None => drop(connections.spawn(reject_connection(stream))),
-        }
+        let Some(permit) = acquire_slot(&permits, &limit_reached).await else {
+            crate::report_limit(Limit::HttpConnections(most));
+            connections.spawn(reject_connection(stream));
+            continue;
+        };
+        let close_idle = limit_reached.subscribe();
+        connections.spawn(connection(stream, router.clone(), permit, close_idle));
     }
 }
 

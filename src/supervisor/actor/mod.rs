@@ -57,8 +57,8 @@ pub(crate) enum Event {
     },
     /// A client fault may have hit its last request.
     ClientFaultsChanged,
-    /// A relay has refused a client, because the supervisor has too few files.
-    OutOfFiles,
+    /// A limit of the supervisor has refused something.
+    LimitReached(Limit),
     /// Ctrl-C or a similar signal.
     Interrupt,
     /// The process that launched this supervisor has exited without sending `detach`.
@@ -191,7 +191,7 @@ impl Supervisor {
     /// Starts the nodes and runs until the cluster has stopped. Returns why it stopped, and an error if the
     /// directory of an ephemeral cluster could not be removed.
     pub(crate) async fn run(mut self) -> (SupervisorExit, Result<(), DirectoryError>) {
-        self.watch_client_relays();
+        self.watch_faults_and_limits();
         self.complete_phase(StartPhase::Prepared);
         self.start_all();
         loop {
@@ -245,9 +245,7 @@ impl Supervisor {
                 drop(answer.send(injected));
             }
             Event::ClientFaultsChanged => self.remove_used_faults(),
-            Event::OutOfFiles => {
-                self.on_limit(None, Limit::OpenFiles(chronik_platform::open_file_limit()));
-            }
+            Event::LimitReached(limit) => self.on_limit(None, limit),
             Event::Interrupt => self.on_interrupt(),
             Event::LauncherGone => self.stop_all(SupervisorExit::Asked),
             Event::DirectoryRemoved => self.fail_without_directory(),

@@ -284,17 +284,17 @@ impl Supervisor {
         }
     }
 
-    /// Spawns a task that notifies the event loop whenever the faults of clients change, or a relay refuses a client.
-    pub(crate) fn watch_client_relays(&mut self) {
+    /// Spawns a task that notifies the event loop whenever the faults of clients change, or a limit of the supervisor
+    /// refuses something.
+    pub(crate) fn watch_faults_and_limits(&mut self) {
         let mut faults = self.clients.watch();
-        let mut refusals = self.clients.watch_refusals();
+        let mut limits = chronik_ports::LimitReports::subscribe();
         let events = self.events.clone();
         self.tasks.spawn(async move {
             loop {
                 let event = tokio::select! {
                     Ok(()) = faults.changed() => Event::ClientFaultsChanged,
-                    Ok(()) = refusals.changed() => Event::OutOfFiles,
-                    else => return,
+                    limit = limits.next() => Event::LimitReached(limit),
                 };
                 if events.send(event).await.is_err() {
                     return;

@@ -37,6 +37,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of simple requests.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A status lists each partition that has no leader or has lost records, with up to 400 bytes.
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Timeout of a probe through a link, which `net slow` may delay.
 const LINK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a request to one of our own nodes.
@@ -430,7 +432,7 @@ impl Connection {
     fn new(stream: UnixStream) -> Self {
         let (read, requests) = stream.into_split();
         Self {
-            responses: Lines::new(read),
+            responses: Lines::with_limit(read, MAX_RESPONSE_BYTES),
             requests,
         }
     }

@@ -9,17 +9,24 @@ pub(crate) const MAX_LINE: usize = 64 << 10;
 pub(crate) struct Lines<R> {
     source: BufReader<R>,
     line: Vec<u8>,
+    max_line: usize,
 }
 
 impl<R: AsyncRead + Unpin> Lines<R> {
     pub(crate) fn new(source: R) -> Self {
+        Self::with_limit(source, MAX_LINE)
+    }
+
+    /// `max_line` is in bytes.
+    pub(crate) fn with_limit(source: R, max_line: usize) -> Self {
         Self {
+            max_line,
             source: BufReader::new(source),
             line: Vec::new(),
         }
     }
 
-    /// The next line without its line end, cut at [`MAX_LINE`]; `None` at the end of the source.
+    /// The next line without its line end, cut at the limit; `None` at the end of the source.
     ///
     /// Cancel safe: a partly read line is kept for the next call. Fails if the source cannot be read.
     pub(crate) async fn next(&mut self) -> std::io::Result<Option<String>> {
@@ -30,7 +37,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
             }
             let end = chunk.iter().position(|byte| *byte == b'\n');
             let taken = &chunk[..end.unwrap_or(chunk.len())];
-            let room = MAX_LINE.saturating_sub(self.line.len());
+            let room = self.max_line.saturating_sub(self.line.len());
             self.line.extend_from_slice(&taken[..taken.len().min(room)]);
             let used = taken.len() + usize::from(end.is_some());
             self.source.consume(used);

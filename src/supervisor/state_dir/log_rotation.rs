@@ -12,6 +12,7 @@ use chronik_model::defaults::MAX_LOG_BYTES;
 
 use super::create_file;
 
+/// A node writes far less than the limit in this time, except with debug logging.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// The file with the lines from before those of `log`.

@@ -88,7 +88,11 @@ async fn test_on_new_cluster(
         () = signals.next() => Err(Failure::interrupted()),
         () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
     };
-    reaper.run_cleanup().await.map_err(failed)?;
+    if let Err(error) = reaper.run_cleanup().await {
+        printer.warn(format!(
+            "warning: cannot end the processes of the service: {error}"
+        ));
+    }
     launch::stop(printer, launched).await;
     report
 }

@@ -19,6 +19,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use super::disk;
 use crate::cli::context::container_options::{CONTAINER_HOST, container_bridge};
 use crate::cli::output::advice::{command, for_port};
+use crate::cli::output::render::first_few;
 
 /// Number of files that the supervisor has open to reserve the ports of one node: lock files and
 /// sockets.
@@ -164,14 +165,16 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
     let start = command(cluster, "start all");
     let logs = command(cluster, "logs --errors");
     let fix = format!("{start} starts replicas that are down; {logs} shows errors");
-    let leaderless = status.leaderless_partitions.iter().map(|partition| {
-        let fix = format!(
-            "{fix}; {} lists the records that were lost with a disk",
-            command(cluster, "repair")
-        );
-        let text = format!("cluster {cluster} has no leader for {partition}");
-        Finding::good("partitions", text).with_problem(Severity::Poor, fix)
-    });
+    let leaderless = first_few(&status.leaderless_partitions)
+        .into_iter()
+        .map(|partition| {
+            let fix = format!(
+                "{fix}; {} lists the records that were lost with a disk",
+                command(cluster, "repair")
+            );
+            let text = format!("cluster {cluster} has no leader for {partition}");
+            Finding::good("partitions", text).with_problem(Severity::Poor, fix)
+        });
     let retries = status.retries.iter().map(|retry| {
         Finding::good("retries", format!("in cluster {cluster}, {retry}"))
             .with_problem(Severity::Poor, &fix)

@@ -139,6 +139,13 @@ fn text_of(failure: &Failure, style: Style) -> String {
     lines.join("\n")
 }
 
+/// The texts of the first ten items, followed by a text such as `2990 more` for the others.
+pub(crate) fn first_few(items: &[impl ToString]) -> Vec<String> {
+    let (shown, others) = items.split_at(items.len().min(10));
+    let more = (!others.is_empty()).then(|| format!("{} more", others.len()));
+    shown.iter().map(ToString::to_string).chain(more).collect()
+}
+
 /// `0 B`, `1.5 kB`, `43.0 MB`.
 pub(crate) fn format_bytes(bytes: f64) -> String {
     let units = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")];

@@ -4,7 +4,7 @@ use chronik_model::{NodeId, PortPlan, ReplicaRole};
 use chronik_supervisor::{
     ActiveFault, ClusterState, ClusterStatus, Fault, NodeState, NodeView, escape,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
@@ -57,7 +57,7 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
         Some(format!("{} waits for {on}", node.name))
     });
     parts.extend(waiting);
-    let leaderless = status.leaderless_partitions.iter();
+    let leaderless = super::first_few(&status.leaderless_partitions).into_iter();
     parts.extend(leaderless.map(|names| format!("{} {names}", style.red("no leader:"))));
     let limits = status.limits.iter().map(|reached| {
         format!(
@@ -185,6 +185,14 @@ pub(crate) fn or_dash<T: ToString>(value: Option<T>) -> String {
 /// Formats each node's ports as the table that `up --dry-run` prints.
 pub(crate) fn plan(plan: &PortPlan) -> String {
     let mut table = Table::new(&["NODE", "KAFKA", "RAFT", "METRICS", "SEARCH"]);
+    let none = || String::from("-");
+    table.add_row([
+        String::from("cluster"),
+        plan.bootstrap.to_string(),
+        none(),
+        none(),
+        plan.page.to_string(),
+    ]);
     for (position, ports) in plan.nodes.iter().enumerate() {
         table.add_row([
             NodeId(position as u64 + 1).to_string(),
@@ -199,7 +207,5 @@ pub(crate) fn plan(plan: &PortPlan) -> String {
 
 /// Formats the ports that a cluster would use as JSON, one object per port, for the `up --dry-run` command.
 pub(crate) fn port_plan_json(plan: &PortPlan) -> Value {
-    plan.all()
-        .map(|planned| json!({ "node": planned.node, "service": planned.service, "port": planned.port }))
-        .collect()
+    super::to_json(&plan.all().collect::<Vec<_>>())
 }

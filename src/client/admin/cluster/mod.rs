@@ -11,9 +11,7 @@ use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::try_join_all;
 pub use groups::GroupDescription;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, ListTransactionsRequest, TransactionalId,
-};
+use kafka_protocol::messages::{DeleteTopicsRequest, ListTransactionsRequest, TransactionalId};
 pub use records::OffsetRanges;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -140,10 +138,8 @@ impl ClusterAdmin {
     /// Creates those of the topics that do not exist, with one request. Fails if the controller rejects one.
     pub async fn create_missing(&self, topics: Vec<NewTopic>) -> Result<(), CallError> {
         let controller = self.controller().await?;
-        let request = CreateTopicsRequest::default()
-            .with_topics(topics.into_iter().map(NewTopic::into_request).collect())
-            .with_timeout_ms(controller.timeout_ms());
-        let mut results = controller.call(request).await?.topics;
+        let topics = topics.into_iter().map(NewTopic::into_request).collect();
+        let mut results = controller.request_creation(topics).await?.topics;
         results.retain(|result| result.error_code != ErrorCode::TOPIC_EXISTS.0);
         results.iter().try_for_each(|result| {
             controller.check(result.error_code, result.error_message.as_ref())

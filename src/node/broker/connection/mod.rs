@@ -16,6 +16,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use chronik_client::tls::Stream;
 use chronik_model::{Limit, defaults};
+use chronik_ports::report_limit;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::io::{ReadHalf, WriteHalf};
@@ -27,7 +28,6 @@ use super::append_order::AppendOrder;
 use super::frame_buffer::{FrameBuffer, FrameTooLarge};
 use super::limits::{Limits, MemoryBudget, MemoryPermit};
 use super::response_queue::{EncodedResponse, ResponseQueue};
-use crate::report::report_limit;
 
 /// Whether a request may run concurrently with other requests of its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -438,7 +438,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
                 .memory_held_by_client()
                 .any(MemoryPermit::is_budget_low)
             {
-                report_limit(Limit::RequestBytes(self.shared.limits.budget_bytes));
+                report_limit(Limit::ConnectionBytes(self.shared.limits.budget_bytes));
             }
             return Err(CloseReason::Late(what));
         }

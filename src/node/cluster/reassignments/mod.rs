@@ -176,8 +176,10 @@ pub(crate) async fn run_reassignments(cluster: Cluster) {
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         leaders.mark_unchanged();
+        let mut has_moves = false;
         for topic in image.topics.values() {
             for (index, partition) in (0..).zip(&topic.partitions) {
+                has_moves |= partition.reassignment.is_active();
                 // Leaders change too often to compare the members of all groups each time.
                 if is_tick || partition.reassignment.is_active() {
                     cluster.start_move(topic.group(index), partition, &moving);
@@ -186,7 +188,7 @@ pub(crate) async fn run_reassignments(cluster: Cluster) {
         }
         is_tick = tokio::select! {
             Ok(()) = images.changed() => false,
-            Ok(()) = leaders.changed() => false,
+            Ok(()) = leaders.changed(), if has_moves => false,
             changed = ticks.changed() => match changed {
                 Ok(()) => true,
                 Err(_) => return,

@@ -15,7 +15,7 @@ mod loss;
 mod model;
 mod reports;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,6 +30,7 @@ use super::Cluster;
 use super::requests::ReportReplicas;
 use crate::link::PeerTable;
 use crate::metadata::MetadataImage;
+use crate::pacing::{Backlog, pause_after_scan};
 use crate::raft::{RaftGroup, RecoveryState, ReplicaNodes};
 use crate::retry::Retry;
 use crate::storage::LogPosition;
@@ -114,15 +115,19 @@ pub(crate) async fn run_recovery(cluster: Cluster) {
         accepted_at: None,
         since: HashMap::new(),
         without_candidate: HashMap::new(),
+        backlog: Backlog::default(),
         recorded: HashMap::new(),
         retry: Retry::default(),
     };
     loop {
         let table = peers.borrow_and_update().clone();
         groups.mark_unchanged();
-        let pause = recoverer.pass(&table).await;
+        let began = Instant::now();
+        let open = recoverer.open_groups();
+        let scan_pause = pause_after_scan(began.elapsed());
+        let pause = recoverer.pass(&open, &table).await;
         if groups.borrow().len() > MANY_GROUPS {
-            tokio::time::sleep(MIN_PASS_INTERVAL).await;
+            tokio::time::sleep(MIN_PASS_INTERVAL.max(scan_pause)).await;
         }
         let is_idle = recoverer.cluster.links.is_idle() && pause == defaults::TICK_EVERY;
         let alive = tokio::select! {
@@ -147,17 +152,17 @@ struct Recoverer {
     /// The partitions that have no leader and in which this node cannot be elected, with the time from which
     /// it asks whether another member can.
     without_candidate: HashMap<GroupId, Instant>,
+    backlog: Backlog,
     /// The offset of each loss that is in the metadata, while its replica has not recovered.
     recorded: HashMap<GroupId, i64>,
     retry: Retry,
 }
 
 impl Recoverer {
-    /// Tries to recover every incomplete replica. Returns the pause until the next pass.
-    async fn pass(&mut self, peers: &PeerTable) -> Duration {
-        let open = self.open_groups();
-        self.since
-            .retain(|id, _| open.iter().any(|group| group.id() == *id));
+    /// Tries to recover the replicas of the `open` groups. Returns the pause until the next pass.
+    async fn pass(&mut self, open: &[Arc<RaftGroup>], peers: &PeerTable) -> Duration {
+        let open_ids: HashSet<GroupId> = open.iter().map(|group| group.id()).collect();
+        self.since.retain(|id, _| open_ids.contains(id));
         if open.is_empty() {
             self.retry.end();
             self.set_stuck(BTreeMap::new());
@@ -166,11 +171,11 @@ impl Recoverer {
         }
         let accepts = self.accepts_loss();
         let image = self.newest_metadata().await;
-        let reports = self.ask(&open, peers).await;
+        let reports = self.ask(open, peers).await;
         let mut recovered = false;
         let mut failure = None;
         let mut stuck = BTreeMap::new();
-        for group in &open {
+        for group in open {
             let id = group.id();
             let nodes = group.nodes();
             let replica = self.combine(group, &nodes, &reports);
@@ -220,6 +225,7 @@ impl Recoverer {
     fn open_groups(&mut self) -> Vec<Arc<RaftGroup>> {
         let now = Instant::now();
         let before = std::mem::take(&mut self.without_candidate);
+        let backlog = self.backlog.extra_time(before.len());
         let mut groups = self.cluster.groups.all();
         groups.retain(|group| {
             let id = group.id();
@@ -237,7 +243,7 @@ impl Recoverer {
                 now
             };
             self.without_candidate.insert(id, due);
-            due <= now
+            !is_complete || due + backlog <= now
         });
         groups
     }

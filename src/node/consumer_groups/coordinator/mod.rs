@@ -43,9 +43,7 @@ impl StateMachine for Coordinator {
     type Write = GroupWrite;
     type Retained = HashMap<String, LiveMembers>;
     const CONTENT: &'static str = "consumer groups";
-    /// After a stall of the machine, the leader needs one round trip to its peers. The wait delays the failover for the
-    /// clients of an isolated leader.
-    const RESUME_WAIT: Duration = Duration::from_secs(1);
+    const RESUME_WAIT: Duration = chronik_model::defaults::GROUP_RESUME_WAIT;
 
     fn replay(
         &mut self,

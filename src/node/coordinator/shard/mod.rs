@@ -24,6 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_model::Limit;
+use chronik_ports::report_limit;
 use kafka_protocol::ResponseError;
 pub(crate) use log::StateLog;
 use tokio::sync::{Notify, oneshot, watch};
@@ -32,7 +33,6 @@ use tokio::time::{sleep, timeout};
 use super::{Effects, EventTime, RequestId, StateMachine, limits};
 use crate::now_ms;
 use crate::partition::TransactionGuard;
-use crate::report::report_limit;
 
 type EffectsOf<M> = Effects<<M as StateMachine>::Response, <M as StateMachine>::Write>;
 
@@ -125,12 +125,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         request: impl FnOnce(&mut M, &mut EffectsOf<M>) -> R + Send,
     ) -> Result<R, ResponseError> {
         self.wait_until_loaded().await?;
-        if self.log.confirm_leadership().await.is_err() {
-            // A stall of the machine ends the first attempt.
-            self.wait_until_loaded().await?;
-            self.log.confirm_leadership().await?;
-        }
-        self.wait_until_loaded().await?;
+        self.confirm_with_retry().await?;
         self.with_active(|active| active.apply(request))
     }
 
@@ -151,10 +146,19 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
 
     /// Fails unless a majority confirms that this node still leads in the term `epoch`.
     async fn confirm_leadership(&self, epoch: i32) -> Result<(), ResponseError> {
-        self.log.confirm_leadership().await?;
+        self.confirm_with_retry().await?;
         self.leads(epoch)
             .then_some(())
             .ok_or(ResponseError::NotCoordinator)
+    }
+
+    /// Fails unless a majority confirms that this node leads. Tries twice, because a stall of the machine ends an attempt.
+    async fn confirm_with_retry(&self) -> Result<(), ResponseError> {
+        if self.log.confirm_leadership().await.is_err() {
+            self.wait_until_loaded().await?;
+            self.log.confirm_leadership().await?;
+        }
+        self.wait_until_loaded().await
     }
 
     /// Calls `request` with the coordinator's state machine, and waits for the response to that request. Returns `None`

@@ -108,6 +108,7 @@ pub(super) struct Campaign {
     /// voter with a longer log should campaign.
     hold_until: Option<Instant>,
     due_at: Option<Instant>,
+    last_rank: u32,
     /// The number of elections since the group lost its leader or a voter returned.
     elections: u32,
     /// The voters that this node reached when it last checked the group.
@@ -128,6 +129,7 @@ impl Campaign {
             decide_at: None,
             hold_until: None,
             due_at: None,
+            last_rank: 0,
             elections: 0,
             reached: BTreeSet::new(),
             pending_until: None,
@@ -257,7 +259,8 @@ impl Campaign {
         {
             self.repeat_exchange(now + RETRY.mul_f64(1.0 + jitter));
         } else {
-            self.due_at = Some(now + defaults::NEXT_CANDIDATE * self.rank(view, log_end));
+            self.last_rank = self.rank(view, log_end);
+            self.due_at = Some(now + defaults::NEXT_CANDIDATE * self.last_rank);
         }
     }
 
@@ -272,6 +275,11 @@ impl Campaign {
         earlier
             .filter(|voter| reached.contains(voter) && equal(voter))
             .count() as u32
+    }
+
+    /// How many voters came before this node when it last planned to campaign.
+    pub(super) fn last_rank(&self) -> u32 {
+        self.last_rank
     }
 
     /// Whether it is time for this node to campaign.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Assignment;
 use super::config_change::ConfigChange;
-use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage, is_exempt_from_limit};
+use super::image::{MetadataImage, PartitionImage, RecordLoss, TopicImage, fits_partition_limit};
 use super::scram::ScramChanges;
 
 /// Number of producer ids that a node gets at a time.
@@ -217,7 +217,7 @@ fn create(
         };
     }
     let have = image.partition_count();
-    if have + topic.partitions.len() > max && !is_exempt_from_limit(&topic.name) {
+    if !fits_partition_limit(&topic.name, topic.partitions.len(), have, max) {
         return MetadataOutcome::TooManyPartitions { have, max };
     }
     image.topics.insert(topic);

@@ -23,13 +23,12 @@ impl RaftGroup {
     ///
     /// Does nothing if this node is not the leader or the group is shutting down.
     pub(crate) async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {
-        let due = {
+        let due: Vec<NodeId> = {
             let mut failed = self.failed_appends.lock().expect("no holder panics");
-            failed.extract_if(.., |node| is_reachable(*node)).count()
+            failed.extract_if(.., |node| is_reachable(*node)).collect()
         };
-        if due > 0 && self.status().leads {
-            // This call fails only if the group is shutting down.
-            drop(self.raft.trigger().heartbeat().await);
+        for follower in due {
+            self.on_peer_reconnect(follower).await;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::BufMut;
 use prost::Message;
 use prost::encoding::decode_varint;
 use prost_reflect::prost_types::Any;
@@ -20,7 +21,9 @@ pub(super) const ANY: &str = "google.protobuf.Any";
 /// `value` as base64.
 const OPAQUE: &str = "/chronik.opaque/google.protobuf.BytesValue";
 /// The decoder's limit on nesting begins anew within each `Any`.
-const MAX_MESSAGE_DEPTH: usize = 100;
+pub(super) const MAX_MESSAGE_DEPTH: usize = 100;
+/// The JSON of a small record can be huge, because it repeats the names of fields and of enum values.
+const MAX_JSON_BYTES: usize = 64 << 20;
 
 /// Encodes the first message of the file. Fails if the JSON does not fit it.
 pub(crate) fn encode(file: &FileDescriptor, input: &Input) -> Result<Vec<u8>> {
@@ -251,12 +254,19 @@ pub(crate) fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<Value> {
 
     // As text, a float keeps its shortest form.
     let mut text = Vec::new();
+    let writer = (&mut text).limit(MAX_JSON_BYTES).writer();
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
         .skip_default_fields(false);
     message
-        .serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options)
-        .map_err(error)?;
+        .serialize_with_options(&mut serde_json::Serializer::new(writer), &options)
+        .map_err(|cause| {
+            if cause.is_io() {
+                error("the record has more than 64 MiB as JSON")
+            } else {
+                error(cause)
+            }
+        })?;
     let text =
         String::from_utf8_lossy(&text).replace(&format!("{OPAQUE}\",\"value\":"), "\",\"value\":");
     serde_json::from_str(&text).map_err(error)

@@ -7,14 +7,12 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use prost_reflect::prost_types::Any;
 use prost_reflect::{Kind, MessageDescriptor};
 
-use super::record::{ANY, packed_type};
+use super::record::{ANY, MAX_MESSAGE_DEPTH, packed_type};
 
 /// A value needs about 200 bytes on its way to JSON.
 const MAX_VALUES: usize = 1_000_000;
-/// A copy of so many bytes of a field's name counts as one value.
-const NAME_BYTES_PER_VALUE: usize = 64;
-/// The decoder rejects deeper messages.
-const MAX_DEPTH: usize = 100;
+/// The decoder copies the content of an `Any` a few times. So many of its bytes count as one value.
+const PACKED_BYTES_PER_VALUE: usize = 64;
 
 /// Whether `data` has few enough values to be decoded as `message`. False if it is malformed.
 pub(super) fn fits_in_memory(message: &MessageDescriptor, data: &[u8]) -> bool {
@@ -30,17 +28,16 @@ fn subtract_values(
 ) -> Option<usize> {
     if message.full_name() == ANY {
         let any = Any::decode(data).ok()?;
-        if let Some(packed) = packed_type(message, &any.type_url).filter(|_| depth <= MAX_DEPTH) {
-            return subtract_values(budget.checked_sub(1)?, &packed, &any.value, depth + 1);
+        if let Some(packed) =
+            packed_type(message, &any.type_url).filter(|_| depth <= MAX_MESSAGE_DEPTH)
+        {
+            let left = budget.checked_sub(1 + any.value.len() / PACKED_BYTES_PER_VALUE)?;
+            return subtract_values(left, &packed, &any.value, depth + 1);
         }
     }
-    let defaults: usize = message
-        .fields()
-        .map(|field| 1 + field.name().len() / NAME_BYTES_PER_VALUE)
-        .sum();
     let mut left = budget
-        .checked_sub(defaults)
-        .filter(|_| depth <= MAX_DEPTH)?;
+        .checked_sub(message.fields().len())
+        .filter(|_| depth <= MAX_MESSAGE_DEPTH)?;
     while !data.is_empty() {
         let (number, wire_type) = decode_key(&mut data).ok()?;
         if wire_type == WireType::EndGroup {

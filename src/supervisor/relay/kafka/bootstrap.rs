@@ -17,6 +17,7 @@ use super::connection::{self, ClientRoute};
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// If no node has answered the first probes, the machine may be busy. So the timeout doubles up to this value.
 const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after all nodes have failed their probes. A node that starts needs about that long to open its port.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long a connection waits for nodes that are starting or paused. This is the request timeout of most clients.
 const NODE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -25,8 +25,11 @@ use std::sync::Arc;
 
 use chronik_client::tls::Transport;
 use chronik_client::{BrokerAddress, BrokerProfile};
-use chronik_model::{ClientListener, ClusterSpec, NodeId};
-use chronik_ports::{BindError, Family, accept, bind_address, bind_listener, bind_loopback};
+use chronik_model::{ClientListener, ClusterSpec, Limit, NodeId};
+use chronik_platform::open_file_limit;
+use chronik_ports::{
+    BindError, Family, accept, bind_address, bind_listener, bind_loopback, report_limit,
+};
 use connection::{ClientRoute, LateRequests};
 use futures::FutureExt;
 use recorder::SharedRecorder;
@@ -44,7 +47,7 @@ pub(crate) struct ClientRelays {
     listeners: Vec<ClientListener>,
     brokers: Vec<BrokerAddress>,
     transport: Transport,
-    slots: ConnectionSlots,
+    slots: Arc<Semaphore>,
     faults: watch::Sender<Vec<ActiveClientFault>>,
     late_requests: LateRequests,
     recorder: SharedRecorder,
@@ -60,21 +63,10 @@ pub(crate) struct ClientRelays {
 
 /// Limits the connections of all relays, so that the supervisor keeps files for its own work. The nodes enforce
 /// `max.connections`.
-#[derive(Debug, Clone)]
-struct ConnectionSlots {
-    free: Arc<Semaphore>,
-    refusals: watch::Sender<()>,
-}
-
-impl ConnectionSlots {
-    /// A connection has two sockets. They may use two thirds of the files.
-    fn new() -> Self {
-        let files = chronik_platform::open_file_limit().min(u32::MAX.into());
-        Self {
-            free: Arc::new(Semaphore::new(files as usize / 3)),
-            refusals: watch::Sender::default(),
-        }
-    }
+fn connection_slots() -> Arc<Semaphore> {
+    // A connection has two sockets. They may use two thirds of the files.
+    let files = open_file_limit().min(u32::MAX.into());
+    Arc::new(Semaphore::new(files as usize / 3))
 }
 
 /// Builds the error for a request that needs relays between clients and nodes when the cluster has none.
@@ -104,7 +96,7 @@ impl ClientRelays {
                 .map(|ports| profile.on_loopback(ports.kafka))
                 .collect(),
             transport: Transport::of(&spec.security),
-            slots: ConnectionSlots::new(),
+            slots: connection_slots(),
             faults: watch::Sender::default(),
             late_requests: LateRequests::default(),
             recorder: spec
@@ -144,7 +136,7 @@ impl ClientRelays {
             }
         }
         let tasks = ports.into_iter().map(|(sockets, mut targets)| {
-            serve(sockets, self.slots.clone(), move |client| {
+            serve(sockets, Arc::clone(&self.slots), move |client| {
                 // Each connection begins with another node, so that a retry gets past an isolated one.
                 targets.rotate_left(1);
                 bootstrap::forward(client, targets.clone())
@@ -167,14 +159,14 @@ impl ClientRelays {
     }
 
     /// Starts to accept Kafka clients for `node` on each configured listener address, and forwards their connections to
-    /// `kafka_port`. The first node also opens the bootstrap ports. Fails if a port cannot be bound.
+    /// `kafka_port`. Also opens the bootstrap ports, if no node ran before. Fails if a port cannot be bound.
     pub(crate) fn listen(&mut self, node: NodeId, kafka_port: u16) -> Result<(), BindError> {
         let _entered = self.runtime.handle().enter();
         let mut tasks = JoinSet::new();
         for listener in &self.listeners {
             let sockets = bind(listener, listener.ports[node.position()])?;
             let route = self.route(listener, node, kafka_port);
-            tasks.spawn(serve(sockets, self.slots.clone(), move |client| {
+            tasks.spawn(serve(sockets, Arc::clone(&self.slots), move |client| {
                 connection::relay(client, route.clone())
             }));
         }
@@ -185,8 +177,8 @@ impl ClientRelays {
         Ok(())
     }
 
-    /// Closes the connections to a node. New ones are refused, as they are by a dead broker. The last node also closes the
-    /// bootstrap ports.
+    /// Closes the connections to a node. New ones are refused, as they are by a dead broker. Also closes the
+    /// bootstrap ports, if no other node runs.
     pub(crate) fn close(&mut self, node: NodeId) {
         self.open.remove(&node);
         if self.open.is_empty() {
@@ -218,11 +210,6 @@ impl ClientRelays {
         self.faults.subscribe()
     }
 
-    /// Changes when a client is refused, because the supervisor has too few files.
-    pub(crate) fn watch_refusals(&self) -> watch::Receiver<()> {
-        self.slots.refusals.subscribe()
-    }
-
     /// Returns a handle to the recorder of Kafka client traffic. It only records if the cluster was started with
     /// `--client-links`.
     pub(crate) fn recorder(&self) -> SharedRecorder {
@@ -242,7 +229,7 @@ fn bind(listener: &ClientListener, port: u16) -> Result<Vec<TcpListener>, BindEr
 
 async fn serve<F>(
     listener: Vec<TcpListener>,
-    slots: ConnectionSlots,
+    slots: Arc<Semaphore>,
     mut relay: impl FnMut(TcpStream) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
@@ -250,11 +237,11 @@ async fn serve<F>(
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            (client, _) = accept(&listener) => match Arc::clone(&slots.free).try_acquire_owned() {
+            (client, _) = accept(&listener) => match Arc::clone(&slots).try_acquire_owned() {
                 Ok(slot) => {
                     connections.spawn(relay(client).map(|()| drop(slot)));
                 }
-                Err(_exhausted) => slots.refusals.send_replace(()),
+                Err(_exhausted) => report_limit(Limit::OpenFiles(open_file_limit())),
             },
             Some(_ended) = connections.join_next() => {}
         }

@@ -102,7 +102,7 @@ pub(crate) fn cluster() -> ClusterStatus {
 }
 
 fn view(id: u64) -> NodeView {
-    let base = 9_092 + 100 * (id as u16 - 1);
+    let base = 9_092 + 100 * id as u16;
     NodeView {
         id: NodeId(id),
         name: NodeId(id).to_string(),

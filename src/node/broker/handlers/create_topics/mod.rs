@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use chronik_model::configs::{self, ConfigLayers, DefaultValueInputs};
 use chronik_model::{Limit, NodeId, NodeSpec};
+use chronik_ports::report_limit;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{
@@ -19,8 +20,7 @@ use super::checks::{check_new_name, check_replicas, duplicates};
 use super::view::ClusterView;
 use super::{HandlerContext, bounded_timeout, text};
 use crate::cluster::{ApiError, CreateMode, NewTopic};
-use crate::metadata::{MetadataImage, TopicImage, is_exempt_from_limit};
-use crate::report::report_limit;
+use crate::metadata::{MetadataImage, TopicImage, fits_partition_limit, is_exempt_from_limit};
 
 /// Requests the default number of partitions or replication factor (KIP-464).
 const DEFAULT: i32 = -1;
@@ -163,9 +163,6 @@ impl NewTopicValidator<'_> {
     }
 
     fn count(&mut self, new: &NewTopic) -> Result<(), ApiError> {
-        if is_exempt_from_limit(&new.name) {
-            return Ok(());
-        }
         let settings = &self.spec.settings;
         let default = settings.num_partitions() as usize;
         let requested = match &new.assignments {
@@ -174,8 +171,10 @@ impl NewTopicValidator<'_> {
         };
         let have = self.partitions;
         let limit = settings.max_partitions();
-        if have.saturating_add(requested) <= limit {
-            self.partitions += requested;
+        if fits_partition_limit(&new.name, requested, have, limit) {
+            if !is_exempt_from_limit(&new.name) {
+                self.partitions += requested;
+            }
             return Ok(());
         }
         report_limit(Limit::Partitions(limit));

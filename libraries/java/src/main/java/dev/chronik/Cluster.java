@@ -73,7 +73,7 @@ public final class Cluster implements AutoCloseable {
         return start(new Options().flags(flags));
     }
 
-    /** Addresses, separated by commas. */
+    /** The address for a Kafka client. It works while any node runs. */
     public String bootstrapServers() {
         return env.get("BOOTSTRAP_SERVERS");
     }

@@ -1,0 +1,94 @@
+//! Decides when a node has been without the metadata leader for too long. It reads no clock.
+
+use std::time::{Duration, Instant};
+
+use chronik_model::defaults::{FENCE_AFTER, FENCING_TIMEOUT};
+
+/// A node whose tick is this late was paused, so its view of the peers is from before the pause.
+const PAUSED_AFTER: Duration = Duration::from_millis(1500);
+
+/// Counts time, not ticks, so that a pause of this process counts as time without contact.
+#[derive(Debug)]
+pub(crate) struct FenceTimer {
+    deadline: Instant,
+    last_tick: Instant,
+    last_pause_ended: Option<Instant>,
+}
+
+impl FenceTimer {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            deadline: now + FENCE_AFTER,
+            last_tick: now,
+            last_pause_ended: None,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// Whether the node must be fenced now. If so, the timer starts again.
+    pub(super) fn take_expiry(&mut self, now: Instant) -> bool {
+        let has_expired = now >= self.deadline;
+        if has_expired {
+            self.deadline = now + FENCE_AFTER;
+        }
+        has_expired
+    }
+
+    /// Notes a tick at which the node seems to reach the metadata leader.
+    pub(super) fn on_tick_with_contact(&mut self, now: Instant) {
+        if !self.is_tick_late(now) {
+            self.deadline = now + FENCE_AFTER;
+        }
+        self.on_tick(now);
+    }
+
+    pub(super) fn on_tick(&mut self, now: Instant) {
+        if self.is_tick_late(now) {
+            self.last_pause_ended = Some(now);
+        }
+        self.last_tick = now;
+    }
+
+    /// Also true between the end of a pause and the next tick, because a request may run first.
+    pub(super) fn was_paused_lately(&self, now: Instant) -> bool {
+        self.is_tick_late(now)
+            || self
+                .last_pause_ended
+                .is_some_and(|ended| now - ended < FENCING_TIMEOUT)
+    }
+
+    fn is_tick_late(&self, now: Instant) -> bool {
+        now - self.last_tick > PAUSED_AFTER
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_short_pause_does_not_fence_the_node() {
+        let start = Instant::now();
+        let mut timer = FenceTimer::new(start);
+        for seconds in [2, 3, 4, 5] {
+            let now = start + seconds * SECOND;
+            assert!(!timer.take_expiry(now));
+            assert!(timer.was_paused_lately(now));
+            timer.on_tick_with_contact(now);
+        }
+    }
+
+    #[test]
+    fn the_view_from_before_a_pause_does_not_count_as_contact() {
+        let start = Instant::now();
+        let mut timer = FenceTimer::new(start);
+        assert!(!timer.was_paused_lately(start + SECOND));
+        timer.on_tick_with_contact(start + 3 * SECOND);
+        assert!(timer.take_expiry(start + FENCE_AFTER));
+    }
+}

@@ -1,0 +1,49 @@
+//! The campaigns that are due, but must wait until other elections of this node have ended.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+
+use chronik_model::GroupId;
+
+use super::campaign::Campaign;
+
+/// The election task does not look at a campaign while it is here, so thousands of them cost no time.
+#[derive(Default)]
+pub(super) struct WaitingCampaigns {
+    by_group: HashMap<GroupId, Campaign>,
+    /// By [`Campaign::last_rank`], so that most partitions elect their preferred leader and need no transfer later.
+    order: BTreeSet<(u32, u64, GroupId)>,
+    /// Gives each node another order within a rank. Otherwise two nodes would campaign in the same groups together.
+    shuffle: RandomState,
+}
+
+impl WaitingCampaigns {
+    pub(super) fn insert(&mut self, id: GroupId, campaign: Campaign) {
+        self.order.insert(self.position(id, &campaign));
+        self.by_group.insert(id, campaign);
+    }
+
+    pub(super) fn remove(&mut self, id: GroupId) -> Option<Campaign> {
+        let campaign = self.by_group.remove(&id)?;
+        self.order.remove(&self.position(id, &campaign));
+        Some(campaign)
+    }
+
+    /// Removes the campaign whose turn is next.
+    pub(super) fn pop(&mut self) -> Option<(GroupId, Campaign)> {
+        let (_, _, id) = self.order.pop_first()?;
+        self.by_group.remove_entry(&id)
+    }
+
+    pub(super) fn contains(&self, id: GroupId) -> bool {
+        self.by_group.contains_key(&id)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
+    fn position(&self, id: GroupId, campaign: &Campaign) -> (u32, u64, GroupId) {
+        (campaign.last_rank(), self.shuffle.hash_one(id), id)
+    }
+}

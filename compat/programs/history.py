@@ -1,6 +1,7 @@
 """history.py BOOTSTRAP COUNT TOPIC: leaves the traces of COUNT tests, and waits until their groups have expired.
 
-A test creates and deletes a topic, commits an offset of a new group, and writes to TOPIC with a new transactional producer.
+A test creates and deletes a topic, commits an offset of a new group, and writes to TOPIC with a new
+transactional producer.
 """
 
 import sys

@@ -1,36 +1,42 @@
 //! Adapts pauses and timeouts to a node that has thousands of partitions.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chronik_model::defaults::TIME_PER_PARTITION;
 
 /// A scan that is shorter than this needs no pause. That is a scan of about a hundred partitions.
 const SHORT_SCAN: Duration = Duration::from_micros(500);
+/// A scan seems to take very long if the process is paused during it.
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// The pause after a scan that took `duration`. It limits repeated scans to a tenth of the time.
 pub(crate) fn pause_after_scan(duration: Duration) -> Duration {
     if duration < SHORT_SCAN {
         Duration::ZERO
     } else {
-        duration * 9
+        MAX_PAUSE.min(duration * 9)
     }
 }
 
-/// Estimates how long a partition may wait for its turn, when many need their first election.
+/// Estimates until when partitions may wait for their turn, when many need their first election.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    /// The most partitions that have waited since the backlog was last empty.
-    largest: usize,
+    waiting: usize,
+    ends_at: Option<Instant>,
 }
 
 impl Backlog {
-    /// The time by which a timeout must grow, now that `waiting` partitions are left.
-    pub(crate) fn extra_time(&mut self, waiting: usize) -> Duration {
-        self.largest = match waiting {
-            0 => 0,
-            _ => self.largest.max(waiting),
-        };
-        TIME_PER_PARTITION * self.largest as u32
+    /// Notes how many partitions wait now. Returns whether the backlog can still explain that wait.
+    pub(crate) fn explains_wait(&mut self, waiting: usize, now: Instant) -> bool {
+        if waiting == 0 {
+            self.ends_at = None;
+        } else if waiting > self.waiting {
+            self.ends_at = self
+                .ends_at
+                .max(Some(now + TIME_PER_PARTITION * waiting as u32));
+        }
+        self.waiting = waiting;
+        self.ends_at > Some(now)
     }
 }
 
@@ -39,11 +45,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_partition_of_a_backlog_gets_the_time_of_the_whole_backlog() {
+    fn the_last_partition_of_a_backlog_gets_the_time_of_the_whole_backlog_and_no_more() {
+        let start = Instant::now();
         let mut backlog = Backlog::default();
-        let whole = backlog.extra_time(3000);
-        assert_eq!(backlog.extra_time(1), whole);
-        backlog.extra_time(0);
-        assert_eq!(backlog.extra_time(1), TIME_PER_PARTITION);
+        assert!(backlog.explains_wait(3000, start));
+        assert!(backlog.explains_wait(1, start + 2999 * TIME_PER_PARTITION));
+        assert!(!backlog.explains_wait(1, start + 3000 * TIME_PER_PARTITION));
     }
 }

@@ -1,4 +1,4 @@
-//! Carries the news that a limit has refused work to the one task of the process that logs it and updates the status.
+//! Sends reports about limits to the one task of the process that logs them and updates the status.
 //!
 //! The channel belongs to the process, as a logger does. Most limits are checked deep inside a server.
 

@@ -164,9 +164,9 @@ fn an_interrupted_command_keeps_its_exit_code_and_gets_neither_a_fail_nor_a_plai
 #[cfg(target_os = "linux")]
 fn run_keeps_the_exit_code_of_its_command_if_the_cluster_does_not_stop() {
     let user = User::new();
-    let script = "chronik-dev status --json | tr -d '\\n'; echo; read finished; exit 9";
+    let script = "chronik-dev status --json; read finished; exit 9";
     let mut run = user
-        .command(&["run", "-q", "--", "sh", "-c", script])
+        .shell(&format!("exec chronik-dev run -q -- sh -c '{script}'"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -8,6 +8,7 @@ use chronik_client::http;
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON};
 use crate::support::user::User;
+use crate::support::wait::until;
 
 fn is_refused(address: SocketAddr) -> bool {
     TcpStream::connect(address).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
@@ -31,6 +32,24 @@ async fn the_bootstrap_port_and_the_page_work_while_any_node_is_killed_or_paused
             cluster.run(&format!("{repair} {node}")).await;
             cluster.healed().await;
         }
+    }
+}
+
+#[tokio::test]
+async fn the_bootstrap_port_avoids_an_isolated_node() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    cluster.run("net partition 3 1,2").await;
+    until("node 3 is not ready", async || {
+        let node = cluster.node(NODES[2]).await;
+        (!node.is_ready())
+            .then_some(())
+            .ok_or(node.state.to_string())
+    })
+    .await;
+    cluster.run("topic create new --replication-factor 2").await;
+    for _ in NODES {
+        let view = metadata(&cluster.bootstrap_port(), None, SOON).await;
+        assert!(view.unwrap().topic("new").is_some());
     }
 }
 

@@ -1,6 +1,7 @@
 //! The metadata log is purged, and nodes that have missed the purged entries catch up.
 
 use std::path::Path;
+use std::time::Duration;
 
 use chronik_client::admin::{BrokerAddresses, NewTopic};
 use chronik_model::{GroupId, NodeId};
@@ -83,6 +84,28 @@ async fn a_node_that_was_down_during_purges_catches_up_and_removes_a_deleted_top
 }
 
 #[tokio::test]
+async fn a_node_that_was_killed_during_purges_gets_a_snapshot_as_soon_as_it_is_back() {
+    let cluster = Cluster::up_with(Data::Ephemeral, &[SMALL_SEGMENTS]).await;
+    cluster.run("kill 3").await;
+    add_history(&cluster, 30).await;
+    wait_for_purge(&cluster).await;
+    // A pause of the leader's retries for a node that is down would take a minute.
+    let started = tokio::time::timeout(Duration::from_secs(30), cluster.run("start 3"));
+    started.await.unwrap();
+    assert_topics(&cluster, NodeId(3), &[]).await;
+}
+
+async fn wait_for_purge(cluster: &Cluster) {
+    let purged = async || {
+        let metadata = cluster.node_status(NodeId(1)).await?.metadata;
+        (metadata.log_start + 30 > metadata.applied)
+            .then_some(())
+            .ok_or(format!("{metadata:?}"))
+    };
+    until("the metadata log is purged", purged).await;
+}
+
+#[tokio::test]
 async fn topics_and_records_survive_a_lost_disk_and_a_kill_after_purges() {
     let cluster = Cluster::up_with(Data::Kept, &[SMALL_SEGMENTS]).await;
     cluster.create_topic("orders", 1).await;
@@ -93,13 +116,7 @@ async fn topics_and_records_survive_a_lost_disk_and_a_kill_after_purges() {
             Ok(offset)
         );
         add_history(&cluster, 30).await;
-        until("the metadata log is purged", async || {
-            let applied = cluster.node_status(NodeId(1)).await?.metadata;
-            (applied.log_start + 30 > applied.applied)
-                .then_some(())
-                .ok_or(format!("{applied:?}"))
-        })
-        .await;
+        wait_for_purge(&cluster).await;
         for command in fault.split("; ").chain(["start all"]) {
             cluster.run(command).await;
         }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Cluster;
 use crate::metadata::MetadataImage;
+use crate::raft::{RecoveryState, ReplicaNodes};
 use crate::report::report;
 
 /// Pause between the readiness checks of a node that is not ready yet. A change of peers, leaders
@@ -19,7 +20,7 @@ const READ_INDEX_RETRY: Duration = Duration::from_millis(20);
 /// seconds.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The node waits longer, as long as a further partition gets a leader within this time.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
+const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The Kafka port opens after this part of that wait, because the node may already lead other
 /// partitions, whose clients need it.
 const PORT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -60,8 +61,8 @@ pub(crate) struct LeaderlessPartition {
 struct LeaderWait {
     since: Instant,
     deadline: Instant,
-    fewest_leaderless: usize,
-    /// A partition that the last scan has found without a leader. No scan is needed while it has none.
+    fewest_awaited: usize,
+    /// A partition for which the node had to wait at the last scan. No scan is needed until that changes.
     blocker: Option<GroupId>,
 }
 
@@ -71,15 +72,15 @@ impl LeaderWait {
         Self {
             since,
             deadline: since + LEADERS_TIMEOUT,
-            fewest_leaderless: usize::MAX,
+            fewest_awaited: usize::MAX,
             blocker: None,
         }
     }
 
-    fn note_leaderless(&mut self, count: usize) {
-        if count < self.fewest_leaderless {
-            self.fewest_leaderless = count;
-            self.deadline = self.deadline.max(Instant::now() + PROGRESS_TIMEOUT);
+    fn note_awaited(&mut self, count: usize) {
+        if count < self.fewest_awaited {
+            self.fewest_awaited = count;
+            self.deadline = self.deadline.max(Instant::now() + NEXT_LEADER_TIMEOUT);
         }
     }
 }
@@ -270,29 +271,55 @@ impl Cluster {
         String::from("metadata entries that the leader has committed")
     }
 
-    /// Returns `Ready` when every partition with a majority of live replicas has a leader. After
-    /// `until`, returns `Ready` anyway, and reports a partition without a leader as a notice.
+    /// Returns `Ready` once each partition that can elect a leader has one, and this node has all its replicas. After the
+    /// deadline of `wait`, it returns `Ready` anyway, and reports a notice.
     fn waits_for_leaders(&self, wait: &mut LeaderWait) -> Readiness {
         let image = self.image();
         let live = self.live_nodes();
-        let awaits_election = |id: &GroupId| {
+        let is_awaited = |id: &GroupId| {
             self.without_leader(&image, *id, &live)
                 .is_some_and(|partition| partition.running > partition.voters / 2)
+                || self.awaits_replica(*id, &live)
         };
-        if !wait.blocker.as_ref().is_some_and(awaits_election) || Instant::now() >= wait.deadline {
-            let leaderless: Vec<GroupId> = partition_ids(&image).filter(awaits_election).collect();
-            wait.note_leaderless(leaderless.len());
-            wait.blocker = leaderless.first().copied();
+        if !wait.blocker.as_ref().is_some_and(is_awaited) || Instant::now() >= wait.deadline {
+            let awaited: Vec<GroupId> = partition_ids(&image).filter(is_awaited).collect();
+            wait.note_awaited(awaited.len());
+            wait.blocker = awaited.first().copied();
         }
-        let Some(partition) = wait.blocker.map(|id| image.name_of(id)) else {
+        let Some(blocker) = wait.blocker else {
             return Readiness::Ready;
         };
+        let partition = image.name_of(blocker);
+        let lacks_replica = self.awaits_replica(blocker, &live);
         if Instant::now() < wait.deadline {
-            return Readiness::NotReady(format!("a leader of {partition}"));
+            let awaited = if lacks_replica {
+                "its replica"
+            } else {
+                "a leader"
+            };
+            return Readiness::NotReady(format!("{awaited} of {partition}"));
         }
-        let text = format!("{partition} has no leader, although most of its voters run");
+        let text = if lacks_replica {
+            format!("its replica of {partition} is not complete yet")
+        } else {
+            format!("{partition} has no leader, although most of its voters run")
+        };
         report(&NodeReport::Notice { text });
         Readiness::Ready
+    }
+
+    /// Whether this node's replica is not started yet, or is being restored after a loss. Without that replica, the
+    /// partition would not survive the failure of another node.
+    fn awaits_replica(&self, id: GroupId, live: &[NodeId]) -> bool {
+        self.leadership(id).leader.is_some()
+            && self
+                .groups
+                .get(id)
+                .is_none_or(|group| group.recovery_state() != RecoveryState::Complete)
+            && self.image().partition(id).is_some_and(|partition| {
+                let nodes: Vec<NodeId> = ReplicaNodes::from(partition).all().collect();
+                nodes.contains(&self.spec.node) && nodes.iter().all(|node| live.contains(node))
+            })
     }
 
     /// The partitions that have no leader, as far as this node knows.

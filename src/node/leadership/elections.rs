@@ -11,7 +11,7 @@
 //! other again and again.
 //!
 //! A round of the task checks all groups. With thousands of groups that takes too long to do after each election, so the
-//! rounds in between check only the groups whose campaigns have news or a deadline.
+//! rounds in between check only the groups whose campaigns can make progress.
 //!
 //! [`defaults::NEXT_CANDIDATE`]: chronik_model::defaults::NEXT_CANDIDATE
 
@@ -73,7 +73,7 @@ pub(crate) async fn run_elections(
         campaigns: HashMap::new(),
         unconfirmed: HashMap::new(),
         waiting: WaitingCampaigns::default(),
-        with_news: HashSet::new(),
+        must_check: HashSet::new(),
         next_full_round: Instant::now(),
         has_unchecked_groups: false,
     };
@@ -128,10 +128,10 @@ struct ElectionTask {
     /// These campaigns are not in `campaigns`.
     waiting: WaitingCampaigns,
     /// The groups that the next round must check, because a peer has sent its log end or their turn has come.
-    with_news: HashSet<GroupId>,
+    must_check: HashSet<GroupId>,
     /// A round before this time checks only the groups of [`Self::urgent_groups`].
     next_full_round: Instant,
-    /// Whether the last round has checked only those.
+    /// Whether the last round has checked only the urgent groups.
     has_unchecked_groups: bool,
 }
 
@@ -151,7 +151,7 @@ impl ElectionTask {
         for (group, end) in ends {
             self.campaign(group, Instant::now())
                 .record_log_end(from, end);
-            self.with_news.insert(group);
+            self.must_check.insert(group);
         }
     }
 
@@ -184,7 +184,7 @@ impl ElectionTask {
         }
         for (id, campaign) in from_fn(|| self.waiting.pop()).take(MAX_CONCURRENT_ELECTIONS) {
             self.campaigns.insert(id, campaign);
-            self.with_news.insert(id);
+            self.must_check.insert(id);
         }
         let now = Instant::now();
         self.has_unchecked_groups = now < self.next_full_round;
@@ -198,12 +198,12 @@ impl ElectionTask {
             self.check_groups(&groups, now);
             self.next_full_round = Instant::now() + pause_after_scan(now.elapsed());
         }
-        self.with_news.clear();
+        self.must_check.clear();
     }
 
-    /// The metadata group, and the groups whose campaigns have news, have reached a deadline, or may have been won.
+    /// The metadata group, the groups in `must_check`, and those whose campaigns have reached a deadline or may have been won.
     fn urgent_groups(&mut self, now: Instant) -> Vec<Arc<RaftGroup>> {
-        let mut ids = std::mem::take(&mut self.with_news);
+        let mut ids = std::mem::take(&mut self.must_check);
         ids.insert(GroupId::METADATA);
         for (id, campaign) in &self.campaigns {
             if campaign.wake_at() <= now || campaign.is_pending(now) {

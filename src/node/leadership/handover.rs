@@ -24,8 +24,11 @@ const MAX_CONCURRENT_TRANSFERS: usize = 64;
 pub(crate) async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &LeaderTable) {
     let mut led = groups.all();
     led.retain(|group| group.status().leads);
-    // The metadata group goes first, because the time may not suffice for all groups.
-    led.sort_by_key(|group| !group.id().is_metadata());
+    // The time may not suffice for all groups. So the metadata group goes first, and groups with lagging followers go last.
+    led.sort_by_cached_key(|group| {
+        let successor = next_candidate(group, &links.peers().borrow(), &[]);
+        (!group.id().is_metadata(), successor.is_none())
+    });
     let handovers = stream::iter(led).for_each_concurrent(MAX_CONCURRENT_TRANSFERS, |group| {
         hand_over_one(group, links.clone(), leaders.clone())
     });

@@ -31,7 +31,7 @@ impl InitializerReplacer {
     /// a different replica, one of `live_nodes`, initialize the partition's Raft group.
     ///
     /// A partition's timeout starts at 500 ms and doubles each time it expires, up to `MAX_TIMEOUT`. A live
-    /// initializer also gets the time of its [`Backlog`]. Otherwise a large topic on a busy
+    /// initializer also gets the time of the [`Backlog`]. Otherwise a large topic on a busy
     /// machine would cause a change of metadata and a second candidate for each of its partitions.
     pub(crate) fn replacement_commands(
         &mut self,
@@ -41,7 +41,7 @@ impl InitializerReplacer {
     ) -> Vec<Command> {
         let now = Instant::now();
         let before = std::mem::take(&mut self.leaderless);
-        let backlog = self.backlog.extra_time(before.len());
+        let has_backlog = self.backlog.explains_wait(before.len(), now);
         let mut commands = Vec::new();
         for topic in image.topics.values() {
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -52,7 +52,7 @@ impl InitializerReplacer {
                 let first = (now + FIRST_TIMEOUT, FIRST_TIMEOUT);
                 let (deadline, timeout) = *before.get(&group).unwrap_or(&first);
                 let is_live = live_nodes.contains(&partition.initializer);
-                if now < deadline || (is_live && now < deadline + backlog) {
+                if now < deadline || (is_live && has_backlog) {
                     self.leaderless.insert(group, (deadline, timeout));
                     continue;
                 }

@@ -66,6 +66,15 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
             log_end: self.log_end.clone(),
             log: self.log.clone(),
             failed_appends: Arc::clone(&self.failed_appends),
+            backoff_while_down: BACKOFF_WHILE_DOWN,
+        }
+    }
+
+    /// openraft cannot end the backoff of a snapshot when the follower returns, so that one stays short.
+    async fn new_snapshot_client(&mut self, target: u64, node: &EmptyNode) -> PeerNetwork {
+        PeerNetwork {
+            backoff_while_down: MAX_BACKOFF,
+            ..self.new_client(target, node).await
         }
     }
 }
@@ -78,6 +87,7 @@ pub(super) struct PeerNetwork {
     log_end: watch::Receiver<u64>,
     log: GroupLog,
     failed_appends: FailedAppends,
+    backoff_while_down: Duration,
 }
 
 /// Adds the follower to [`FailedAppends`] when it is dropped, unless it was emptied. So a request also counts
@@ -232,6 +242,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     fn backoff(&self) -> Option<Backoff> {
         let peers = self.links.peers();
         let node = self.target.node();
+        let while_down = self.backoff_while_down;
         let doubling = successors(Some(FIRST_BACKOFF), |pause| {
             Some(MAX_BACKOFF.min(2 * *pause))
         });
@@ -241,11 +252,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 .peers
                 .get(&node)
                 .is_some_and(|peer| peer.linked && peer.alive);
-            if is_connected {
-                pause
-            } else {
-                BACKOFF_WHILE_DOWN
-            }
+            if is_connected { pause } else { while_down }
         })))
     }
 

@@ -119,10 +119,12 @@ impl LogView {
     /// full.
     pub(crate) fn opens_segment(&self, segment_bytes: u64) -> bool {
         let segment_bytes = match self.kind {
-            Some(LogKind::Opaque) => (segment_bytes / METADATA_SEGMENT_DIVISOR).clamp(
-                *METADATA_SEGMENT_BYTES.start(),
-                *METADATA_SEGMENT_BYTES.end(),
-            ),
+            Some(LogKind::Opaque) => (segment_bytes / METADATA_SEGMENT_DIVISOR)
+                .clamp(
+                    *METADATA_SEGMENT_BYTES.start(),
+                    *METADATA_SEGMENT_BYTES.end(),
+                )
+                .min(segment_bytes),
             _ => segment_bytes,
         };
         let full = |segment: &Segment| segment.bytes >= segment_bytes;

@@ -29,7 +29,7 @@ fn an_error_in_the_project_file_has_its_line_number_and_suggests_a_valid_key() {
             "different ports",
         ),
         (
-            "[topics.a]\npartitions = 1000\n[topics.b]",
+            "[topics.a]\npartitions = 10000\n[topics.b]",
             3,
             "max.partitions allows",
         ),

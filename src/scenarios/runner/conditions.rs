@@ -407,7 +407,7 @@ mod tests {
         let status = serde_json::json!({
             "node": node, "cluster_id": "00000000-0000-0000-0000-000000000002", "boot": 1,
             "uptime_ms": 1, "ready": true, "not_ready_reason": null, "leaving": false,
-            "metadata": {"leader": 1, "term": 1, "applied": 1, "topics": 1},
+            "metadata": {"leader": 1, "term": 1, "applied": 1, "topics": 1, "log_start": 0},
             "links": [], "partitions": [partition],
             "disk_full": false, "stuck": [], "retries": [], "losses": [],
         });

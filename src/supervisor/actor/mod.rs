@@ -288,7 +288,11 @@ impl Supervisor {
     }
 
     fn publish(&self) {
-        self.status.send_replace(Arc::new(self.status()));
+        let status = self.status();
+        let ready = status.nodes.iter().filter(|node| node.is_ready());
+        self.clients
+            .set_ready_ports(ready.map(|node| node.ports.kafka).collect());
+        self.status.send_replace(Arc::new(status));
     }
 
     fn status(&self) -> ClusterStatus {

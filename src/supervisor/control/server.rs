@@ -330,7 +330,7 @@ mod tests {
             "cluster": "dev", "state": "starting", "cluster_id": uuid::Uuid::nil(),
             "leader": null, "term": null, "took_ms": null, "phases": [], "bootstrap": "",
             "nodes": nodes, "faults": [], "direct": false, "ephemeral": false,
-            "supervisor_pid": 1, "directory": "/d",
+            "supervisor_pid": 1, "directory": "/d", "page_port": 9095,
         });
         Arc::new(serde_json::from_value(status).unwrap())
     }

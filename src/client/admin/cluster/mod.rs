@@ -121,9 +121,15 @@ impl ClusterAdmin {
             .ok_or_else(|| self.error(ErrorCode::UNKNOWN_TOPIC))
     }
 
-    /// Connects to the controller. Fails if it is unknown or unreachable.
+    /// Connects to the controller. Fails if it is unknown.
+    ///
+    /// Apache Kafka names any broker as the controller, even one that was killed seconds ago. Each broker forwards the
+    /// requests, so an unreachable one is replaced by the broker that has sent the metadata.
     pub async fn controller(&self) -> Result<&Admin, CallError> {
-        self.broker(self.view.controller).await
+        match self.broker(self.view.controller).await {
+            Err(CallError::Client(_)) => Ok(&self.any),
+            result => result,
+        }
     }
 
     /// Connects to the leader of a partition. Fails if it is unknown or unreachable.

@@ -203,7 +203,7 @@ mod tests {
     fn the_partition_count_can_only_increase() {
         let new = plan_all(vec![topic("a", 5)]).remove(0).unwrap();
         assert_eq!((new.count, new.assignments), (3, None));
-        for count in [2, 1, 0, -1, i32::MIN, i32::MAX, 999] {
+        for count in [2, 1, 0, -1, i32::MIN, i32::MAX, 10_001] {
             assert_eq!(refused(topic("a", count)), 37, "{count}");
         }
         assert_eq!(refused(topic("b", 5)), 3);

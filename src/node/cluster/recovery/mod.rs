@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use chronik_model::{BootId, GroupId, NodeId, defaults};
 use futures::future::join_all;
+use futures::{FutureExt, StreamExt, stream};
 use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a recovering replica asks the other voters again. A voter that did not respond may
 /// have started in the meantime.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// That pause grows by this time for each group, so that reports about thousands of groups leave time for other work.
+const PAUSE_PER_REPORT: Duration = Duration::from_millis(1);
+/// The replicas that recover together share their syncs.
+const MAX_CONCURRENT_RECOVERIES: usize = 64;
 /// A pass visits all groups. With more than this many, it must not run for each replica of a new topic, so passes are
 /// at least [`MIN_PASS_INTERVAL`] apart.
 const MANY_GROUPS: usize = 100;
@@ -142,6 +147,29 @@ pub(crate) async fn run_recovery(cluster: Cluster) {
     }
 }
 
+/// Lets a replica take part in its group again.
+async fn recover(group: &RaftGroup, target: RecoveryTarget) -> io::Result<()> {
+    group.recover(target.term, target.end).await?;
+    if let Some(end) = target.end {
+        let last = group.log().state().last;
+        let kept = group.log().log_end();
+        tracing::info!(group = %group.id(), ?end, ?last, kept, "the replica has recovered");
+    }
+    Ok(())
+}
+
+/// Returns the last failure.
+fn log_failures(results: Vec<(GroupId, io::Result<()>)>) -> Option<(GroupId, io::Error)> {
+    let mut last = None;
+    for (id, result) in results {
+        if let Err(error) = result {
+            tracing::warn!(group = %id, %error, "the replica cannot recover yet");
+            last = Some((id, error));
+        }
+    }
+    last
+}
+
 struct Recoverer {
     cluster: Cluster,
     accept_loss: PathBuf,
@@ -172,8 +200,8 @@ impl Recoverer {
         let accepts = self.accepts_loss();
         let image = self.newest_metadata().await;
         let reports = self.ask(open, peers).await;
-        let mut recovered = false;
-        let mut failure = None;
+        let mut results = Vec::new();
+        let mut prepared = Vec::new();
         let mut stuck = BTreeMap::new();
         for group in open {
             let id = group.id();
@@ -182,32 +210,35 @@ impl Recoverer {
             let newest = image.as_ref().and_then(|image| image.partition(id));
             let knows_members = id.is_metadata()
                 || newest.is_some_and(|newest| ReplicaNodes::from(newest) == *nodes);
-            let result = match (
+            match (
                 self.conclusion(group, &replica, accepts),
                 replica.term_to_force_voters(),
             ) {
                 (Some(conclusion), _) if knows_members => {
                     let log_end = best_log_end(group, &reports);
-                    self.recover(group, conclusion, log_end).await
+                    match self.prepare_recovery(group, conclusion, log_end).await {
+                        Ok(term) => prepared
+                            .push((Arc::clone(group), RecoveryTarget { term, ..conclusion })),
+                        Err(error) => results.push((id, Err(error))),
+                    }
+                    // After a kill between these two steps, the loss would be recorded again.
+                    if conclusion.may_lose_records {
+                        results.extend(self.recover_all(std::mem::take(&mut prepared)).await);
+                    }
                 }
                 (None, Some(term)) if knows_members => {
                     tracing::warn!(group = %id, "no replica can be elected; continuing with this log");
-                    group.force_voters(term, replica.own.last).await
+                    results.push((id, group.force_voters(term, replica.own.last).await));
                 }
                 (None, None) if self.is_stuck(id, &replica) => {
                     stuck.insert(id, replica.voters_without_report());
-                    continue;
                 }
-                _ => continue,
-            };
-            match result {
-                Ok(()) => recovered = true,
-                Err(error) => {
-                    tracing::warn!(group = %id, %error, "the replica cannot recover yet");
-                    failure = Some((id, error));
-                }
+                _ => {}
             }
         }
+        results.extend(self.recover_all(prepared).await);
+        let recovered = results.iter().any(|(_, result)| result.is_ok());
+        let failure = log_failures(results);
         self.retry.record_attempt("recover the replica", failure);
         self.set_stuck(stuck);
         self.initialize_metadata(peers).await;
@@ -216,7 +247,7 @@ impl Recoverer {
             // A replica has recovered. Ask the peers again at once, because this makes leaders
             // resend the entries that the replica rejected before.
             (true, _) => Duration::ZERO,
-            (false, true) => RETRY_PAUSE,
+            (false, true) => RETRY_PAUSE + PAUSE_PER_REPORT * open.len() as u32,
             (false, false) => defaults::TICK_EVERY,
         }
     }
@@ -225,7 +256,7 @@ impl Recoverer {
     fn open_groups(&mut self) -> Vec<Arc<RaftGroup>> {
         let now = Instant::now();
         let before = std::mem::take(&mut self.without_candidate);
-        let backlog = self.backlog.extra_time(before.len());
+        let has_backlog = self.backlog.explains_wait(before.len(), now);
         let mut groups = self.cluster.groups.all();
         groups.retain(|group| {
             let id = group.id();
@@ -243,7 +274,7 @@ impl Recoverer {
                 now
             };
             self.without_candidate.insert(id, due);
-            !is_complete || due + backlog <= now
+            !is_complete || (due <= now && !has_backlog)
         });
         groups
     }
@@ -312,13 +343,14 @@ impl Recoverer {
         }
     }
 
-    /// Lets a replica take part in its group again. The group goes on at the offset `log_end`.
-    async fn recover(
+    /// Stores what must be known before a replica takes part in its group again, and returns its next term. The group goes
+    /// on at the offset `log_end`.
+    async fn prepare_recovery(
         &mut self,
         group: &Arc<RaftGroup>,
         conclusion: RecoveryTarget,
         log_end: i64,
-    ) -> io::Result<()> {
+    ) -> io::Result<u64> {
         let id = group.id();
         let mut term = conclusion.term;
         if let Some(end) = conclusion.end.filter(|_| id.is_metadata()) {
@@ -334,14 +366,23 @@ impl Recoverer {
                 term = term.max(self.term_of_last_loss(id));
             }
         }
-        group.recover(term, conclusion.end).await?;
-        self.recorded.remove(&id);
-        if let Some(end) = conclusion.end {
-            let last = group.log().state().last;
-            let kept = group.log().log_end();
-            tracing::info!(group = %id, ?end, ?last, kept, "the replica has recovered");
+        Ok(term)
+    }
+
+    async fn recover_all(
+        &mut self,
+        replicas: Vec<(Arc<RaftGroup>, RecoveryTarget)>,
+    ) -> Vec<(GroupId, io::Result<()>)> {
+        let results: Vec<_> = stream::iter(replicas)
+            .map(|(group, target)| async move { (group.id(), recover(&group, target).await) })
+            .buffer_unordered(MAX_CONCURRENT_RECOVERIES)
+            .collect()
+            .boxed()
+            .await;
+        for (id, _) in results.iter().filter(|(_, result)| result.is_ok()) {
+            self.recorded.remove(id);
         }
-        Ok(())
+        results
     }
 
     /// Whether a replica has lost entries that no leader can restore. A leader that has outlived the disks of a

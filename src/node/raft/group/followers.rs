@@ -20,6 +20,7 @@ impl RaftGroup {
 
     /// Sends the commit index in a Raft heartbeat if a follower missed an AppendEntries request and is reachable again.
     /// An idle Raft group sends no periodic heartbeats, so that follower might otherwise never learn the index.
+    /// This also ends the backoff for that follower.
     ///
     /// Does nothing if this node is not the leader or the group is shutting down.
     pub(crate) async fn repeat_commit_index(&self, is_reachable: impl Fn(NodeId) -> bool) {

@@ -392,6 +392,9 @@ impl RaftGroup {
         let reached = snapshot.wait_until_ge(&target);
         if tokio::time::timeout(RPC_TIMEOUT, reached).await.is_ok() {
             drop(self.raft.trigger().purge_log(last_entry.index).await);
+            // openraft keeps the entries of a pending append request. Without its backoff, a request to a node that is down
+            // fails at once, and releases them.
+            drop(self.raft.trigger().reset_backoff(None).await);
         }
     }
 

@@ -11,7 +11,7 @@ use super::record::{ANY, MAX_MESSAGE_DEPTH, packed_type};
 
 /// A value needs about 200 bytes on its way to JSON.
 const MAX_VALUES: usize = 1_000_000;
-/// The decoder copies the content of an `Any` a few times. So many of its bytes count as one value.
+/// The decoder copies the content of an `Any` a few times. This many bytes of that content count as one value.
 const PACKED_BYTES_PER_VALUE: usize = 64;
 
 /// Whether `data` has few enough values to be decoded as `message`. False if it is malformed.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::connection::{self, ClientRoute};
@@ -16,7 +17,8 @@ use super::connection::{self, ClientRoute};
 /// A paused node delays a new client by this time.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// If no node has answered the first probes, the machine may be busy. So the timeout doubles up to this value.
-const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// From then on, nodes that are not ready are probed too.
+const MAX_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after all nodes have failed their probes. A node that starts needs about that long to open its port.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long a connection waits for nodes that are starting or paused. This is the request timeout of most clients.
@@ -41,8 +43,12 @@ impl BootstrapTarget {
 }
 
 /// Serves `client` through the first of `targets` whose node runs. Closes the connection if none does in time.
-pub(super) async fn forward(client: TcpStream, targets: Vec<BootstrapTarget>) {
-    match timeout(NODE_TIMEOUT, first_running(&targets)).await {
+pub(super) async fn forward(
+    client: TcpStream,
+    targets: Vec<BootstrapTarget>,
+    ready_ports: watch::Receiver<Vec<u16>>,
+) {
+    match timeout(NODE_TIMEOUT, first_running(&targets, &ready_ports)).await {
         // The client sees the error too, and reconnects.
         Ok(BootstrapTarget::Node(port)) => drop(copy(client, *port).await),
         Ok(BootstrapTarget::Relay(route)) => {
@@ -52,11 +58,20 @@ pub(super) async fn forward(client: TcpStream, targets: Vec<BootstrapTarget>) {
     }
 }
 
-async fn first_running(targets: &[BootstrapTarget]) -> &BootstrapTarget {
+/// Prefers the nodes that are ready. Another node may be isolated, and then lists old topics.
+async fn first_running<'a>(
+    targets: &'a [BootstrapTarget],
+    ready_ports: &watch::Receiver<Vec<u16>>,
+) -> &'a BootstrapTarget {
     let mut limit = FIRST_PROBE_TIMEOUT;
     loop {
+        let ready = ready_ports.borrow().clone();
+        let accepts_any = ready.is_empty() || limit == MAX_PROBE_TIMEOUT;
         for target in targets {
-            if let Ok(Ok(())) = timeout(limit, probe(target.kafka_port())).await {
+            let port = target.kafka_port();
+            if (accepts_any || ready.contains(&port))
+                && let Ok(Ok(())) = timeout(limit, probe(port)).await
+            {
                 return target;
             }
         }

@@ -55,6 +55,8 @@ pub(crate) struct ClientRelays {
     open: BTreeMap<NodeId, JoinSet<()>>,
     /// The bootstrap port on loopback, unless it is among the ports of `listeners`.
     direct_bootstrap_port: Option<u16>,
+    /// The Kafka ports of the nodes that are ready.
+    ready_ports: watch::Sender<Vec<u16>>,
     /// Empty while no node has a process.
     bootstrap_relays: JoinSet<()>,
     /// The last field, because the tasks above run on it.
@@ -108,6 +110,7 @@ impl ClientRelays {
                 .ports
                 .forwarded_port()
                 .filter(|_| spec.client_links.is_none()),
+            ready_ports: watch::Sender::default(),
             bootstrap_relays: JoinSet::new(),
             runtime: RelayRuntime::open("client-relays")?,
         })
@@ -136,10 +139,11 @@ impl ClientRelays {
             }
         }
         let tasks = ports.into_iter().map(|(sockets, mut targets)| {
+            let ready_ports = self.ready_ports.subscribe();
             serve(sockets, Arc::clone(&self.slots), move |client| {
-                // Each connection begins with another node, so that a retry gets past an isolated one.
+                // Each connection begins with another node, so that a retry gets past one with a client fault.
                 targets.rotate_left(1);
-                bootstrap::forward(client, targets.clone())
+                bootstrap::forward(client, targets.clone(), ready_ports.clone())
             })
         });
         Ok(tasks.collect())
@@ -175,6 +179,11 @@ impl ClientRelays {
         }
         self.open.insert(node, tasks);
         Ok(())
+    }
+
+    /// The bootstrap ports prefer the nodes with these Kafka ports.
+    pub(crate) fn set_ready_ports(&self, ports: Vec<u16>) {
+        self.ready_ports.send_replace(ports);
     }
 
     /// Closes the connections to a node. New ones are refused, as they are by a dead broker. Also closes the

@@ -124,12 +124,12 @@ fn invalid_partition_counts_and_replication_factors_are_rejected() {
 
 #[test]
 fn create_topics_rejects_the_second_topic_if_both_together_exceed_max_partitions() {
-    let (code, message) = refused(topic("a").with_num_partitions(991));
+    let (code, message) = refused(topic("a").with_num_partitions(9991));
     assert_eq!(code, 37);
-    assert!(message.contains("would make 1001"), "{message}");
+    assert!(message.contains("would make 10001"), "{message}");
     assert!(message.contains("--set max.partitions=N"), "{message}");
-    assert!(plan_one(topic("a").with_num_partitions(990)).is_ok());
-    let half = |name| topic(name).with_num_partitions(500);
+    assert!(plan_one(topic("a").with_num_partitions(9990)).is_ok());
+    let half = |name| topic(name).with_num_partitions(5000);
     let plans = plan_all(vec![half("a"), half("b")]);
     assert!(plans[0].is_ok() && plans[1].is_err());
     assert_eq!(refused(topic("a").with_num_partitions(i32::MAX)).0, 37);

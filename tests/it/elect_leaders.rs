@@ -1,6 +1,9 @@
-//! Returns a partition to its preferred leader on request.
+//! Spreads the preferred leaders over the nodes, and returns a partition to its preferred leader on request.
+
+use std::collections::BTreeSet;
 
 use chronik_client::Connection;
+use chronik_client::admin::{BrokerAddresses, NewTopic};
 use chronik_model::NodeId;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{ElectLeadersRequest, TopicName};
@@ -54,4 +57,23 @@ async fn elect_leaders_sent_to_any_broker_restores_the_preferred_leader() {
         let view = cluster.view(asked).await.unwrap();
         assert_eq!(view.leader("orders", 0), Some(preferred));
     }
+}
+
+#[tokio::test]
+async fn the_topics_of_one_request_get_different_preferred_leaders() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let names = ["north", "east", "south"];
+    let topics = names.map(|name| NewTopic {
+        name: name.to_owned(),
+        partitions: Some(1),
+        replication_factor: Some(3),
+        configs: Vec::new(),
+    });
+    let brokers = BrokerAddresses::Direct(cluster.bootstrap());
+    let admin = brokers.connect().await.unwrap();
+    admin.create_missing(topics.into()).await.unwrap();
+
+    let view = cluster.view(NODES[0]).await.unwrap();
+    let preferred = names.map(|name| view.topic(name).unwrap().partitions[0].replicas[0]);
+    assert_eq!(BTreeSet::from(preferred), BTreeSet::from(NODES));
 }

@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     fn new_partitions(&self, new: NewPartitions) -> Result<Vec<PartitionImage>, ApiError> {
-        let live = self.live_nodes();
+        let mut placer = self.replica_placer();
         let replicas = if let Some(assignments) = new.assignments {
             assignments
         } else {
@@ -123,9 +123,9 @@ impl Cluster {
                 .partitions
                 .first()
                 .map(|partition| partition.replicas.len());
-            self.assign_replicas(Some(new.count), factor, live.clone())?
+            self.assign_replicas(Some(new.count), factor, &mut placer)?
         };
-        self.partition_images(replicas, &live)
+        self.partition_images(replicas, &placer.live)
     }
 }
 

@@ -47,26 +47,20 @@ impl Cluster {
         self.wait_until_closed(|old| topics.iter().any(|new| new.name == old.name))
             .await;
         let deadline = Instant::now() + timeout;
-        let topics = topics.into_iter();
-        join_all(topics.map(|topic| self.create_topic(topic, deadline, mode))).await
+        let mut placer = self.replica_placer();
+        let creations = topics.into_iter().map(|topic| {
+            let assigned = check_policy(&topic).and_then(|()| self.assign(topic, &mut placer));
+            async move { self.create_topic(assigned?, deadline, mode).await }
+        });
+        join_all(creations).await
     }
 
     async fn create_topic(
         &self,
-        topic: NewTopic,
+        topic: TopicImage,
         deadline: Instant,
         check: CreateMode,
     ) -> Result<Arc<TopicImage>, ApiError> {
-        if topic.name == SCHEMAS_TOPIC
-            && topic
-                .configs
-                .get("cleanup.policy")
-                .is_none_or(|policy| policy != "compact")
-        {
-            let message = "the topic of the Schema Registry needs cleanup.policy=compact";
-            return Err(ApiError::new(ResponseError::PolicyViolation, message));
-        }
-        let topic = self.assign(topic)?;
         let command = Command::CreateTopic {
             topic: topic.clone(),
             max_partitions: self.spec.settings.max_partitions(),
@@ -273,20 +267,17 @@ impl Cluster {
 
     /// Completes a new topic: chooses its id, its replicas, and the node that initializes each
     /// partition's Raft group.
-    fn assign(&self, topic: NewTopic) -> Result<TopicImage, ApiError> {
-        let live = self.live_nodes();
+    fn assign(&self, topic: NewTopic, placer: &mut ReplicaPlacer) -> Result<TopicImage, ApiError> {
         let replicas = match topic.assignments {
             Some(assignments) => assignments,
-            None => {
-                self.assign_replicas(topic.partitions, topic.replication_factor, live.clone())?
-            }
+            None => self.assign_replicas(topic.partitions, topic.replication_factor, placer)?,
         };
         Ok(TopicImage {
             name: topic.name,
             id: TopicId::random(),
             created_at: 0,
             next_producer_id: 0,
-            partitions: self.partition_images(replicas, &live)?,
+            partitions: self.partition_images(replicas, &placer.live)?,
             configs: topic.configs,
         })
     }
@@ -316,14 +307,13 @@ impl Cluster {
         replicas.into_iter().map(image).collect()
     }
 
-    /// Chooses the replicas for each partition of a new topic, preferring the nodes in `live_nodes`. If `partitions` or
-    /// `replication_factor` is `None`, the cluster's default applies. Fails if the replication factor is 0 or exceeds
-    /// the number of nodes.
-    pub(crate) fn assign_replicas(
+    /// Chooses the replicas for each partition of a new topic. If `partitions` or `replication_factor` is `None`, the
+    /// cluster's default applies. Fails if the replication factor is 0 or exceeds the number of nodes.
+    pub(super) fn assign_replicas(
         &self,
         partitions: Option<u32>,
         replication_factor: Option<usize>,
-        live_nodes: Vec<NodeId>,
+        placer: &mut ReplicaPlacer,
     ) -> Result<Vec<Vec<NodeId>>, ApiError> {
         let nodes = self.spec.node_ids();
         let settings = &self.spec.settings;
@@ -338,19 +328,34 @@ impl Cluster {
                 message,
             ));
         }
+        Ok((0..count).map(|_| placer.next_replicas(factor)).collect())
+    }
+
+    /// Returns a placer that knows the existing partitions. All topics of a request share one placer. Otherwise each of
+    /// them would choose the same node as its first leader.
+    pub(super) fn replica_placer(&self) -> ReplicaPlacer {
         let mut led = BTreeMap::new();
         let image = self.image();
         let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
         for first in partitions.filter_map(|partition| partition.replicas.first()) {
             *led.entry(*first).or_default() += 1;
         }
-        let mut placer = ReplicaPlacer {
-            nodes,
-            live: live_nodes,
+        ReplicaPlacer {
+            nodes: self.spec.node_ids(),
+            live: self.live_nodes(),
             led,
-        };
-        Ok((0..count).map(|_| placer.next_replicas(factor)).collect())
+        }
     }
+}
+
+/// Refuses a topic for the Schema Registry whose schemas would expire.
+fn check_policy(topic: &NewTopic) -> Result<(), ApiError> {
+    let policy = topic.configs.get("cleanup.policy");
+    if topic.name == SCHEMAS_TOPIC && policy.is_none_or(|policy| policy != "compact") {
+        let message = "the topic of the Schema Registry needs cleanup.policy=compact";
+        return Err(ApiError::new(ResponseError::PolicyViolation, message));
+    }
+    Ok(())
 }
 
 /// Whether topics or partitions are created or only validated.

@@ -15,6 +15,10 @@ use crate::metadata::TopicImage;
 /// Small, so that little is left to read after compaction when a coordinator starts.
 const SEGMENT_BYTES: u32 = 4 << 20;
 
+/// Compaction is due after this time, even if no segment is full. Otherwise the records of expired groups and
+/// transactions would stay for weeks in a cluster that is little used.
+const SEGMENT_MS: u32 = 60_000;
+
 /// Coordinators always read the whole log, so they need neither tombstones nor transaction markers for
 /// long.
 const DELETE_RETENTION_MS: u32 = 60_000;
@@ -73,6 +77,7 @@ async fn create(cluster: Cluster, name: &'static str, settings: InternalTopicSet
     let mut configs = vec![
         ("cleanup.policy", "compact".to_owned()),
         ("segment.bytes", SEGMENT_BYTES.to_string()),
+        ("segment.ms", SEGMENT_MS.to_string()),
         ("delete.retention.ms", DELETE_RETENTION_MS.to_string()),
     ];
     let min_insync = settings.min_insync_replicas;

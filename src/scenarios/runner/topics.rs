@@ -126,6 +126,20 @@ impl ScenarioRun {
         Ok(())
     }
 
+    /// Changes configs of the topic with this full name. Fails if the controller is unreachable or rejects a config.
+    pub(crate) async fn alter_configs(
+        &self,
+        topic: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<(), ScenarioError> {
+        let addrs: Vec<_> = self.context.brokers.values().cloned().collect();
+        let controller = bootstrap::connect_to_controller(&addrs, self.progress_timeout()).await?;
+        let configs = configs
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));
+        Ok(controller.alter_configs(topic, configs).await?)
+    }
+
     /// Lengthens the metadata log by creating and deleting `topic_count` temporary topics. Fails if one cannot be
     /// created or deleted.
     pub(crate) async fn grow_metadata_log(&self, topic_count: usize) -> Result<(), ScenarioError> {

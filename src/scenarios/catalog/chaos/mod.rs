@@ -4,7 +4,8 @@
 //! or have it damaged, and at its end a topic may be deleted and created again. Meanwhile transactions, a
 //! static, a cooperative and a KIP-848 group run beside many idle consumers,
 //! [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
-//! nodes, also those of the internal topics. They are back before the next round.
+//! nodes, also those of the internal topics. They are back before the next round. The internal topics are compacted
+//! every few seconds.
 //!
 //! Within a round only safety is checked, because too few complete nodes may be left to make progress.
 //! After each round all replicas must become complete, and writes must be acked, before the next round
@@ -81,6 +82,11 @@ const ROUNDS_WITH_NEW_MEMBER: usize = 3;
 /// So a run continues past its duration, up to this many rounds, until a replica has moved.
 const MAX_ROUNDS_WITHOUT_MOVE: usize = 6;
 
+const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+/// By default, the internal topics are compacted once a minute, which is longer than most runs.
+const FREQUENT_COMPACTION: [(&str, &str); 2] =
+    [("segment.ms", "3000"), ("delete.retention.ms", "1000")];
+
 const OLD_METADATA: &str = "a node without a link to the metadata leader waits for new metadata";
 const CUT_FOLLOWER: &str =
     "a follower without a link to its leader has no new records for its read_committed consumer";
@@ -116,6 +122,9 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let began = run.now();
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let original = movable(run, [&orders, &invoices], &operators).await?;
+    for topic in INTERNAL_TOPICS {
+        run.alter_configs(topic, &FREQUENT_COMPACTION).await?;
+    }
     let transactional = transactional_clients(&payments, &invoices);
     let mut has_moved = false;
     for number in 0.. {
@@ -214,7 +223,7 @@ async fn movable(
     let names = loaded
         .map(|topic| &*topic.name)
         .into_iter()
-        .chain(["__consumer_offsets", "__transaction_state"])
+        .chain(INTERNAL_TOPICS)
         .chain(never_deleted.map(|operator| operator.topic.as_str()));
     try_join_all(names.map(async |name| run.placements(&[name]).await)).await
 }

@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 
 use super::admin::{Admin, ClusterView, metadata, resolve};
 use super::connection::with_timeout;
-use super::error::{CallError, ClientError};
+use super::error::CallError;
 use crate::{BrokerAddress, BrokerProfile};
 
 /// If a broker has not answered after this time, the next one is asked too. Most answer earlier.
@@ -127,8 +127,8 @@ pub async fn wait_for_topic(brokers: &[BrokerAddress], topic: &str) {
     drop(tokio::time::timeout(LISTING_TIMEOUT, futures::future::join_all(listed)).await);
 }
 
-/// Connects to the controller, which creates and deletes topics. Uses any broker if no controller is known.
-/// Fails if no broker answers, or if the controller is unreachable.
+/// Connects to the controller, which creates and deletes topics. If the controller is unknown or unreachable, connects to
+/// any broker, which forwards these requests. Fails if no broker answers.
 pub async fn connect_to_controller(
     bootstrap: &[BrokerAddress],
     timeout: Duration,
@@ -137,13 +137,8 @@ pub async fn connect_to_controller(
     let controller = view.controller.and_then(|node| view.addr(node));
     match controller {
         Some(addr) if addr.socket != admin.addr() => {
-            let connected = Admin::connect(&addr, timeout).await;
-            connected.map_err(|error: ClientError| {
-                BootstrapError::Unreachable(vec![CallError::Client(error)])
-            })
+            Ok(Admin::connect(&addr, timeout).await.unwrap_or(admin))
         }
-        // The connected broker is the controller, or the controller is unknown. Any chronik-dev
-        // broker forwards the creation and deletion of topics to the controller.
         _ => Ok(admin),
     }
 }
@@ -176,8 +171,8 @@ mod tests {
         assert_eq!(admin.addr(), addrs[1].socket);
         assert_eq!(view.brokers.len(), 3);
         // The fake cluster's controller is the killed broker.
-        let error = connect_to_controller(&addrs, SOON).await.unwrap_err();
-        assert!(matches!(error, BootstrapError::Unreachable(_)));
+        let instead = connect_to_controller(&addrs, SOON).await.unwrap();
+        assert_ne!(instead.addr(), addrs[0].socket);
     }
 
     #[tokio::test]

@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chronik_client::admin::{Admin, BrokerAddresses, CoordinatorOf};
+use chronik_model::defaults::TICK_EVERY;
 
 use crate::support::cluster::{Cluster, Data};
 use crate::support::wait::until;
@@ -46,7 +47,7 @@ async fn a_group_request_waits_through_a_pause_of_all_nodes() {
 }
 
 #[tokio::test]
-async fn offset_commits_that_are_in_progress_succeed_after_a_pause_of_all_nodes() {
+async fn offset_commits_succeed_during_and_after_a_pause_of_all_nodes() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     cluster
@@ -55,13 +56,14 @@ async fn offset_commits_that_are_in_progress_succeed_after_a_pause_of_all_nodes(
     let brokers = BrokerAddresses::Direct(cluster.bootstrap());
     let admin = brokers.connect().await.unwrap();
     let offsets = BTreeMap::from([(0, 0)]);
-    let has_resumed = Cell::new(false);
+    let resumed_at = Cell::new(None);
     let pause = async {
         cluster.run("pause all --for 2500ms").await;
-        has_resumed.set(true);
+        resumed_at.set(Some(Instant::now()));
     };
     let commit = async {
-        while !has_resumed.get() {
+        // The nodes could still be fenced until their next tick.
+        while resumed_at.get().is_none_or(|at| at.elapsed() < TICK_EVERY) {
             admin.commit("billing", "orders", &offsets).await.unwrap();
         }
     };

@@ -290,7 +290,12 @@ impl Producer {
         let addr = self.brokers.next_to_ask(now);
         let topic = self.settings.topic.clone();
         let after = now + self.settings.retry_pause;
-        self.work.push(work::refresh_metadata(addr, topic, after));
+        self.work.push(work::refresh_metadata(
+            addr,
+            topic,
+            self.queues.len(),
+            after,
+        ));
     }
 
     fn start_identify(&mut self, now: Instant) {

@@ -18,9 +18,10 @@ use crate::admin::{self, Admin, ClusterView, ProducerIdentity, topic_name};
 use crate::connection::{Connection, PendingResponse};
 use crate::error::{CallError, ClientError};
 
-/// Timeout for metadata and producer id requests. Their responses are small, so a slower broker is
-/// skipped.
+/// Timeout for metadata and producer id requests. It is short, so that a paused broker is soon skipped.
 const ASK_TIMEOUT: Duration = Duration::from_millis(250);
+/// Added for metadata, because the response for a topic with thousands of partitions takes longer on a busy machine.
+const TIMEOUT_PER_PARTITION: Duration = Duration::from_micros(500);
 
 /// Identifies a batch in flight.
 #[derive(Debug, Clone, Copy)]
@@ -125,11 +126,13 @@ pub(super) fn connect(
 pub(super) fn refresh_metadata(
     addr: BrokerAddress,
     topic: String,
+    partitions: usize,
     send_at: Instant,
 ) -> PendingWork {
+    let timeout = ASK_TIMEOUT + TIMEOUT_PER_PARTITION * partitions as u32;
     Box::pin(async move {
         tokio::time::sleep_until(send_at.into()).await;
-        let view = admin::metadata(&addr, Some(&[&topic]), ASK_TIMEOUT).await;
+        let view = admin::metadata(&addr, Some(&[&topic]), timeout).await;
         WorkOutcome::Refreshed {
             addr: addr.socket,
             view,

@@ -45,6 +45,11 @@ impl FenceTimer {
         self.on_tick(now);
     }
 
+    /// Notes that the metadata leader has confirmed this node's metadata, in response to a request from `asked_at`.
+    pub(super) fn on_confirmation(&mut self, asked_at: Instant) {
+        self.deadline = self.deadline.max(asked_at + FENCE_AFTER);
+    }
+
     pub(super) fn on_tick(&mut self, now: Instant) {
         if self.is_tick_late(now) {
             self.last_pause_ended = Some(now);
@@ -60,7 +65,8 @@ impl FenceTimer {
                 .is_some_and(|ended| now - ended < FENCING_TIMEOUT)
     }
 
-    fn is_tick_late(&self, now: Instant) -> bool {
+    /// Whether the process was paused since the last tick.
+    pub(super) fn is_tick_late(&self, now: Instant) -> bool {
         now - self.last_tick > PAUSED_AFTER
     }
 }
@@ -81,6 +87,17 @@ mod tests {
             assert!(timer.was_paused_lately(now));
             timer.on_tick_with_contact(now);
         }
+    }
+
+    #[test]
+    fn a_confirmation_after_a_pause_counts_as_contact() {
+        let start = Instant::now();
+        let mut timer = FenceTimer::new(start);
+        let resumed = start + Duration::from_millis(3500);
+        timer.on_tick_with_contact(resumed);
+        timer.on_confirmation(resumed);
+        assert!(!timer.take_expiry(resumed + SECOND));
+        assert!(timer.take_expiry(resumed + FENCE_AFTER));
     }
 
     #[test]

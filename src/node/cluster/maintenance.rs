@@ -129,7 +129,12 @@ impl Cluster {
     fn replace_initializers(&self, replacer: &mut InitializerReplacer) {
         let image = self.image();
         let live = self.live_nodes();
-        for command in replacer.replacement_commands(&image, self.leaders(), &live) {
+        // After a restart of all nodes, only the log shows that a partition is not new. Its first leader wrote entry 1.
+        let has_had_leader = |id| {
+            let last_entry = || self.groups.get(id)?.log().state().last;
+            self.leaders().get(id).is_some() || last_entry().is_some_and(|last| last.index > 0)
+        };
+        for command in replacer.replacement_commands(&image, has_had_leader, &live) {
             self.tasks.spawn(propose(self.clone(), command));
         }
     }

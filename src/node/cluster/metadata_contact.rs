@@ -41,16 +41,31 @@ async fn fence(cluster: &Cluster) {
         let deadline = cluster.lock_fence_timer().deadline();
         let next_tick = timeout_at(deadline.into(), ticks.changed()).await;
         let now = Instant::now();
-        let mut timer = cluster.lock_fence_timer();
-        if timer.take_expiry(now) {
+        if cluster.lock_fence_timer().take_expiry(now) {
             cluster.set_metadata_outdated();
         }
+        let was_paused = cluster.lock_fence_timer().is_tick_late(now);
         match next_tick {
-            Ok(Ok(())) if cluster.reaches_controller() => timer.on_tick_with_contact(now),
-            Ok(Ok(())) => timer.on_tick(now),
+            Ok(Ok(())) if cluster.reaches_controller() => {
+                cluster.lock_fence_timer().on_tick_with_contact(now);
+            }
+            Ok(Ok(())) => cluster.lock_fence_timer().on_tick(now),
             Ok(Err(_closed)) => return,
-            Err(_elapsed) => {}
+            Err(_elapsed) => continue,
         }
+        if was_paused {
+            confirm_after_pause(cluster).await;
+        }
+    }
+}
+
+/// Asks the metadata leader at once, because the pings are from before the pause, and the next tick may come too late.
+async fn confirm_after_pause(cluster: &Cluster) {
+    let asked_at = Instant::now();
+    let deadline = cluster.lock_fence_timer().deadline();
+    let confirmed = timeout_at(deadline.into(), cluster.confirm_metadata_after_stall()).await;
+    if confirmed == Ok(true) {
+        cluster.lock_fence_timer().on_confirmation(asked_at);
     }
 }
 

@@ -335,6 +335,7 @@ impl ElectionTask {
             voters: group.voters(),
             peers,
             leader,
+            leaderless_groups: (self.campaigns.len() + self.waiting.len()) as u32,
         }
     }
 

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use chronik_model::{GroupId, NodeId};
 
-use super::LeaderTable;
 use crate::metadata::{Command, MetadataImage};
 use crate::pacing::Backlog;
 
@@ -36,7 +35,7 @@ impl InitializerReplacer {
     pub(crate) fn replacement_commands(
         &mut self,
         image: &MetadataImage,
-        leaders: &LeaderTable,
+        has_had_leader: impl Fn(GroupId) -> bool,
         live_nodes: &[NodeId],
     ) -> Vec<Command> {
         let now = Instant::now();
@@ -46,7 +45,7 @@ impl InitializerReplacer {
         for topic in image.topics.values() {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let group = topic.group(index);
-                if leaders.get(group).is_some() {
+                if has_had_leader(group) {
                     continue;
                 }
                 let first = (now + FIRST_TIMEOUT, FIRST_TIMEOUT);

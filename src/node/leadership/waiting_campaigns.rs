@@ -39,6 +39,10 @@ impl WaitingCampaigns {
         self.by_group.contains_key(&id)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.order.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.order.is_empty()
     }

@@ -211,6 +211,7 @@ impl NodeEntry {
             term: observed.and_then(|observed| Some(observed.leader?.1)),
             applied: observed.and_then(|observed| observed.applied),
             load: None,
+            has_lost_entries: observed.is_some_and(|observed| observed.lost_entries),
             last_errors: self.last_errors(),
         }
     }

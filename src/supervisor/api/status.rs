@@ -156,6 +156,9 @@ pub struct NodeView {
     pub applied: Option<u64>,
     /// `None` if the node does not answer.
     pub load: Option<NodePartitionStats>,
+    /// Whether the node lacks metadata entries that no running node has. Not serialized.
+    #[serde(skip)]
+    pub has_lost_entries: bool,
     /// The last errors of the latest process. They are not serialized.
     #[serde(skip)]
     pub last_errors: LastErrors,

@@ -76,7 +76,11 @@ fn timed_out(
         format!("last status: {} is {}{on}", node.name, node.state)
     });
     let error = ControlError::new(ControlErrorCode::NotReady, message);
-    let error = error.with_problem(&status.cluster, Problem::ActionTimeout);
+    let stuck = selected_nodes(status, nodes).find(|node| node.has_lost_entries);
+    let problem = stuck.map_or(Problem::ActionTimeout, |node| {
+        Problem::LostEntries(Some(node.id))
+    });
+    let error = error.with_problem(&status.cluster, problem);
     facts.fold(error, ControlError::with_detail)
 }
 

@@ -36,8 +36,8 @@ use crate::raft::{RaftGroup, RecoveryState, ReplicaNodes};
 use crate::retry::Retry;
 use crate::storage::LogPosition;
 
-/// Timeout of a request for a peer's reports. After a failure, this node asks again in its next
-/// pass over the replicas.
+/// Timeout of a request for a peer's reports, in addition to [`defaults::TIME_PER_PARTITION`] for each report. After a
+/// failure, this node asks again in its next pass over the replicas.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a recovering replica asks the other voters again. A voter that did not respond may
 /// have started in the meantime.
@@ -428,13 +428,9 @@ impl Recoverer {
     /// synced.
     async fn ask(&self, groups: &[Arc<RaftGroup>], peers: &PeerTable) -> Vec<NodeReplicas> {
         let call = ReportReplicas(groups.iter().map(|group| group.id()).collect());
+        let timeout = REPORT_TIMEOUT + defaults::TIME_PER_PARTITION * groups.len() as u32;
         let reports = self.cluster.spec.peers.iter().map(async |peer| {
-            let reports = self
-                .cluster
-                .links
-                .ask(peer.id, &call, REPORT_TIMEOUT)
-                .await
-                .ok()?;
+            let reports = self.cluster.links.ask(peer.id, &call, timeout).await.ok()?;
             let before = peers.peers.get(&peer.id).and_then(|peer| peer.boot);
             (before == Some(reports.boot)).then_some(reports)
         });

@@ -20,6 +20,10 @@ const POSITION_TIMEOUT: Duration = Duration::from_millis(15);
 const FIRST_EXCHANGE: Duration = Duration::from_millis(100);
 /// The pause after an election without a winner. A random time between 0 and `RETRY` is added.
 const RETRY: Duration = Duration::from_millis(150);
+/// A voter that leaves the election to a longer log compares the logs again after [`RETRY`], or after this time for each
+/// of its groups without a leader if that is longer. With thousands of groups, the comparisons would otherwise leave no
+/// time for the elections.
+const RETRY_PER_GROUP: Duration = Duration::from_millis(2);
 /// The pause after an election doubles with each further election of the group, at most this many
 /// times.
 const DOUBLINGS: u32 = 3;
@@ -30,6 +34,8 @@ pub(super) struct VoterView<'a> {
     pub voters: Voters,
     pub peers: &'a PeerTable,
     pub leader: LastLeader,
+    /// The number of all groups on this node that have no leader.
+    pub leaderless_groups: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -257,7 +263,8 @@ impl Campaign {
             .iter()
             .any(|(node, their)| reached.contains(node) && *their > log_end)
         {
-            self.repeat_exchange(now + RETRY.mul_f64(1.0 + jitter));
+            let pause = RETRY.max(RETRY_PER_GROUP * view.leaderless_groups);
+            self.repeat_exchange(now + pause.mul_f64(1.0 + jitter));
         } else {
             self.last_rank = self.rank(view, log_end);
             self.due_at = Some(now + defaults::NEXT_CANDIDATE * self.last_rank);

@@ -36,6 +36,7 @@ fn view(me: u64, peers: &PeerTable, leader: u64) -> VoterView<'_> {
         voters: Voters::uniform(&VOTERS),
         peers,
         leader,
+        leaderless_groups: 1,
     }
 }
 
@@ -54,6 +55,24 @@ fn end(term: u64, index: u64) -> LogPosition {
 fn a_voter_is_allowed_to_campaign_if_no_voter_can_reach_the_leader() {
     let peers = table(&[(1, peer(false, &[1, 2, 3])), (3, peer(true, &[2, 3]))]);
     assert!(view(2, &peers, 1).may_campaign());
+}
+
+#[test]
+fn a_voter_with_a_shorter_log_compares_less_often_if_thousands_of_groups_have_no_leader() {
+    let peers = table(&[(1, peer(false, &[])), (3, peer(true, &[2, 3]))]);
+    let now = Instant::now();
+    let pause = |leaderless_groups| {
+        let view = VoterView {
+            leaderless_groups,
+            ..view(2, &peers, 1)
+        };
+        let mut campaign = opened(now);
+        campaign.record_log_end(NodeId(3), Some(end(1, 9)));
+        campaign.decide(now, &view, Some(end(1, 8)), 0.0);
+        campaign.wake_at() - (now + POSITION_TIMEOUT)
+    };
+    assert_eq!(pause(50), RETRY);
+    assert_eq!(pause(3000), Duration::from_secs(6));
 }
 
 #[test]
@@ -152,10 +171,8 @@ fn a_follower_can_campaign_if_the_raft_leader_cannot_reach_a_majority() {
 fn a_voter_is_allowed_to_campaign_after_the_leader_restarts() {
     let peers = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
     let restarted = VoterView {
-        me: NodeId(2),
-        voters: Voters::uniform(&VOTERS),
-        peers: &peers,
         leader: LastLeader::Restarted,
+        ..view(2, &peers, 1)
     };
     assert!(restarted.may_campaign());
     assert!(!view(2, &peers, 1).may_campaign());

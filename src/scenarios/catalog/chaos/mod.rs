@@ -83,9 +83,6 @@ const ROUNDS_WITH_NEW_MEMBER: usize = 3;
 const MAX_ROUNDS_WITHOUT_MOVE: usize = 6;
 
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
-/// By default, the internal topics are compacted once a minute, which is longer than most runs.
-const FREQUENT_COMPACTION: [(&str, &str); 2] =
-    [("segment.ms", "3000"), ("delete.retention.ms", "1000")];
 
 const OLD_METADATA: &str = "a node without a link to the metadata leader waits for new metadata";
 const CUT_FOLLOWER: &str =
@@ -122,9 +119,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let began = run.now();
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let original = movable(run, [&orders, &invoices], &operators).await?;
-    for topic in INTERNAL_TOPICS {
-        run.alter_configs(topic, &FREQUENT_COMPACTION).await?;
-    }
+    compact_internal_topics_often(run).await?;
     let transactional = transactional_clients(&payments, &invoices);
     let mut has_moved = false;
     for number in 0.. {
@@ -209,6 +204,15 @@ fn transactional_clients(
         .all_partitions()
         .map(|partition| (ClientKind::ReadCommitted, partition));
     processors.chain(readers).collect()
+}
+
+/// By default, the internal topics are compacted once a minute, which is longer than most runs.
+async fn compact_internal_topics_often(run: &ScenarioRun) -> Result<(), ScenarioError> {
+    let configs = [("segment.ms", "3000"), ("delete.retention.ms", "1000")];
+    for topic in INTERNAL_TOPICS {
+        run.alter_configs(topic, &configs).await?;
+    }
+    Ok(())
 }
 
 /// The present replicas of the topics that move, by topic.

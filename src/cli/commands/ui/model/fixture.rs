@@ -134,6 +134,7 @@ fn view(id: u64) -> NodeView {
             lag: Some(0),
             uptime_ms: 1_000,
         }),
+        has_lost_entries: false,
         last_errors: LastErrors::default(),
     }
 }

@@ -172,6 +172,11 @@ impl Links {
             .links
             .get(&peer_id)
             .ok_or(LinkError::Down(peer_id))?;
+        let _slot = if method == PeerMethod::Append && !group.is_metadata() {
+            link.append_slots.acquire().await.ok()
+        } else {
+            None
+        };
         let response = async {
             let stream = link.stream(channel).await?;
             stream.call(method, group, body.into()).await

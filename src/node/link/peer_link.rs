@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use chronik_model::Peer;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::hello::{HelloError, PeerHello};
 use super::rpc::RpcStream;
+use super::tuning::MAX_UNANSWERED_APPENDS;
 use super::{Channel, LinkError};
 
 pub(super) struct PeerLink {
@@ -17,6 +18,8 @@ pub(super) struct PeerLink {
     pub redial: Notify,
     /// Notified when a call needs the bulk stream, which is then opened.
     pub bulk_wanted: Notify,
+    /// One permit for each append request of a partition that this peer has not answered yet.
+    pub append_slots: Semaphore,
     control: Mutex<Option<Arc<RpcStream>>>,
     bulk: watch::Sender<Bulk>,
     attempts: AtomicU64,
@@ -43,6 +46,7 @@ impl PeerLink {
             peer,
             redial: Notify::new(),
             bulk_wanted: Notify::new(),
+            append_slots: Semaphore::new(MAX_UNANSWERED_APPENDS),
             control: Mutex::default(),
             bulk: watch::Sender::new(Bulk::default()),
             attempts: AtomicU64::new(0),

@@ -38,6 +38,10 @@ pub(super) const BULK_IDLE: Duration = Duration::from_secs(30);
 pub(super) const MAX_IN_FLIGHT: usize = 16_384;
 /// Limit for the total size of the concurrent requests of one connection.
 pub(super) const MAX_IN_FLIGHT_BYTES: usize = 128 << 20;
+/// Limit for the unanswered append requests of all partitions to one peer. Further requests wait, and their timeout
+/// starts only when they are sent. Otherwise a write to thousands of partitions makes all requests time out, and their
+/// retries keep the peer overloaded.
+pub(super) const MAX_UNANSWERED_APPENDS: usize = 512;
 
 /// Flow-control window of one stream. hyper's default of 1-2 MiB stalls a large batch.
 const STREAM_WINDOW: u32 = 8 << 20;

@@ -29,7 +29,7 @@ use chronik_model::{BootId, GroupId, NodeId, NodeSpec};
 use chronik_ports::Family;
 pub(crate) use detector::{PeerState, PeerTable};
 use futures::future::BoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio_util::sync::DropGuard;
 
 pub(crate) use self::generated::{Channel, PeerMethod};
@@ -172,11 +172,6 @@ impl Links {
             .links
             .get(&peer_id)
             .ok_or(LinkError::Down(peer_id))?;
-        let _slot = if method == PeerMethod::Append && !group.is_metadata() {
-            link.append_slots.acquire().await.ok()
-        } else {
-            None
-        };
         let response = async {
             let stream = link.stream(channel).await?;
             stream.call(method, group, body.into()).await
@@ -184,6 +179,13 @@ impl Links {
         tokio::time::timeout(timeout, response)
             .await
             .unwrap_or(Err(LinkError::Timeout(peer_id)))
+    }
+
+    /// Waits until `peer` has fewer than [`tuning::MAX_UNANSWERED_APPENDS`] unanswered append requests. Hold the permit
+    /// until the response arrives. Returns `None` for an unknown peer.
+    pub(crate) async fn append_slot(&self, peer: NodeId) -> Option<OwnedSemaphorePermit> {
+        let slots = Arc::clone(&self.state.links.get(&peer)?.append_slots);
+        slots.acquire_owned().await.ok()
     }
 
     /// Sends a peer a message about a Raft group, and expects no response. `method` selects the handler that receives

@@ -19,7 +19,7 @@ pub(super) struct PeerLink {
     /// Notified when a call needs the bulk stream, which is then opened.
     pub bulk_wanted: Notify,
     /// One permit for each append request of a partition that this peer has not answered yet.
-    pub append_slots: Semaphore,
+    pub append_slots: Arc<Semaphore>,
     control: Mutex<Option<Arc<RpcStream>>>,
     bulk: watch::Sender<Bulk>,
     attempts: AtomicU64,
@@ -46,7 +46,7 @@ impl PeerLink {
             peer,
             redial: Notify::new(),
             bulk_wanted: Notify::new(),
-            append_slots: Semaphore::new(MAX_UNANSWERED_APPENDS),
+            append_slots: Arc::new(Semaphore::new(MAX_UNANSWERED_APPENDS)),
             control: Mutex::default(),
             bulk: watch::Sender::new(Bulk::default()),
             attempts: AtomicU64::new(0),

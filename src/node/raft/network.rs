@@ -190,18 +190,27 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        let network = self.clone();
-        // A change of metadata waits until every node has applied it.
+        let network: &Self = self;
+        // A change of metadata waits until every node has applied it, so its requests never wait.
         let requests = if self.group.is_metadata() {
-            input.left_stream()
+            input.map(|request| (request, None)).left_stream()
         } else {
-            paced(self.log_end.clone(), input).right_stream()
+            // The requests of a group wait for their slots one after the other, and so keep their order.
+            paced(self.log_end.clone(), input)
+                .then(move |request| async move {
+                    let slot = network.links.append_slot(network.target.node()).await;
+                    (request, slot)
+                })
+                .right_stream()
         };
         let responses = requests
-            .map(move |request| {
+            .map(move |(request, slot)| {
                 let mut network = network.clone();
                 let option = option.clone();
-                async move { network.append_entries(request, option).await }
+                async move {
+                    let _slot = slot;
+                    network.append_entries(request, option).await
+                }
             })
             .buffered(PIPELINE);
         let responses: BoxStream<'s, _> = Box::pin(responses);

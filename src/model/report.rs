@@ -15,7 +15,7 @@ use super::NodeId;
 pub enum NodeReport {
     /// All ports are bound, but the Kafka port does not answer yet.
     Bound,
-    /// The peers that are connected in both directions.
+    /// The peers that are connected in both directions, and not down.
     Linked {
         peers: Vec<NodeId>,
     },

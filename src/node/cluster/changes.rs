@@ -340,9 +340,12 @@ impl Cluster {
         for first in partitions.filter_map(|partition| partition.replicas.first()) {
             *led.entry(*first).or_default() += 1;
         }
+        // A killed peer loses its connections a few milliseconds before it counts as down.
+        let mut live = self.connected_peers();
+        live.push(self.spec.node);
         ReplicaPlacer {
             nodes: self.spec.node_ids(),
-            live: self.live_nodes(),
+            live,
             led,
         }
     }

@@ -206,13 +206,13 @@ impl LastReport {
 }
 
 impl Cluster {
-    /// The peers that this node is connected to in both directions, sorted by node id.
+    /// The peers that this node is connected to in both directions, and that are not down. Sorted by node id.
     pub(crate) fn connected_peers(&self) -> Vec<NodeId> {
         let peers = self.context.peers.borrow();
         peers
             .peers
             .iter()
-            .filter(|(_, peer)| peer.linked)
+            .filter(|(_, peer)| peer.linked && peer.alive)
             .map(|(id, _)| *id)
             .collect()
     }

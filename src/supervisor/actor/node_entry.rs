@@ -212,6 +212,9 @@ impl NodeEntry {
             applied: observed.and_then(|observed| observed.applied),
             load: None,
             has_lost_entries: observed.is_some_and(|observed| observed.lost_entries),
+            connected_peers: observed
+                .map(|observed| observed.linked.iter().copied().collect())
+                .unwrap_or_default(),
             last_errors: self.last_errors(),
         }
     }

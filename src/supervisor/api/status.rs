@@ -159,6 +159,9 @@ pub struct NodeView {
     /// Whether the node lacks metadata entries that no running node has. Not serialized.
     #[serde(skip)]
     pub has_lost_entries: bool,
+    /// Not serialized.
+    #[serde(skip)]
+    pub connected_peers: Vec<NodeId>,
     /// The last errors of the latest process. They are not serialized.
     #[serde(skip)]
     pub last_errors: LastErrors,

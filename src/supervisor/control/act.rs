@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::election::{ElectionGroup, ElectionMeasurement};
 use super::injector;
-use super::node_waits::{selected_nodes, wait_started};
+use super::node_waits::{selected_nodes, wait_disconnected, wait_started};
 use crate::actor::context::ControlContext;
 use crate::api::{
     ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode, Fault,
@@ -147,7 +147,11 @@ async fn apply_one(
 ) -> Result<Vec<InjectedFault>, ControlError> {
     if let Some(fault) = action.fault() {
         let faults = nodes.iter().map(|node| Fault::Process(*node, fault));
-        return injector::inject(context, faults.collect(), lasting).await;
+        let injected = injector::inject(context, faults.collect(), lasting).await?;
+        if action.ends_process() && context.engine.has(Capability::RaftGroups) {
+            wait_disconnected(context, nodes).await;
+        }
+        return Ok(injected);
     }
     context
         .command(Command::Act(action, nodes.to_vec()))

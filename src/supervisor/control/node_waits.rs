@@ -11,6 +11,23 @@ use crate::api::{ClusterStatus, ControlError, ControlErrorCode, NodeState, NodeV
 
 /// Timeout until a process has started, or has exited after its grace period.
 pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Nodes notice the exit of a peer within milliseconds. Behind a network fault, they need their ping timeout.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Waits until the running nodes have lost their connections to `ended`, whose processes have exited. Otherwise the user's
+/// next command could create a topic with replicas on those nodes. Returns after [`DISCONNECT_TIMEOUT`] in any case.
+pub(super) async fn wait_disconnected(context: &mut ControlContext, ended: &[NodeId]) {
+    let is_noticed = |status: &Arc<ClusterStatus>| {
+        let running = status.nodes.iter().filter(|node| node.state.can_answer());
+        running
+            .flat_map(|node| &node.connected_peers)
+            .filter(|peer| ended.contains(peer))
+            // A fault with a duration may be over already.
+            .all(|peer| status.nodes[peer.position()].pid.is_some())
+    };
+    let deadline = Instant::now() + DISCONNECT_TIMEOUT;
+    drop(timeout_at(deadline, context.status.wait_for(is_noticed)).await);
+}
 
 /// Waits until `nodes` are ready. Readiness requires a running majority of the cluster, so without one this only waits
 /// until their processes have started. Fails on a timeout, or if one of them exits.

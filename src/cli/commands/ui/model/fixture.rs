@@ -135,6 +135,7 @@ fn view(id: u64) -> NodeView {
             uptime_ms: 1_000,
         }),
         has_lost_entries: false,
+        connected_peers: Vec::new(),
         last_errors: LastErrors::default(),
     }
 }

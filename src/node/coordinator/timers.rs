@@ -1,6 +1,6 @@
 //! One deadline per key, and the earliest of all.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 #[derive(Debug, Default)]
@@ -8,7 +8,7 @@ pub(crate) struct Timers {
     /// The earliest deadline first.
     queue: BTreeSet<(Instant, String)>,
     /// The same deadlines by key, to find a key's entry in `queue`.
-    armed: HashMap<String, Instant>,
+    armed: BTreeMap<String, Instant>,
 }
 
 impl Timers {

@@ -83,6 +83,10 @@ impl SegmentWriter {
         }
     }
 
+    pub(super) fn allocator(&self) -> &WalFileAllocator {
+        &self.allocator
+    }
+
     /// Writes the changes in write-ahead log `records` to a Raft group's segments. The records must be in order, and
     /// all belong to that group.
     ///

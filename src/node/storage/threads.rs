@@ -11,8 +11,8 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use super::StorageContext;
@@ -112,8 +112,16 @@ pub(super) struct Flusher {
     dirty_bytes: u64,
     /// A checkpoint is due after this many bytes: the size of one write-ahead log file.
     checkpoint_bytes: u64,
-    cached: VecDeque<(Arc<LogInner>, u64, usize)>,
+    cached: VecDeque<CachedWrite>,
     cached_bytes: usize,
+}
+
+/// An operation whose entries are written to segments, and still in the tail of their log.
+struct CachedWrite {
+    /// Weak, so that the entries of a removed log leave the memory at once.
+    log: Weak<LogInner>,
+    group_seq: u64,
+    bytes: usize,
 }
 
 impl Flusher {
@@ -159,7 +167,13 @@ impl Flusher {
                     let ops = self.gather(first, stored)?;
                     self.flush_all(ops)?;
                 }
-                Err(RecvTimeoutError::Timeout) => self.checkpoint()?,
+                Err(RecvTimeoutError::Timeout) => {
+                    self.checkpoint()?;
+                    // Less than one file was written since the last checkpoint, so the load is light.
+                    self.segment_writer
+                        .allocator()
+                        .delete_surplus_spares(self.wal_position.file)?;
+                }
                 Err(RecvTimeoutError::Disconnected) => break,
             }
             if self.dirty_bytes >= self.checkpoint_bytes {
@@ -265,14 +279,19 @@ impl Flusher {
         let Some(last) = op.records.last() else {
             return;
         };
-        self.cached
-            .push_back((op.group.clone(), last.group_seq, bytes));
+        self.cached.push_back(CachedWrite {
+            log: Arc::downgrade(&op.group),
+            group_seq: last.group_seq,
+            bytes,
+        });
         self.cached_bytes += bytes;
         while self.cached_bytes > CACHED_BYTES
-            && let Some((group, group_seq, bytes)) = self.cached.pop_front()
+            && let Some(oldest) = self.cached.pop_front()
         {
-            group.lock().tail.evict(group_seq);
-            self.cached_bytes -= bytes;
+            if let Some(log) = oldest.log.upgrade() {
+                log.lock().tail.evict(oldest.group_seq);
+            }
+            self.cached_bytes -= oldest.bytes;
         }
     }
 

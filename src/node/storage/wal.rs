@@ -116,9 +116,25 @@ impl WalFileAllocator {
             return Ok(());
         }
         drop(spares);
-        self.disk
-            .capacity
-            .retry_while_full(|| self.disk.remove(&path))
+        self.delete(number)
+    }
+
+    /// Deletes the spares that only a heavy load needs. One file remains as the successor of the file `current`: the
+    /// next file if it is prepared already, and otherwise one spare. Fails if a file cannot be deleted.
+    pub(super) fn delete_surplus_spares(&self, current: u64) -> io::Result<()> {
+        let needed = usize::from(!self.disk.exists(&path(current + 1)));
+        let mut spares = self.spares();
+        let kept = needed.min(spares.len());
+        let surplus = spares.split_off(kept);
+        drop(spares);
+        surplus
+            .into_iter()
+            .try_for_each(|number| self.delete(number))
+    }
+
+    fn delete(&self, number: u64) -> io::Result<()> {
+        let remove = || self.disk.remove(&path(number));
+        self.disk.capacity.retry_while_full(remove)
     }
 
     fn spares(&self) -> MutexGuard<'_, Vec<u64>> {

@@ -1,6 +1,6 @@
 //! All transactional ids of one partition of `__transaction_state`, as a pure state machine.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chronik_model::{Limit, Settings};
@@ -47,13 +47,14 @@ pub(crate) struct PendingMarkers {
 pub(crate) struct TransactionTable {
     /// The setting `transactional.id.expiration.ms`.
     id_expiration: Duration,
-    by_id: HashMap<String, Transaction>,
+    /// A hash table would keep the memory of its largest size after the ids have expired.
+    by_id: BTreeMap<String, Transaction>,
     timers: Timers,
     /// The ids whose transactions are ending, but whose markers no task writes yet.
     unsent: BTreeSet<String>,
     /// Failed writes by transactional id. Each is repeated until it succeeds, because its record may
     /// be stored later: with another change in between, a transaction could get two outcomes.
-    failed: HashMap<String, TransactionWrite>,
+    failed: BTreeMap<String, TransactionWrite>,
     /// The leader epoch in which this node coordinates.
     epoch: i32,
     /// A state at a lower offset may be out of date, because the log has lost records.
@@ -64,10 +65,10 @@ impl TransactionTable {
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             id_expiration: settings.transactional_id_expiration(),
-            by_id: HashMap::new(),
+            by_id: BTreeMap::new(),
             timers: Timers::default(),
             unsent: BTreeSet::new(),
-            failed: HashMap::new(),
+            failed: BTreeMap::new(),
             epoch: 0,
             valid_from: 0,
         }
@@ -341,7 +342,7 @@ impl StateMachine for TransactionTable {
         let is_forgotten = |_: &String, transaction: &mut Transaction| {
             transaction.offset < offset && !transaction.is_ending()
         };
-        for (id, _) in self.by_id.extract_if(is_forgotten) {
+        for (id, _) in self.by_id.extract_if(.., is_forgotten) {
             self.timers.set_deadline(&id, None);
         }
     }

@@ -11,7 +11,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use chronik_protocol::records::TransactionResult;
@@ -31,7 +31,8 @@ use crate::planted_bugs;
 #[derive(Debug, Default)]
 pub(crate) struct Coordinator {
     initial_delay: Duration,
-    groups: HashMap<String, ConsumerGroup>,
+    /// A hash table would keep the memory of its largest size after the groups have expired.
+    groups: BTreeMap<String, ConsumerGroup>,
     timers: Timers,
     /// Index of the metadata log at which the offsets were last checked for deleted topics; `None`
     /// after loading.

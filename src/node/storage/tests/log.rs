@@ -380,6 +380,29 @@ fn entries_written_across_several_wal_files_are_intact_after_a_restart() {
 }
 
 #[test]
+fn only_the_current_wal_file_and_its_successor_remain_after_a_heavy_load() {
+    const CURRENT: u64 = 6;
+    for (newest, expected) in [
+        (CURRENT, [2, CURRENT]),
+        (CURRENT + 1, [CURRENT, CURRENT + 1]),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join(wal::DIRECTORY)).unwrap();
+        for number in 2..=newest {
+            fs::write(dir.path().join(wal::path(number)), [0; 4096]).unwrap();
+        }
+        let disk = crate::storage::disk::Disk::open(dir.path(), OPTIONS, Faults::default());
+        let allocator = wal::WalFileAllocator::new(disk.unwrap(), 4096);
+        for number in 2..CURRENT {
+            allocator.retire(number).unwrap();
+        }
+        allocator.delete_surplus_spares(CURRENT).unwrap();
+        let exists = |number: &u64| dir.path().join(wal::path(*number)).exists();
+        assert_eq!((2..=newest).filter(exists).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
 fn a_disk_error_fails_pending_and_later_writes() {
     use crate::storage::disk::{DiskOperation, FaultPlan};
     let dir = tempfile::tempdir().unwrap();

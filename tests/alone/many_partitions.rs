@@ -69,19 +69,34 @@ async fn hundreds_of_partitions_get_leaders_after_a_restart() {
 }
 
 #[tokio::test]
-#[ignore = "takes both cores for about a minute"]
-async fn three_thousand_partitions_survive_a_kill_and_a_restart_with_few_open_files() {
+#[ignore = "takes both cores for minutes"]
+async fn three_thousand_partitions_survive_a_kill_a_restart_and_a_lost_disk_with_few_open_files() {
     let _turn = TURN.lock().await;
     let user = User::new();
     let run = |command: &str| user.script(&format!("ulimit -n 10240; chronik-dev {command}"));
     run("up -d");
     run("topic create wide --partitions 3000");
-    for (round, fault) in (1..).zip(["kill leader", "start all", "down; chronik-dev up -d"]) {
+    let mut produced = 0;
+    let mut survives = |fault: &str| {
         run(fault);
         run("produce wide --count 10000");
+        produced += 10_000;
         let records = run("consume wide --from-beginning").lines().count();
-        assert_eq!(records, round * 10_000, "after {fault}");
-    }
+        assert_eq!(records, produced, "after {fault}");
+    };
+    survives("kill leader");
+    survives("start all");
+
+    let metadata_index = || user.data(&["status"])["nodes"][0]["applied"].as_u64();
+    let before = metadata_index().unwrap();
+    survives("down; chronik-dev up -d");
+    // A partition that waits for its election is not new, so it needs no other initializer.
+    let added = metadata_index().unwrap() - before;
+    assert!(added < 20, "the restart has added {added} metadata entries");
+
+    // If node 2 reported ready before it had its replicas again, the last kill would leave no majority.
+    run("kill 2; chronik-dev disk lose 2 --accept-loss; chronik-dev start 2");
+    survives("kill 1");
 }
 
 /// Creates a topic and waits until all its partitions have a leader. With many partitions this can

@@ -130,6 +130,7 @@ impl Cluster {
         let image = self.image();
         let live = self.live_nodes();
         // After a restart of all nodes, only the log shows that a partition is not new. Its first leader wrote entry 1.
+        // A partition without a replica on this node may still get another initializer, which then does nothing.
         let has_had_leader = |id| {
             let last_entry = || self.groups.get(id)?.log().state().last;
             self.leaders().get(id).is_some() || last_entry().is_some_and(|last| last.index > 0)

@@ -63,7 +63,7 @@ async fn fence(cluster: &Cluster) {
 async fn confirm_after_pause(cluster: &Cluster) {
     let asked_at = Instant::now();
     let deadline = cluster.lock_fence_timer().deadline();
-    let confirmed = timeout_at(deadline.into(), cluster.confirm_metadata_after_stall()).await;
+    let confirmed = timeout_at(deadline.into(), cluster.confirm_metadata_after_pause()).await;
     if confirmed == Ok(true) {
         cluster.lock_fence_timer().on_confirmation(asked_at);
     }
@@ -210,7 +210,7 @@ impl Cluster {
 
     /// Tries to confirm the metadata for a moment, if this node reaches a majority. A stall of the machine ends the requests
     /// that were on their way, and may cause an election.
-    pub(crate) async fn confirm_metadata_after_stall(&self) -> bool {
+    pub(crate) async fn confirm_metadata_after_pause(&self) -> bool {
         self.reaches_node_majority() && self.confirm_metadata_within(defaults::TICK_EVERY).await
     }
 

@@ -335,7 +335,11 @@ impl ElectionTask {
             voters: group.voters(),
             peers,
             leader,
-            leaderless_groups: (self.campaigns.len() + self.waiting.len()) as u32,
+            leaderless_groups: if group.id().is_metadata() {
+                0
+            } else {
+                (self.campaigns.len() + self.waiting.len()) as u32
+            },
         }
     }
 

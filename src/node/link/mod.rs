@@ -103,6 +103,13 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
     fn one_way(&self, from: NodeId, method: PeerMethod, group: GroupId, payload: Bytes);
 }
 
+/// The purpose of an append request. Each kind has its own slots, so that a read index never waits for writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AppendKind {
+    Replication,
+    Heartbeat,
+}
+
 /// The peer connections of one node. They close when the last clone of this handle is dropped.
 #[derive(Clone)]
 pub(crate) struct Links {
@@ -181,11 +188,19 @@ impl Links {
             .unwrap_or(Err(LinkError::Timeout(peer_id)))
     }
 
-    /// Waits until `peer` has fewer than [`tuning::MAX_UNANSWERED_APPENDS`] unanswered append requests. Hold the permit
-    /// until the response arrives. Returns `None` for an unknown peer.
-    pub(crate) async fn append_slot(&self, peer: NodeId) -> Option<OwnedSemaphorePermit> {
-        let slots = Arc::clone(&self.state.links.get(&peer)?.append_slots);
-        slots.acquire_owned().await.ok()
+    /// Waits until `peer` has fewer than [`tuning::MAX_UNANSWERED_APPENDS`] unanswered append requests of this `kind`. Hold
+    /// the slot until the response arrives. Returns `None` for an unknown peer.
+    pub(crate) async fn append_slot(
+        &self,
+        peer: NodeId,
+        kind: AppendKind,
+    ) -> Option<OwnedSemaphorePermit> {
+        let link = self.state.links.get(&peer)?;
+        let slots = match kind {
+            AppendKind::Replication => &link.replication_slots,
+            AppendKind::Heartbeat => &link.heartbeat_slots,
+        };
+        Arc::clone(slots).acquire_owned().await.ok()
     }
 
     /// Sends a peer a message about a Raft group, and expects no response. `method` selects the handler that receives
@@ -274,4 +289,4 @@ impl Links {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -18,8 +18,9 @@ pub(super) struct PeerLink {
     pub redial: Notify,
     /// Notified when a call needs the bulk stream, which is then opened.
     pub bulk_wanted: Notify,
-    /// One permit for each append request of a partition that this peer has not answered yet.
-    pub append_slots: Arc<Semaphore>,
+    /// Each append request of a partition holds one of these slots until this peer has answered it.
+    pub replication_slots: Arc<Semaphore>,
+    pub heartbeat_slots: Arc<Semaphore>,
     control: Mutex<Option<Arc<RpcStream>>>,
     bulk: watch::Sender<Bulk>,
     attempts: AtomicU64,
@@ -46,7 +47,8 @@ impl PeerLink {
             peer,
             redial: Notify::new(),
             bulk_wanted: Notify::new(),
-            append_slots: Arc::new(Semaphore::new(MAX_UNANSWERED_APPENDS)),
+            replication_slots: Arc::new(Semaphore::new(MAX_UNANSWERED_APPENDS)),
+            heartbeat_slots: Arc::new(Semaphore::new(MAX_UNANSWERED_APPENDS)),
             control: Mutex::default(),
             bulk: watch::Sender::new(Bulk::default()),
             attempts: AtomicU64::new(0),

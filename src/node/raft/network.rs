@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use super::codec;
 use super::types::{RPC_TIMEOUT, Snapshot, TypeConfig, Vote};
-use crate::link::{Channel, LinkError, Links, PeerMethod, RequestBody};
+use crate::link::{AppendKind, Channel, LinkError, Links, PeerMethod, RequestBody};
 use crate::storage::GroupLog;
 
 /// Limit for the unanswered append requests of one group to one follower.
@@ -67,6 +67,14 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
             log: self.log.clone(),
             failed_appends: Arc::clone(&self.failed_appends),
             backoff_while_down: BACKOFF_WHILE_DOWN,
+            kind: AppendKind::Replication,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &EmptyNode) -> PeerNetwork {
+        PeerNetwork {
+            kind: AppendKind::Heartbeat,
+            ..self.new_client(target, node).await
         }
     }
 
@@ -88,6 +96,7 @@ pub(super) struct PeerNetwork {
     log: GroupLog,
     failed_appends: FailedAppends,
     backoff_while_down: Duration,
+    kind: AppendKind,
 }
 
 /// Adds the follower to [`FailedAppends`] when it is dropped, unless it was emptied. So a request also counts
@@ -181,7 +190,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 
     /// Sends the requests in order without waiting for responses, and returns the responses in
-    /// order. In a partition, a new commit index may wait briefly for new entries ([`paced`]).
+    /// order. In a partition, a new commit index may wait briefly for new entries ([`paced`]), and each request waits for a
+    /// slot ([`Links::append_slot`]).
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -191,14 +201,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         let network: &Self = self;
-        // A change of metadata waits until every node has applied it, so its requests never wait.
+        // Requests of the metadata group are neither paced nor limited, because a change of metadata waits for every node.
         let requests = if self.group.is_metadata() {
             input.map(|request| (request, None)).left_stream()
         } else {
             // The requests of a group wait for their slots one after the other, and so keep their order.
             paced(self.log_end.clone(), input)
                 .then(move |request| async move {
-                    let slot = network.links.append_slot(network.target.node()).await;
+                    let follower = network.target.node();
+                    let slot = network.links.append_slot(follower, network.kind).await;
                     (request, slot)
                 })
                 .right_stream()
@@ -291,23 +302,73 @@ fn rpc_error(error: &LinkError) -> RPCError<TypeConfig> {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::{SyncMode, TopicId};
     use futures::FutureExt;
+    use tokio::task::unconstrained;
 
     use super::*;
+    use crate::link::tests::links_without_peers;
     use crate::raft::types::{Entry, raft_entry};
-    use crate::storage::{LogEntry, LogPosition, Payload};
+    use crate::storage::{LogEntry, LogKind, LogPosition, Payload, Storage, StorageOptions};
 
-    /// Whether a stream of one request waits after it.
-    fn waits_after(entries: Vec<Entry>) -> bool {
-        let log_end = watch::Sender::new(0);
-        let request = AppendEntriesRequest {
+    fn request(entries: Vec<Entry>) -> AppendEntriesRequest<TypeConfig> {
+        AppendEntriesRequest {
             vote: Vote::new(1, 1),
             prev_log_id: None,
             entries,
             leader_commit: None,
-        };
-        let requests = paced(log_end.subscribe(), stream::iter([request]));
+        }
+    }
+
+    /// Whether a stream of one request waits after it.
+    fn waits_after(entries: Vec<Entry>) -> bool {
+        let log_end = watch::Sender::new(0);
+        let requests = paced(log_end.subscribe(), stream::iter([request(entries)]));
         requests.count().now_or_never().is_none()
+    }
+
+    /// Whether `network` sends an append request without a wait. Its follower is down, so a request that is sent fails at
+    /// once.
+    async fn sends_at_once(mut network: PeerNetwork) -> bool {
+        let requests = stream::iter([request(Vec::new())]);
+        let responses = network.stream_append(requests, RPCOption::new(RPC_TIMEOUT));
+        let mut responses = responses.await.unwrap();
+        unconstrained(responses.next()).now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn only_the_replication_of_partitions_waits_for_a_follower_without_free_slots() {
+        let links = links_without_peers().await;
+        let directory = tempfile::tempdir().unwrap();
+        let options = StorageOptions {
+            sync: SyncMode::Simulated,
+            wal_bytes: 64 << 10,
+            segment_bytes: 4096,
+            voter_check: None,
+        };
+        let (storage, _) = Storage::open(directory.path(), options).unwrap();
+        let factory = |group| PeerNetworkFactory {
+            links: links.clone(),
+            group,
+            log_end: watch::channel(0).1,
+            log: storage.open_log(group, LogKind::Opaque).unwrap(),
+            failed_appends: FailedAppends::default(),
+        };
+        let mut partition = factory(GroupId::partition(TopicId::random(), 0));
+        let mut metadata = factory(GroupId::METADATA);
+        let node = &EmptyNode {};
+        let free_slot =
+            || unconstrained(links.append_slot(NodeId(2), AppendKind::Replication)).now_or_never();
+        let mut slots: Vec<_> = std::iter::from_fn(free_slot).collect();
+
+        assert!(!sends_at_once(partition.new_client(2, node).await).await);
+        assert!(sends_at_once(partition.new_client(3, node).await).await);
+        assert!(sends_at_once(partition.new_heartbeat_client(2, node).await).await);
+        assert!(sends_at_once(metadata.new_client(2, node).await).await);
+
+        slots.pop();
+        assert!(sends_at_once(partition.new_client(2, node).await).await);
+        assert!(free_slot().is_some(), "a failed request frees its slot");
     }
 
     #[tokio::test]

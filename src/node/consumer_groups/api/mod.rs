@@ -81,7 +81,7 @@ impl GroupCoordinators {
         if planted_bugs::trusts_old_metadata()
             || cluster.confirm_metadata().await
             || cluster.confirm_metadata_through_peer().await
-            || cluster.confirm_metadata_after_stall().await
+            || cluster.confirm_metadata_after_pause().await
         {
             MetadataState::Usable
         } else {

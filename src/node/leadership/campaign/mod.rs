@@ -34,7 +34,7 @@ pub(super) struct VoterView<'a> {
     pub voters: Voters,
     pub peers: &'a PeerTable,
     pub leader: LastLeader,
-    /// The number of all groups on this node that have no leader.
+    /// The number of all groups on this node that have no leader. 0 for the metadata group, which never waits for them.
     pub leaderless_groups: u32,
 }
 
@@ -113,6 +113,8 @@ pub(super) struct Campaign {
     /// This node does not plan a campaign before this time: another election is in progress, or a
     /// voter with a longer log should campaign.
     hold_until: Option<Instant>,
+    /// The voter with a longer log, if that is the reason for `hold_until`.
+    better_voter: Option<NodeId>,
     due_at: Option<Instant>,
     last_rank: u32,
     /// The number of elections since the group lost its leader or a voter returned.
@@ -134,6 +136,7 @@ impl Campaign {
             since: now,
             decide_at: None,
             hold_until: None,
+            better_voter: None,
             due_at: None,
             last_rank: 0,
             elections: 0,
@@ -157,11 +160,16 @@ impl Campaign {
     }
 
     /// Records which Raft voters are reachable according to `view`. If one has become reachable again, resets the
-    /// election backoff, because its vote may decide the next election.
+    /// election backoff, because its vote may decide the next election. Also ends the wait for a voter with a longer log
+    /// that is no longer reachable.
     pub(super) fn observe_voters(&mut self, now: Instant, view: &VoterView<'_>) {
         let reached = view.reachable_voters();
-        if self.elections > 0 && !reached.is_subset(&self.reached) {
+        let has_voter_returned = self.elections > 0 && !reached.is_subset(&self.reached);
+        if has_voter_returned {
             self.elections = 0;
+        }
+        let lost_voter = self.better_voter.take_if(|voter| !reached.contains(voter));
+        if has_voter_returned || lost_voter.is_some() {
             let latest = now + RETRY;
             self.hold_until = self.hold_until.map(|until| until.min(latest));
             self.decide_at = self.decide_at.map(|at| at.min(latest + POSITION_TIMEOUT));
@@ -184,6 +192,7 @@ impl Campaign {
         self.log_ends.clear();
         self.notified.clear();
         self.due_at = None;
+        self.better_voter = None;
         self.hold_until = Some(pause);
         self.decide_at = Some(pause + POSITION_TIMEOUT);
     }
@@ -258,13 +267,15 @@ impl Campaign {
         if !complete && self.decide_at.is_none_or(|at| now < at) {
             return;
         }
-        if self
+        let longest = self
             .log_ends
             .iter()
-            .any(|(node, their)| reached.contains(node) && *their > log_end)
-        {
+            .filter(|(node, their)| reached.contains(node) && **their > log_end)
+            .max_by_key(|(_, their)| **their);
+        if let Some((&voter, _)) = longest {
             let pause = RETRY.max(RETRY_PER_GROUP * view.leaderless_groups);
             self.repeat_exchange(now + pause.mul_f64(1.0 + jitter));
+            self.better_voter = Some(voter);
         } else {
             self.last_rank = self.rank(view, log_end);
             self.due_at = Some(now + defaults::NEXT_CANDIDATE * self.last_rank);

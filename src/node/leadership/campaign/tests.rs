@@ -76,6 +76,27 @@ fn a_voter_with_a_shorter_log_compares_less_often_if_thousands_of_groups_have_no
 }
 
 #[test]
+fn a_voter_stops_waiting_for_a_longer_log_when_its_node_is_down() {
+    let now = Instant::now();
+    let all_up = table(&[(1, peer(true, &[1, 2, 3])), (3, peer(true, &[1, 2, 3]))]);
+    let pause_without = |down: u64, up: u64| {
+        let busy = VoterView {
+            leaderless_groups: 3000,
+            ..view(2, &all_up, 1)
+        };
+        let mut campaign = opened(now);
+        campaign.record_log_end(NodeId(1), Some(end(1, 8)));
+        campaign.record_log_end(NodeId(3), Some(end(1, 9)));
+        campaign.decide(now, &busy, Some(end(1, 8)), 0.0);
+        let peers = table(&[(down, peer(false, &[])), (up, peer(true, &[2, up]))]);
+        campaign.observe_voters(now, &view(2, &peers, 1));
+        campaign.wake_at() - (now + POSITION_TIMEOUT)
+    };
+    assert_eq!(pause_without(3, 1), RETRY);
+    assert_eq!(pause_without(1, 3), Duration::from_secs(6));
+}
+
+#[test]
 fn one_cut_network_link_does_not_depose_the_leader() {
     let peers = table(&[(1, peer(false, &[1, 3])), (3, peer(true, &[1, 2, 3]))]);
     assert!(!view(2, &peers, 1).may_campaign());

@@ -160,6 +160,11 @@ impl Node {
     }
 }
 
+/// The links of node 1 in a cluster of three nodes whose other nodes are down.
+pub(crate) async fn links_without_peers() -> Links {
+    Plan::new(3).start(1, 1).await.links
+}
+
 fn group(partition: u32) -> GroupId {
     GroupId::partition(TopicId(Uuid::from_u128(1)), partition)
 }

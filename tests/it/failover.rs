@@ -42,6 +42,24 @@ async fn to_leader(cluster: &Cluster, verb: &str) -> (NodeId, Acted) {
     (acted.nodes[0], acted)
 }
 
+#[tokio::test]
+async fn a_broker_names_a_controller_during_the_election_of_the_metadata_leader() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
+    let survivor = cluster.kafka(others(leader)[0]);
+    let survivor = Admin::connect(&survivor, SOON).await.unwrap();
+    let keep_asking = async {
+        loop {
+            let view = survivor.metadata(Some(&[])).await.unwrap();
+            assert_ne!(view.controller, None);
+        }
+    };
+    tokio::select! {
+        _ = cluster.run("kill leader") => {}
+        () = keep_asking => {}
+    }
+}
+
 /// Starts a node and waits until it is in sync again.
 async fn start(cluster: &Cluster, node: NodeId) {
     let started = Instant::now();

@@ -213,11 +213,16 @@ impl Cluster {
             .all(|node| peers.reaches(self.spec.node, *node))
     }
 
-    /// The controller to report to clients. `None` if it is unknown, or if this node reaches no majority, so that
-    /// clients ask another broker, whose metadata is up to date.
+    /// The controller to report to clients. `None` if this node reaches no majority or may have outdated metadata, so that
+    /// clients ask another broker.
+    ///
+    /// During an election, this node names itself, and its changes of metadata wait for the new leader. Some clients,
+    /// such as kafka-go, do not retry if there is no controller.
     pub(crate) fn advertised_controller(&self) -> Option<NodeId> {
         let leader = self.advertised_leadership(GroupId::METADATA).leader;
-        leader.filter(|_| self.reaches_node_majority())
+        leader
+            .or_else(|| self.is_metadata_current().then_some(self.spec.node))
+            .filter(|_| self.reaches_node_majority())
     }
 
     /// The partition leader to report to clients. Differs from [`Self::leadership`] in two cases:

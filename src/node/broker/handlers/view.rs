@@ -95,8 +95,8 @@ impl<'a> ClusterView<'a> {
         endpoint(self.spec, node)
     }
 
-    /// The broker that clients see as the controller: the leader of the metadata Raft group. -1 if there is none or it
-    /// is down.
+    /// The broker that clients see as the controller ([`Cluster::advertised_controller`]). -1 if there is none or it is
+    /// down.
     pub(super) fn controller(&self) -> BrokerId {
         self.controller
             .filter(|node| self.is_live(*node))

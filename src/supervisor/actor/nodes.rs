@@ -281,6 +281,8 @@ impl Supervisor {
             self.emit_stop_progress();
         } else if unasked && self.start.is_some() {
             self.abort_on_exit(node, exit);
+        } else if let Some(start) = &mut self.start {
+            start.conditions.accept_majority();
         }
     }
 

@@ -20,7 +20,7 @@ use crate::state_dir::ClusterDir;
 /// The start of the cluster, until READY is reported.
 #[derive(Debug)]
 pub(super) struct ClusterStart {
-    conditions: StartConditions,
+    pub conditions: StartConditions,
     deadline: Instant,
     timeout: Duration,
     /// Since when a running node has reported that it lost log entries and cannot get them from any

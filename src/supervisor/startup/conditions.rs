@@ -155,6 +155,13 @@ impl StartConditions {
         }
     }
 
+    /// Requires at most a majority from now on. Call this when the user has stopped a node during the start.
+    pub(crate) fn accept_majority(&mut self) {
+        let majority = self.nodes / 2 + 1;
+        self.required = self.required.min(majority);
+        self.links = majority - 1;
+    }
+
     /// Whether startup waits for at least one node; false for [`AwaitedNodes::None`].
     pub(crate) fn requires_nodes(&self) -> bool {
         self.required > 0
@@ -344,6 +351,21 @@ mod tests {
         assert_eq!(waits[2], "node-3: node-1 (1/2 peers reached)");
         let again = StartConditions::new(3, AwaitedNodes::All, StartKind::Again);
         assert_eq!(pending(&again, &known).0, Some(StartPhase::Led));
+    }
+
+    #[test]
+    fn a_start_goes_on_with_a_majority_after_the_user_has_stopped_a_node() {
+        let ready = |peer| ObservedState {
+            brokers: Some(2),
+            healthy: true,
+            ..facts(&[peer], Some((1, 1)), Some(4))
+        };
+        let known = [(1, &ready(2)), (2, &ready(1))];
+        let mut conditions = StartConditions::new(3, AwaitedNodes::All, StartKind::First);
+        assert_eq!(pending(&conditions, &known).0, Some(StartPhase::Spawned));
+        conditions.accept_majority();
+        assert_eq!(pending(&conditions, &known).0, None);
+        assert_ne!(pending(&conditions, &known[..1]).0, None);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 
-/// How long to wait until the repaired partitions have leaders. Normally this takes only a moment.
+/// How long to wait until the repaired partitions have leaders. It begins again as long as further partitions are repaired.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long to wait for reports of Raft groups without a leader. Nodes do not report them at once.
@@ -89,7 +89,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
                 .apply_action(NodeAction::Start, without, None)
                 .await?;
         }
-        served(&handle).await?;
+        served_while_progressing(&handle, before.losses.len()).await?;
         let mut losses = handle.status().await?.losses;
         losses.retain(|loss| !before.losses.contains(loss));
         Ok(repaired(&groups, &losses))
@@ -177,6 +177,21 @@ async fn refuse_while_down(
             "{} continues without its data",
             cluster.command_line(&without)
         )))
+}
+
+/// Repeats [`served`] as long as the number of `losses` grows. Nodes record the loss of one partition at a time, so a
+/// thousand partitions can take minutes.
+async fn served_while_progressing(
+    handle: &ClusterHandle,
+    mut losses: usize,
+) -> Result<(), Failure> {
+    while let Err(failure) = served(handle).await {
+        let before = std::mem::replace(&mut losses, handle.status().await?.losses.len());
+        if losses <= before {
+            return Err(failure);
+        }
+    }
+    Ok(())
 }
 
 /// Waits until the cluster is ready and no Raft group reports that it cannot elect a leader.

@@ -9,6 +9,9 @@ use serde_json::Value;
 use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
 
+/// More lines would push the table of nodes off the screen.
+const MAX_LISTED_LOSSES: usize = 10;
+
 /// Describes a cluster: a headline, its nodes, and its faults and problems.
 pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
     let leader = leader(status);
@@ -72,11 +75,23 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
         .iter()
         .map(|retry| escape(&retry.to_string()));
     parts.extend(retries.map(|retry| format!("{} {retry}", style.yellow("retrying:"))));
-    let losses = status.losses.iter();
+    let losses = loss_notes(status).into_iter();
     parts.extend(losses.map(|loss| format!("{} {loss}", style.yellow("note:"))));
     let dead = status.nodes.iter().filter(|node| node.died);
     parts.extend(dead.map(|node| death(&status.cluster, node, style)));
     parts.join("\n")
+}
+
+fn loss_notes(status: &ClusterStatus) -> Vec<String> {
+    let listed = status.losses.iter().take(MAX_LISTED_LOSSES);
+    let mut notes: Vec<String> = listed.map(ToString::to_string).collect();
+    if status.losses.len() > MAX_LISTED_LOSSES {
+        notes.push(format!(
+            "{} partitions may have lost records; `status --json` lists them all",
+            status.losses.len()
+        ));
+    }
+    notes
 }
 
 /// Formats the leader of the metadata Raft group as `leader node-1 (term 3)`, or `no leader`.

@@ -219,3 +219,9 @@ def describe_assigned_group(client):
     (group,) = call(client, message, describe.ConsumerGroupDescribeResponse).groups
     members = sorted((one.member_id, one.instance_id, one.member_epoch < 0, one.member_type) for one in group.members)
     return {"error": error(group.error_code), "assignor": group.assignor_name, "members": members}
+
+
+@operation()
+def delete_assigned_group(client):
+    (result,) = client.call("DeleteGroups", 2, groups_names=[client.name(GROUP)]).results
+    return {"error": error(result.error_code)}

@@ -124,6 +124,7 @@ fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_los
     let up = user.up(&[]);
     user.ok(&["topic", "create", "orders", "--partitions", "1"]);
     user.ok(&["produce", "orders", "--count", "100"]);
+    user.ok(&["topic", "create", "wide", "--partitions", "10"]);
     user.ok(&["down"]);
     for node in [1, 2] {
         fs::remove_dir_all(up["nodes"][node]["data_dir"].as_str().unwrap()).unwrap();
@@ -138,6 +139,9 @@ fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_los
     assert_eq!(lost["groups"][0]["group"], "metadata", "{lost:#}");
     let repaired = user.data(&["repair", "--accept-loss"]);
     assert_eq!(repaired["accepted"], true);
+    let status = user.ok(&["status"]);
+    assert_eq!(status.matches("had no complete replica").count(), 10);
+    assert!(status.contains("11 partitions may have lost"), "{status}");
     assert_eq!(lines(&user, "orders", 100).len(), 100);
     user.ok(&["produce", "orders", "--count", "1"]);
     assert_eq!(

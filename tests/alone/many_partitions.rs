@@ -99,6 +99,24 @@ async fn three_thousand_partitions_survive_a_kill_a_restart_and_a_lost_disk_with
     survives("kill 1");
 }
 
+#[tokio::test]
+#[ignore = "takes both cores for a minute"]
+async fn a_repair_after_two_lost_disks_keeps_the_records_of_a_thousand_partitions() {
+    let _turn = TURN.lock().await;
+    let user = User::new();
+    let run = |command: &str| user.script(&format!("chronik-dev {command}"));
+    run("up -d");
+    run("topic create wide --partitions 1000");
+    run("produce wide --count 10000");
+    run("down");
+    for node in ["node-1", "node-2"] {
+        std::fs::remove_dir_all(user.cluster().join(node).join("data")).unwrap();
+    }
+    run("up -d --wait none");
+    run("repair --accept-loss");
+    assert_eq!(run("consume wide --from-beginning").lines().count(), 10_000);
+}
+
 /// Creates a topic and waits until all its partitions have a leader. With many partitions this can
 /// take longer than the request timeout.
 async fn created(cluster: &Cluster, name: &str, partitions: u32) {

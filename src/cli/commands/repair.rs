@@ -179,8 +179,8 @@ async fn refuse_while_down(
         )))
 }
 
-/// Repeats [`served`] as long as the number of `losses` grows. Nodes record the loss of one partition at a time, so a
-/// thousand partitions can take minutes.
+/// Repeats [`served`] as long as the number of `losses` grows. With thousands of partitions, a repair takes longer than
+/// [`SERVING_TIMEOUT`].
 async fn served_while_progressing(
     handle: &ClusterHandle,
     mut losses: usize,

@@ -13,6 +13,7 @@
 mod loss;
 #[cfg(test)]
 mod model;
+mod pending;
 mod reports;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -23,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use chronik_model::{BootId, GroupId, NodeId, defaults};
 use futures::future::join_all;
-use futures::{FutureExt, StreamExt, stream};
+use pending::PendingRecovery;
 use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
 use serde::{Deserialize, Serialize};
 
@@ -44,8 +45,6 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// That pause grows by this time for each group, so that reports about thousands of groups leave time for other work.
 const PAUSE_PER_REPORT: Duration = Duration::from_millis(1);
-/// The replicas that recover together share their syncs.
-const MAX_CONCURRENT_RECOVERIES: usize = 64;
 /// A pass visits all groups. With more than this many, it must not run for each replica of a new topic, so passes are
 /// at least [`MIN_PASS_INTERVAL`] apart.
 const MANY_GROUPS: usize = 100;
@@ -147,17 +146,6 @@ pub(crate) async fn run_recovery(cluster: Cluster) {
     }
 }
 
-/// Lets a replica take part in its group again.
-async fn recover(group: &RaftGroup, target: RecoveryTarget) -> io::Result<()> {
-    group.recover(target.term, target.end).await?;
-    if let Some(end) = target.end {
-        let last = group.log().state().last;
-        let kept = group.log().log_end();
-        tracing::info!(group = %group.id(), ?end, ?last, kept, "the replica has recovered");
-    }
-    Ok(())
-}
-
 /// Returns the last failure.
 fn log_failures(results: Vec<(GroupId, io::Result<()>)>) -> Option<(GroupId, io::Error)> {
     let mut last = None;
@@ -201,7 +189,7 @@ impl Recoverer {
         let image = self.newest_metadata().await;
         let reports = self.ask(open, peers).await;
         let mut results = Vec::new();
-        let mut prepared = Vec::new();
+        let mut pending = Vec::new();
         let mut stuck = BTreeMap::new();
         for group in open {
             let id = group.id();
@@ -214,18 +202,11 @@ impl Recoverer {
                 self.conclusion(group, &replica, accepts),
                 replica.term_to_force_voters(),
             ) {
-                (Some(conclusion), _) if knows_members => {
-                    let log_end = best_log_end(group, &reports);
-                    match self.prepare_recovery(group, conclusion, log_end).await {
-                        Ok(term) => prepared
-                            .push((Arc::clone(group), RecoveryTarget { term, ..conclusion })),
-                        Err(error) => results.push((id, Err(error))),
-                    }
-                    // After a kill between these two steps, the loss would be recorded again.
-                    if conclusion.may_lose_records {
-                        results.extend(self.recover_all(std::mem::take(&mut prepared)).await);
-                    }
-                }
+                (Some(target), _) if knows_members => pending.push(PendingRecovery {
+                    group: Arc::clone(group),
+                    target,
+                    log_end: best_log_end(group, &reports),
+                }),
                 (None, Some(term)) if knows_members => {
                     tracing::warn!(group = %id, "no replica can be elected; continuing with this log");
                     results.push((id, group.force_voters(term, replica.own.last).await));
@@ -236,7 +217,7 @@ impl Recoverer {
                 _ => {}
             }
         }
-        results.extend(self.recover_all(prepared).await);
+        results.extend(self.recover_all(pending).await);
         let recovered = results.iter().any(|(_, result)| result.is_ok());
         let failure = log_failures(results);
         self.retry.record_attempt("recover the replica", failure);
@@ -341,48 +322,6 @@ impl Recoverer {
             }
             _ => conclusion,
         }
-    }
-
-    /// Stores what must be known before a replica takes part in its group again, and returns its next term. The group goes
-    /// on at the offset `log_end`.
-    async fn prepare_recovery(
-        &mut self,
-        group: &Arc<RaftGroup>,
-        conclusion: RecoveryTarget,
-        log_end: i64,
-    ) -> io::Result<u64> {
-        let id = group.id();
-        let mut term = conclusion.term;
-        if let Some(end) = conclusion.end.filter(|_| id.is_metadata()) {
-            // Remember that topics created up to this index may have had records on the lost disk.
-            let disk_loss = &self.cluster.disk_loss;
-            disk_loss.set(end.index.max(disk_loss.get())).await?;
-        }
-        if conclusion.may_lose_records && !id.is_metadata() {
-            self.record_loss(group, log_end).await?;
-            // If all logs are empty, the other replicas must still find the group unused. `force_voters` then
-            // raises the term.
-            if term > 0 || group.log().state().last.is_some() {
-                term = term.max(self.term_of_last_loss(id));
-            }
-        }
-        Ok(term)
-    }
-
-    async fn recover_all(
-        &mut self,
-        replicas: Vec<(Arc<RaftGroup>, RecoveryTarget)>,
-    ) -> Vec<(GroupId, io::Result<()>)> {
-        let results: Vec<_> = stream::iter(replicas)
-            .map(|(group, target)| async move { (group.id(), recover(&group, target).await) })
-            .buffer_unordered(MAX_CONCURRENT_RECOVERIES)
-            .collect()
-            .boxed()
-            .await;
-        for (id, _) in results.iter().filter(|(_, result)| result.is_ok()) {
-            self.recorded.remove(id);
-        }
-        results
     }
 
     /// Whether a replica has lost entries that no leader can restore. A leader that has outlived the disks of a

@@ -154,6 +154,8 @@ impl Campaign {
     pub(super) fn back_off(&mut self, term: u64, confirmed_term: u64, now: Instant, jitter: f64) {
         if term > self.term.max(confirmed_term) {
             self.term = term;
+            // This node's own election, if any, was for a lower term, so it is lost.
+            self.pending_until = None;
             let pause = self.pause(jitter);
             self.repeat_exchange(now + pause);
         }

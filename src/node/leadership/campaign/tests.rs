@@ -257,6 +257,17 @@ fn a_candidate_does_not_delay_an_election_if_there_is_no_rival_candidate() {
 }
 
 #[test]
+fn a_campaign_is_no_longer_pending_once_a_voter_has_a_higher_term() {
+    let now = Instant::now();
+    let mut campaign = opened(now);
+    campaign.count_attempt(6, now, 0.0);
+    campaign.back_off(6, 5, now, 0.0);
+    assert!(campaign.is_pending(now));
+    campaign.back_off(7, 5, now, 0.0);
+    assert!(!campaign.is_pending(now));
+}
+
+#[test]
 fn the_delay_between_election_attempts_doubles_up_to_a_limit() {
     let mut now = Instant::now();
     let mut campaign = opened(now);

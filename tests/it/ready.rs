@@ -42,7 +42,7 @@ fn the_up_command_with_wait_quorum_succeeds_if_one_node_fails_to_start() {
 }
 
 #[tokio::test]
-async fn the_up_command_goes_on_with_a_majority_if_the_user_kills_a_starting_node() {
+async fn the_up_command_goes_on_with_a_majority_if_the_user_kills_or_pauses_a_starting_node() {
     let user = User::new();
     user.up(&[]);
     user.ok(&["down"]);
@@ -50,18 +50,22 @@ async fn the_up_command_goes_on_with_a_majority_if_the_user_kills_a_starting_nod
     let identity = user.cluster().join("node-3/data/node.json");
     std::fs::remove_file(&identity).unwrap();
     mkfifo(&identity, Mode::S_IRWXU).unwrap();
-    let mut up = user.spawn(&["up", "-d"]);
-    until("node 3 has a process", async || {
-        let (_, status) = user.json(&["status"]);
-        let pid = status["data"]["nodes"][2]["pid"].as_u64();
-        pid.ok_or(status.to_string())
-    })
-    .await;
-    user.ok(&["kill", "3"]);
-    let line = up.ready();
-    assert!(line.starts_with("READY cluster=dev nodes=2 "), "{line}");
-    assert!(up.child.wait().unwrap().success());
-    user.ok(&["topic", "create", "orders"]);
+    for fault in ["kill", "pause"] {
+        let mut up = user.spawn(&["up", "-d"]);
+        until("node 3 has a process", async || {
+            let (_, status) = user.json(&["status"]);
+            let pid = status["data"]["nodes"][2]["pid"].as_u64();
+            pid.ok_or(status.to_string())
+        })
+        .await;
+        user.ok(&[fault, "3"]);
+        let line = up.ready();
+        assert!(line.starts_with("READY cluster=dev nodes=2 "), "{line}");
+        assert!(up.child.wait().unwrap().success());
+        user.ok(&["topic", "create", &format!("after-{fault}")]);
+        user.ok(&["kill", "all"]);
+        user.ok(&["down"]);
+    }
 }
 
 #[test]

@@ -125,9 +125,15 @@ impl ReadyCluster {
                 code: "SETUP_FAILED",
                 ..failure
             })?;
-            status.took_ms = status
+            let took_ms = status
                 .took_ms
                 .map(|ms| ms + began.elapsed().as_secs_f64() * 1e3);
+            // Large seeds take seconds, in which the user may have killed a node.
+            let current = async { Ok::<_, Failure>(cluster.connect().await?.status().await?) };
+            status = ClusterStatus {
+                took_ms,
+                ..current.await.unwrap_or(status)
+            };
         } else if !project.topics.is_empty() {
             warnings.push(
                 "the topics of the project file are not set up yet; `up` without --wait does that"

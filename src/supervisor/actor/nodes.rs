@@ -207,6 +207,7 @@ impl Supervisor {
                     node.set_paused(true);
                     self.extend_short_pause(id);
                     self.emit(ClusterEvent::NodePaused { node: id });
+                    self.let_start_go_on_with_majority();
                 }
             }
             NodeEvent::Resumed => {
@@ -281,8 +282,8 @@ impl Supervisor {
             self.emit_stop_progress();
         } else if unasked && self.start.is_some() {
             self.abort_on_exit(node, exit);
-        } else if let Some(start) = &mut self.start {
-            start.conditions.accept_majority();
+        } else {
+            self.let_start_go_on_with_majority();
         }
     }
 

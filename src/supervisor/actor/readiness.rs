@@ -20,7 +20,7 @@ use crate::state_dir::ClusterDir;
 /// The start of the cluster, until READY is reported.
 #[derive(Debug)]
 pub(super) struct ClusterStart {
-    pub conditions: StartConditions,
+    conditions: StartConditions,
     deadline: Instant,
     timeout: Duration,
     /// Since when a running node has reported that it lost log entries and cannot get them from any
@@ -84,6 +84,13 @@ impl Supervisor {
     pub(crate) fn required_brokers(&self) -> usize {
         let start = self.start.as_ref();
         start.map_or(1, |start| start.conditions.required_brokers())
+    }
+
+    /// Call this when the user has stopped or paused a node. If the cluster is starting, it no longer waits for all nodes.
+    pub(crate) fn let_start_go_on_with_majority(&mut self) {
+        if let Some(start) = &mut self.start {
+            start.conditions.accept_majority();
+        }
     }
 
     /// Checks how far the cluster's startup has come, and reports any change. Reports the cluster as ready once all

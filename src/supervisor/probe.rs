@@ -13,7 +13,7 @@ use chronik_client::status::StatusConnection;
 use chronik_client::{BrokerAddress, BrokerProfile, CallError, http, leaderless_partitions};
 use chronik_model::{NodeId, NodePorts, NodeStatus};
 use futures::future::join_all;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
 use super::api::{
@@ -37,13 +37,16 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
 pub(crate) async fn wait_for_brokers(
     process_id: NodeProcessId,
     broker: BrokerAddress,
-    min_brokers: usize,
+    min_brokers: watch::Receiver<usize>,
     events: mpsc::Sender<impl From<ProcessEvent>>,
 ) {
     repeat(process_id, events, || async {
         let view = metadata(&broker, &[]).await;
         match view.map(|view| view.brokers.len()) {
-            Ok(brokers) => (NodeEvent::Brokers(brokers), brokers >= min_brokers),
+            Ok(brokers) => (
+                NodeEvent::Brokers(brokers),
+                brokers >= *min_brokers.borrow(),
+            ),
             Err(error) => (NodeEvent::ProbeFailed(error.to_string()), false),
         }
     })

@@ -129,7 +129,8 @@ impl ReadyCluster {
                 .took_ms
                 .map(|ms| ms + began.elapsed().as_secs_f64() * 1e3);
             // Large seeds take seconds, in which the user may have killed a node.
-            let current = async { Ok::<_, Failure>(cluster.connect().await?.status().await?) };
+            let current =
+                async { Ok::<_, Failure>(cluster.connect().await?.quick_status().await?) };
             status = ClusterStatus {
                 took_ms,
                 ..current.await.unwrap_or(status)

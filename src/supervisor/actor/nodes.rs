@@ -207,7 +207,7 @@ impl Supervisor {
                     node.set_paused(true);
                     self.extend_short_pause(id);
                     self.emit(ClusterEvent::NodePaused { node: id });
-                    self.let_start_go_on_with_majority();
+                    self.require_only_majority();
                 }
             }
             NodeEvent::Resumed => {
@@ -283,7 +283,7 @@ impl Supervisor {
         } else if unasked && self.start.is_some() {
             self.abort_on_exit(node, exit);
         } else {
-            self.let_start_go_on_with_majority();
+            self.require_only_majority();
         }
     }
 

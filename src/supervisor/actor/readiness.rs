@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronik_model::engine::LeaderSource;
 use chronik_model::{NodeId, show_duration};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::node_entry::NodeEntry;
@@ -21,6 +22,8 @@ use crate::state_dir::ClusterDir;
 #[derive(Debug)]
 pub(super) struct ClusterStart {
     conditions: StartConditions,
+    /// Tells the running probes how many brokers `conditions` requires.
+    required_brokers: watch::Sender<usize>,
     deadline: Instant,
     timeout: Duration,
     /// Since when a running node has reported that it lost log entries and cannot get them from any
@@ -46,8 +49,10 @@ impl ClusterStart {
         } else {
             StartKind::First
         };
+        let conditions = StartConditions::new(node_count, request.wait, start_kind);
         Self {
-            conditions: StartConditions::new(node_count, request.wait, start_kind),
+            conditions,
+            required_brokers: watch::Sender::new(conditions.required_brokers()),
             deadline: started_at + request.timeout,
             timeout: request.timeout,
             stuck_since: None,
@@ -81,15 +86,20 @@ impl Supervisor {
     /// Returns how many brokers a node must list in its Metadata response to count as ready. During startup, this is
     /// the number of nodes that the user chose to wait for, such as all or a majority. Afterward it is 1, because other
     /// nodes may be down.
-    pub(crate) fn required_brokers(&self) -> usize {
-        let start = self.start.as_ref();
-        start.map_or(1, |start| start.conditions.required_brokers())
+    pub(crate) fn required_brokers(&self) -> watch::Receiver<usize> {
+        match &self.start {
+            Some(start) => start.required_brokers.subscribe(),
+            None => watch::Sender::new(1).subscribe(),
+        }
     }
 
     /// Call this when the user has stopped or paused a node. If the cluster is starting, it no longer waits for all nodes.
-    pub(crate) fn let_start_go_on_with_majority(&mut self) {
+    pub(crate) fn require_only_majority(&mut self) {
         if let Some(start) = &mut self.start {
             start.conditions.accept_majority();
+            start
+                .required_brokers
+                .send_replace(start.conditions.required_brokers());
         }
     }
 
@@ -100,7 +110,7 @@ impl Supervisor {
         let Some(start) = &mut self.start else {
             return;
         };
-        let running = || self.nodes.iter().filter(|node| node.has_process());
+        let running = || self.nodes.iter().filter(|node| node.state().can_answer());
         let stuck = running().any(|node| node.observed.lost_entries);
         let since = start.stuck_since.unwrap_or_else(Instant::now);
         start.stuck_since = stuck.then_some(since);

@@ -129,7 +129,7 @@ pub(crate) struct Progress {
     pub waits: BTreeMap<NodeId, (StartPhase, String)>,
 }
 
-/// The observed state of each node that has a process.
+/// The observed state of each node whose process runs and is not paused.
 pub(crate) type ObservedStates<'a> = BTreeMap<NodeId, &'a ObservedState>;
 
 impl StartConditions {
@@ -179,7 +179,7 @@ impl StartConditions {
         let mut reached = [0; StartPhase::ALL.len()];
         for id in (1..=self.nodes as u64).map(NodeId) {
             let missing = observed.get(&id).map_or_else(
-                || Some((StartPhase::Spawned, String::from("a process"))),
+                || Some((StartPhase::Spawned, String::from("a running process"))),
                 |node| self.missing(id, node, goal.as_ref()),
             );
             for phase in StartPhase::ALL {

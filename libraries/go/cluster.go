@@ -55,7 +55,7 @@ func Start(options Options) (*Cluster, error) {
 	return c, nil
 }
 
-// BootstrapServers returns the brokers' addresses.
+// BootstrapServers returns the cluster's bootstrap address.
 func (c *Cluster) BootstrapServers() []string {
 	return strings.Split(c.env["BOOTSTRAP_SERVERS"], ",")
 }

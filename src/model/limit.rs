@@ -15,6 +15,8 @@ pub enum Limit {
     GroupMembers(usize),
     /// Bytes of the subscriptions of one group.
     GroupBytes(usize),
+    /// Bytes that a group stores at once: an offset commit, or its members with their assignments.
+    GroupWriteBytes(usize),
     /// Bytes of the subscriptions and assignments of all groups in a partition of `__consumer_offsets`.
     CoordinatorBytes(usize),
     /// The writes that wait for the log of one coordinator.
@@ -45,6 +47,9 @@ impl Limit {
                 "use fewer consumers in the group; the setting cannot be higher than 1000"
             }
             Self::GroupBytes(_) => "use fewer consumers, or subscribe to fewer topics",
+            Self::GroupWriteBytes(_) => {
+                "use fewer consumers or partitions in the group, or commit less metadata with its offsets"
+            }
             Self::CoordinatorBytes(_) => {
                 "run fewer groups at the same time, or subscribe to fewer topics"
             }
@@ -86,6 +91,11 @@ impl fmt::Display for Limit {
             Self::GroupBytes(bytes) => write!(
                 f,
                 "{} KiB for the subscriptions of a consumer group",
+                bytes >> 10
+            ),
+            Self::GroupWriteBytes(bytes) => write!(
+                f,
+                "{} KiB for an offset commit or an assignment of a consumer group",
                 bytes >> 10
             ),
             Self::CoordinatorBytes(bytes) => write!(

@@ -139,6 +139,18 @@ mod tests {
     }
 
     #[test]
+    fn each_network_namespace_has_its_own_lock_for_a_port() {
+        let place = tempfile::tempdir().unwrap();
+        let ours = PortLocks::open(&place.path().join("ports")).unwrap();
+        let theirs = PortLocks {
+            directory: ours.directory.clone(),
+            network_namespace: ours.network_namespace + 1,
+        };
+        let _held = ours.lock(7).unwrap();
+        assert!(matches!(theirs.lock(7).unwrap(), LockAttempt::Locked(_)));
+    }
+
+    #[test]
     fn a_lock_directory_writable_by_other_users_is_rejected() {
         let place = tempfile::tempdir().unwrap();
         let open = place.path().join("open");

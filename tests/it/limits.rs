@@ -43,3 +43,14 @@ async fn a_node_refuses_clients_before_they_take_the_files_of_its_storage() {
     assert_named(&user, "the limit of 600 open files").await;
     drop(clients);
 }
+
+#[tokio::test]
+async fn the_limit_of_connections_is_named_while_clients_hold_all_connections() {
+    let user = User::new();
+    let up = user.up(&["--nodes", "1", "--set", "max.connections=20"]);
+    let clients: Vec<_> = (0..21)
+        .map(|_| TcpStream::connect(up["bootstrap"].as_str().unwrap()).unwrap())
+        .collect();
+    assert_named(&user, "the limit of 20 connections (max.connections)").await;
+    drop(clients);
+}

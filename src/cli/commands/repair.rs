@@ -15,7 +15,7 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 
-/// How long to wait until the repaired partitions have leaders. It begins again as long as further partitions are repaired.
+/// How long to wait until the repaired partitions have leaders. The wait restarts while the repair makes progress.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long to wait for reports of Raft groups without a leader. Nodes do not report them at once.

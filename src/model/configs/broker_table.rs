@@ -171,7 +171,7 @@ pub const BROKER: &[ConfigKey] = &[
     int(
         "max.partitions",
         Computed(|scope| scope.settings.max_partitions().to_string()),
-        "Maximum number of partitions in the cluster.",
+        "Maximum number of partitions in the cluster, without those of internal topics.",
     )
     .between(1, 100_000),
     int(

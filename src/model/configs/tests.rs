@@ -250,3 +250,10 @@ fn the_settings_page_matches_the_config_tables() {
         panic!("docs/settings.md was out of date, and has been written again");
     }
 }
+
+#[test]
+fn a_running_broker_accepts_and_ignores_a_new_size_of_a_thread_pool() {
+    let effect = check_broker_config("background.threads", "12");
+    assert!(matches!(effect, Ok(ConfigEffect::Ignored(_))), "{effect:?}");
+    assert!(check_broker_config("background.threads", "0").is_err());
+}

@@ -213,11 +213,10 @@ impl Cluster {
             .all(|node| peers.reaches(self.spec.node, *node))
     }
 
-    /// The controller to report to clients. `None` if this node reaches no majority or may have outdated metadata, so that
-    /// clients ask another broker.
+    /// The controller to report to clients. `None` if this node reaches no majority, so that clients ask another broker.
     ///
-    /// During an election, this node names itself, and its changes of metadata wait for the new leader. Some clients,
-    /// such as kafka-go, do not retry if there is no controller.
+    /// During an election, a node with current metadata names itself, and its changes of metadata wait for the new leader.
+    /// Some clients, such as kafka-go, do not retry if there is no controller.
     pub(crate) fn advertised_controller(&self) -> Option<NodeId> {
         let leader = self.advertised_leadership(GroupId::METADATA).leader;
         leader

@@ -44,3 +44,12 @@ pub(super) fn refuse(limit: Limit) -> ResponseError {
     report_limit(limit);
     ResponseError::GroupMaxSizeReached
 }
+
+/// Whether `bytes` are too many for one write of a group. If so, it reports the limit.
+pub(super) fn refuses_write(bytes: usize) -> bool {
+    let is_too_large = bytes > RECORD;
+    if is_too_large {
+        report_limit(Limit::GroupWriteBytes(RECORD));
+    }
+    is_too_large
+}

@@ -78,7 +78,7 @@ pub(crate) struct Args {
     /// Store the cluster in this directory
     #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Disable search and the browser page, which share a port
+    /// Disable search; the browser page still works
     #[arg(long, env = "CHRONIK_NO_SEARCH", value_parser = FalseyValueParser::new())]
     no_search: bool,
     /// Nodes that must be ready

@@ -1,4 +1,4 @@
-//! Stores that a partition goes on without records that may have been committed.
+//! Records in the metadata that a partition may have lost committed records.
 
 use std::io;
 use std::sync::Arc;

@@ -157,7 +157,7 @@ impl Coordinator {
             .iter()
             .map(|change| offset_record(id, change))
             .collect();
-        if records.iter().map(LogRecord::len).sum::<usize>() > limits::RECORD {
+        if limits::refuses_write(records.iter().map(LogRecord::len).sum()) {
             return Err(ResponseError::InvalidCommitOffsetSize);
         }
         if !self.groups.contains_key(id) {

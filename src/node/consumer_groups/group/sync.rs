@@ -100,7 +100,7 @@ impl ConsumerGroup {
         }
         assignment.retain(|id, _| self.members.contains_key(id));
         let record = self.metadata_record(&assignment);
-        if record.len() > limits::RECORD {
+        if limits::refuses_write(record.len()) {
             let result = Err(ResponseError::UnknownServerError);
             return self.complete_sync(self.generation, BTreeMap::new(), result, effects);
         }

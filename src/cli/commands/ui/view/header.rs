@@ -9,7 +9,7 @@ use super::{Theme, bold};
 use crate::cli::commands::ui::model::{ClusterConnection, Model, Ownership, TestLoad};
 use crate::cli::output::render::{Tone, tables};
 
-/// Draws the top line: the cluster's name, state and bootstrap addresses.
+/// Draws the top line: the cluster's name, state and bootstrap address.
 pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     let mut spans = vec![
         theme.span(Tone::Notice, " chronik-dev "),

@@ -1,5 +1,9 @@
 //! Tests of SyncGroup, heartbeats, commits, and reloading from the log.
 
+use chronik_model::Limit;
+use chronik_ports::LimitReports;
+use futures::FutureExt;
+
 use super::*;
 use crate::consumer_groups::limits;
 
@@ -89,10 +93,13 @@ fn sync_group_fails_if_the_member_assignments_exceed_the_group_metadata_size_lim
         protocol: None,
         assignment: BTreeMap::from([("a".to_owned(), Bytes::from(vec![0; limits::RECORD]))]),
     };
+    let mut reports = LimitReports::subscribe();
     bench.group.sync(sync, &mut bench.effects);
     let answer = bench.synced(request);
     assert_eq!(answer, Some(Err(ResponseError::UnknownServerError)));
     assert!(bench.effects.writes.is_empty());
+    let mut reported = std::iter::from_fn(|| reports.next().now_or_never());
+    assert!(reported.any(|limit| limit == Limit::GroupWriteBytes(limits::RECORD)));
 }
 
 #[test]

@@ -11,6 +11,7 @@ use chronik_model::NodeId;
 use crate::produce;
 use crate::support::cluster::{Cluster, Data, SOON, others};
 use crate::support::user::User;
+use crate::support::wait::until;
 
 /// So many that a new leader's first probe is far from the end of its log.
 const RECORDS: i64 = 20_000;
@@ -148,6 +149,43 @@ fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_los
         user.data(&["repair"])["groups"].as_array().unwrap().len(),
         0
     );
+}
+
+#[tokio::test]
+async fn a_repair_fails_if_the_node_with_the_only_copy_is_killed_and_a_second_one_keeps_all_records()
+ {
+    let user = User::new();
+    user.up(&[]);
+    user.ok(&["topic", "create", "orders", "--partitions", "3"]);
+    user.ok(&["produce", "orders", "--count", "100"]);
+    user.ok(&["down"]);
+    user.up(&[]);
+    user.ok(&["kill", "1,2"]);
+    for node in ["node-1", "node-2"] {
+        fs::remove_dir_all(user.cluster().join(node).join("data")).unwrap();
+    }
+    user.ok(&["up", "-d", "--wait", "none"]);
+    until("the nodes report their loss", async || {
+        let report = user.ok(&["repair"]);
+        report.contains("lost entries").then_some(()).ok_or(report)
+    })
+    .await;
+    // The pause keeps the repair from finishing before the kill.
+    user.ok(&["pause", "3"]);
+    let mut repair = user.spawn(&["repair", "--accept-loss"]);
+    until("the repair has begun", async || {
+        fs::metadata(user.cluster().join("node-3/data/accept-loss"))
+            .map_err(|error| error.to_string())
+    })
+    .await;
+    user.ok(&["kill", "3"]);
+    assert_eq!(repair.child.wait().unwrap().code(), Some(3));
+    let error = repair.stderr.next().unwrap().unwrap();
+    assert!(error.contains("not finished: node-3 is down"), "{error}");
+
+    user.ok(&["up", "-d", "--wait", "none"]);
+    user.ok(&["repair", "--accept-loss"]);
+    assert_eq!(lines(&user, "orders", 100).len(), 100);
 }
 
 #[test]

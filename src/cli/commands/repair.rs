@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use chronik_model::{Capability, LostRecords, NodeId};
 use chronik_supervisor::{
-    ClusterHandle, NodeAction, Selector, StuckGroup, accept_loss, set_data_aside, stuck_groups,
+    ClusterHandle, ClusterStatus, NodeAction, NodeState, Selector, StuckGroup, accept_loss,
+    set_data_aside, stuck_groups,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
+use crate::cli::context::launch::has_majority;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
@@ -30,7 +32,7 @@ offset their records can be kept. Without --accept-loss, nothing is changed.
 
 Exit codes:
   0  nothing to repair, partitions shown, or partitions repaired
-  3  a partition had no leader in time
+  3  a partition had no leader in time, or a node went down during the repair
   5  a node that may have the records is down: start it, or exclude it with --without
   6  no such cluster, or not running (`chronik-dev up -d --wait none` starts it)
 
@@ -89,22 +91,21 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
                 .apply_action(NodeAction::Start, without, None)
                 .await?;
         }
-        served_while_progressing(&handle, before.losses.len()).await?;
+        wait_until_repaired(&cluster, &handle).await?;
         let mut losses = handle.status().await?.losses;
         losses.retain(|loss| !before.losses.contains(loss));
         Ok(repaired(&groups, &losses))
     })
 }
 
-/// `groups` lacks the partitions whose replicas could not run before the repair.
+/// `groups` is the state before the repair, to which some nodes may not have contributed yet. So the offsets of `losses`
+/// take precedence.
 fn repaired(groups: &[StuckGroup], losses: &[LostRecords]) -> Outcome {
-    let others = losses
-        .iter()
-        .filter(|loss| groups.iter().all(|stuck| stuck.group != loss.partition));
     let lines: Vec<String> = groups
         .iter()
+        .filter(|stuck| losses.iter().all(|loss| loss.partition != stuck.group))
         .map(kept)
-        .chain(others.map(ToString::to_string))
+        .chain(losses.iter().map(ToString::to_string))
         .collect();
     let groups: Vec<Value> = groups.iter().map(as_json).collect();
     let data = json!({ "groups": groups, "losses": losses, "accepted": true });
@@ -179,36 +180,73 @@ async fn refuse_while_down(
         )))
 }
 
-/// Repeats [`served`] as long as the number of `losses` grows. With thousands of partitions, a repair takes longer than
-/// [`SERVING_TIMEOUT`].
-async fn served_while_progressing(
-    handle: &ClusterHandle,
-    mut losses: usize,
-) -> Result<(), Failure> {
-    while let Err(failure) = served(handle).await {
-        let before = std::mem::replace(&mut losses, handle.status().await?.losses.len());
-        if losses <= before {
-            return Err(failure);
-        }
-    }
-    Ok(())
-}
-
-/// Waits until the cluster is ready and no Raft group reports that it cannot elect a leader.
-async fn served(handle: &ClusterHandle) -> Result<(), Failure> {
-    let deadline = Instant::now() + SERVING_TIMEOUT;
-    handle.wait_ready(SERVING_TIMEOUT).await?;
+/// Waits until every partition has a leader. Fails if a node goes down, because it may have the only copy of some records.
+async fn wait_until_repaired(cluster: &Cluster, handle: &ClusterHandle) -> Result<(), Failure> {
+    let mut deadline = Instant::now() + SERVING_TIMEOUT;
+    let mut most_steps = 0;
     loop {
-        let groups = stuck_groups(&handle.status().await?).await;
-        let Some(stuck) = groups.first() else {
+        let status = handle.status().await?;
+        let remaining = remaining_work(&status).await;
+        // This comes last, because a node that has just died reports no remaining work either.
+        let nodes = handle.quick_status().await?.nodes;
+        if let Some(down) = nodes.iter().find(|node| node.pid.is_none()) {
+            return Err(unfinished(cluster, &format!("{} is down", down.name)));
+        }
+        let Some(remaining) = remaining else {
             return Ok(());
         };
+        let steps = completed_steps(&status);
+        if steps > most_steps {
+            most_steps = steps;
+            deadline = Instant::now() + SERVING_TIMEOUT;
+        }
         if Instant::now() >= deadline {
-            let message = format!("{} has no leader yet", stuck.group);
-            return Err(Failure::new(Exit::NotReady, "NOT_READY", message));
+            return Err(unfinished(cluster, &remaining));
         }
         sleep(LOOK_AGAIN).await;
     }
+}
+
+/// Names one thing that the repair still waits for.
+async fn remaining_work(status: &ClusterStatus) -> Option<String> {
+    if let Some(stuck) = stuck_groups(status).await.first() {
+        return Some(format!("{} has no leader", stuck.group));
+    }
+    if let Some(node) = status
+        .nodes
+        .iter()
+        .find(|node| node.state == NodeState::Starting)
+    {
+        return Some(format!("{} is still starting", node.name));
+    }
+    if !has_majority(status) {
+        return Some("no majority of the nodes is ready".to_owned());
+    }
+    let leaderless = status.leaderless_partitions.first()?;
+    Some(format!(
+        "{}/{} has no leader",
+        leaderless.topic, leaderless.partition
+    ))
+}
+
+/// A number that grows while a repair makes progress: each partition records its loss, and then elects a leader.
+fn completed_steps(status: &ClusterStatus) -> usize {
+    let leaders: usize = status
+        .nodes
+        .iter()
+        .filter_map(|node| node.load.as_ref())
+        .map(|load| load.led)
+        .sum();
+    status.losses.len() + leaders
+}
+
+fn unfinished(cluster: &Cluster, reason: &str) -> Failure {
+    let message = format!("the repair is not finished: {reason}");
+    Failure::new(Exit::NotReady, "NOT_READY", message).hint(format!(
+        "run `{}`, and then `{}` again",
+        cluster.command_line("up -d --wait none"),
+        cluster.command_line("repair --accept-loss")
+    ))
 }
 
 fn shown(cluster: &Cluster, groups: &[StuckGroup]) -> Outcome {
@@ -242,11 +280,17 @@ fn line(group: &StuckGroup) -> String {
 
 fn kept(group: &StuckGroup) -> String {
     match group.best_copy {
+        Some((node, end)) if !group.waits_for.is_empty() => {
+            format!("{}: kept at least up to offset {end} ({node})", group.group)
+        }
         Some((node, end)) => format!(
             "{}: kept up to offset {end} ({node}); later records, if any, are lost",
             group.group
         ),
-        None => format!("{}: kept as far as a running node has it", group.group),
+        None => format!(
+            "{}: the longest log of the running nodes is kept",
+            group.group
+        ),
     }
 }
 

@@ -45,7 +45,7 @@ pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard};
 pub use handle::launcher::{
     StopOutcome, SupervisorProcess, launch, launcher_gone, read_request, write_events,
 };
-pub use handle::repair::{StuckGroup, accept_loss, set_data_aside, stuck_groups};
+pub use handle::repair::{LossPermission, ReplicaReports, StuckGroup, set_data_aside};
 pub use handle::stored_cluster::{load_spec, wipe};
 pub use process::init::run_as_init;
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, run_shell_command};

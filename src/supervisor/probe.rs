@@ -26,7 +26,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two requests of a probe.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of the requests for the command `status`, in case a node hangs.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The children of an engine's command are killed after it, and need this long to close their ports.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which the kernel refuses a connection to a closed port, also on a busy machine.
@@ -100,7 +100,7 @@ pub(crate) async fn metadata(
 /// Queries the running nodes and adds their details to `status`: partition statistics, operations being retried, data
 /// losses and leaderless partitions. Skips nodes that do not respond in time.
 pub(crate) async fn add_node_details(status: &mut ClusterStatus, profile: &BrokerProfile) {
-    let answers = node_statuses(status, profile).await;
+    let answers = node_statuses(status, profile, STATUS_TIMEOUT).await;
     for answer in &answers {
         let load = load(answer, &answers);
         if let Some(node) = status.nodes.iter_mut().find(|node| node.id == answer.node) {
@@ -133,14 +133,14 @@ pub(crate) async fn end_idle_state(status: &ClusterStatus) {
 pub(crate) async fn node_statuses(
     status: &ClusterStatus,
     profile: &BrokerProfile,
+    timeout: Duration,
 ) -> Vec<NodeStatus> {
     let requests = status
         .nodes
         .iter()
         .filter(|node| node.pid.is_some() && node.state != NodeState::Paused)
         .map(async |node| {
-            let connection =
-                StatusConnection::open(status.status_port(node), profile, STATUS_TIMEOUT);
+            let connection = StatusConnection::open(status.status_port(node), profile, timeout);
             connection.await?.get(node.id).await
         });
     join_all(requests).await.into_iter().flatten().collect()

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use chronik_model::NodeId;
 
@@ -130,6 +131,14 @@ fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_los
     for node in [1, 2] {
         fs::remove_dir_all(up["nodes"][node]["data_dir"].as_str().unwrap()).unwrap();
     }
+    // The files of a repair that was killed a minute ago must not permit this loss.
+    for node in ["node-1", "node-2", "node-3"] {
+        let data = user.cluster().join(node).join("data");
+        fs::create_dir_all(&data).unwrap();
+        let file = fs::File::create(data.join("accept-loss")).unwrap();
+        file.set_modified(SystemTime::now() - Duration::from_mins(1))
+            .unwrap();
+    }
     let (code, refused) = user.json(&["up", "-d"]);
     assert_eq!((code, &refused["error"]["code"]), (3, &"NOT_READY".into()));
     let hints = refused["error"]["hints"].to_string();
@@ -152,7 +161,7 @@ fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_los
 }
 
 #[tokio::test]
-async fn a_repair_fails_if_the_node_with_the_only_copy_is_killed_and_a_second_one_keeps_all_records()
+async fn a_repair_fails_if_the_node_with_the_only_copy_is_killed_and_a_second_repair_keeps_all_records()
  {
     let user = User::new();
     user.up(&[]);
@@ -182,9 +191,10 @@ async fn a_repair_fails_if_the_node_with_the_only_copy_is_killed_and_a_second_on
     assert_eq!(repair.child.wait().unwrap().code(), Some(3));
     let error = repair.stderr.next().unwrap().unwrap();
     assert!(error.contains("not finished: node-3 is down"), "{error}");
+    assert!(!user.cluster().join("node-3/data/accept-loss").exists());
 
     user.ok(&["up", "-d", "--wait", "none"]);
-    user.ok(&["repair", "--accept-loss"]);
+    assert_eq!(user.data(&["repair", "--accept-loss"])["accepted"], true);
     assert_eq!(lines(&user, "orders", 100).len(), 100);
 }
 

@@ -1,26 +1,27 @@
 //! `repair`: recovers partitions that cannot elect a leader because too many disks were lost.
 
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use chronik_model::{Capability, LostRecords, NodeId};
 use chronik_supervisor::{
-    ClusterHandle, ClusterStatus, NodeAction, NodeState, Selector, StuckGroup, accept_loss,
-    set_data_aside, stuck_groups,
+    ClusterHandle, LossPermission, NodeAction, ReplicaReports, Selector, StuckGroup, set_data_aside,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
-use crate::cli::context::launch::has_majority;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 
-/// How long to wait until the repaired partitions have leaders. The wait restarts while the repair makes progress.
-const SERVING_TIMEOUT: Duration = Duration::from_secs(30);
+/// A wait for the nodes fails after this time without progress.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// How long to wait for reports of Raft groups without a leader. Nodes do not report them at once.
+/// See [`LossPermission`].
+const RENEW_EVERY: Duration = Duration::from_secs(1);
+/// While a node is down, the others may never become ready. They get this time to report Raft groups without a leader.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
@@ -70,36 +71,24 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         let handle = cluster.connect().await?;
         cluster.load_spec_requiring(Capability::Storage, "repair")?;
         if !args.without.is_empty() {
+            refuse_while_down(&cluster, &handle, &args.without).await?;
             give_up(printer, &handle, &args.without).await?;
         }
-        let groups = reported(&handle).await?;
+        let groups = stuck_groups(&cluster, &handle).await?;
         if groups.is_empty() && args.without.is_empty() {
-            let text = "nothing to repair: every Raft group has a leader or can elect one";
+            let text = "nothing to repair: no running node needs records that the others have lost";
             return Ok(Outcome::new(json!({ "groups": [], "accepted": false })).with_text(text));
         }
         if !args.accept_loss {
             return Ok(shown(&cluster, &groups));
         }
         refuse_while_down(&cluster, &handle, &args.without).await?;
-        let before = handle.status().await?;
-        for node in &before.nodes {
-            accept(Path::new(&node.data_dir))?;
-        }
-        if !args.without.is_empty() {
-            let without = Selector::Nodes(args.without.clone());
-            handle
-                .apply_action(NodeAction::Start, without, None)
-                .await?;
-        }
-        wait_until_repaired(&cluster, &handle).await?;
-        let mut losses = handle.status().await?.losses;
-        losses.retain(|loss| !before.losses.contains(loss));
-        Ok(repaired(&groups, &losses))
+        let reports = repair(&cluster, &handle, &args.without).await?;
+        Ok(repaired(&groups, reports.losses()))
     })
 }
 
-/// `groups` is the state before the repair, to which some nodes may not have contributed yet. So the offsets of `losses`
-/// take precedence.
+/// Some nodes may not have reported when `groups` was read, so the offsets of `losses` take precedence.
 fn repaired(groups: &[StuckGroup], losses: &[LostRecords]) -> Outcome {
     let lines: Vec<String> = groups
         .iter()
@@ -136,19 +125,26 @@ async fn give_up(
     Ok(())
 }
 
-fn accept(data: &Path) -> Result<(), Failure> {
-    let written = accept_loss(data);
-    written.map_err(|error| Failure::system(format!("cannot write to {}", data.display()), &error))
-}
-
-/// The Raft groups that cannot elect a leader. Waits until nodes report some, or until the timeout.
-async fn reported(handle: &ClusterHandle) -> Result<Vec<StuckGroup>, Failure> {
-    let deadline = Instant::now() + REPORT_TIMEOUT;
+/// The Raft groups that cannot elect a leader. Waits until the nodes report some, or until it is clear that there are none.
+async fn stuck_groups(
+    cluster: &Cluster,
+    handle: &ClusterHandle,
+) -> Result<Vec<StuckGroup>, Failure> {
+    let began = Instant::now();
+    let mut progress = Progress::new();
     loop {
-        let status = handle.status().await?;
-        let groups = stuck_groups(&status).await;
-        if !groups.is_empty() || Instant::now() >= deadline {
-            return Ok(groups);
+        let status = handle.quick_status().await?;
+        let reports = ReplicaReports::request(&status).await;
+        let groups = reports.stuck_groups();
+        let all_nodes_run = status.nodes.iter().all(|node| node.state.can_answer());
+        let may_report_later = all_nodes_run || began.elapsed() < REPORT_TIMEOUT;
+        let remaining = match reports.remaining_work() {
+            Some(remaining) if groups.is_empty() && may_report_later => remaining,
+            _ => return Ok(groups),
+        };
+        if progress.has_stalled(&reports) {
+            let message = format!("cannot tell whether a repair is needed: {remaining}");
+            return Err(not_ready(cluster, message));
         }
         sleep(LOOK_AGAIN).await;
     }
@@ -180,72 +176,99 @@ async fn refuse_while_down(
         )))
 }
 
-/// Waits until every partition has a leader. Fails if a node goes down, because it may have the only copy of some records.
-async fn wait_until_repaired(cluster: &Cluster, handle: &ClusterHandle) -> Result<(), Failure> {
-    let mut deadline = Instant::now() + SERVING_TIMEOUT;
-    let mut most_steps = 0;
+/// Permits the loss, starts the nodes `without`, and waits until every partition has a leader and complete replicas.
+async fn repair(
+    cluster: &Cluster,
+    handle: &ClusterHandle,
+    without: &[NodeId],
+) -> Result<ReplicaReports, Failure> {
+    let nodes = handle.quick_status().await?.nodes;
+    let permissions: Vec<LossPermission> = nodes
+        .into_iter()
+        .map(|node| LossPermission::new(node.data_dir.into()))
+        .collect();
+    let finish = async {
+        if !without.is_empty() {
+            let nodes = Selector::Nodes(without.to_vec());
+            handle.apply_action(NodeAction::Start, nodes, None).await?;
+        }
+        wait_until_repaired(cluster, handle).await
+    };
+    tokio::select! {
+        biased;
+        error = keep_renewing(&permissions) => Err(Failure::system("cannot write to a node's data directory", &error)),
+        result = finish => result,
+    }
+}
+
+/// Returns only if a renewal fails.
+async fn keep_renewing(permissions: &[LossPermission]) -> io::Error {
     loop {
-        let status = handle.status().await?;
-        let remaining = remaining_work(&status).await;
-        // This comes last, because a node that has just died reports no remaining work either.
-        let nodes = handle.quick_status().await?.nodes;
-        if let Some(down) = nodes.iter().find(|node| node.pid.is_none()) {
-            return Err(unfinished(cluster, &format!("{} is down", down.name)));
+        if let Err(error) = permissions.iter().try_for_each(LossPermission::renew) {
+            return error;
         }
-        let Some(remaining) = remaining else {
-            return Ok(());
+        sleep(RENEW_EVERY).await;
+    }
+}
+
+/// Fails if a node goes down, because it may have the only copy of some records.
+async fn wait_until_repaired(
+    cluster: &Cluster,
+    handle: &ClusterHandle,
+) -> Result<ReplicaReports, Failure> {
+    let mut progress = Progress::new();
+    loop {
+        let status = handle.quick_status().await?;
+        if let Some(down) = status.nodes.iter().find(|node| node.pid.is_none()) {
+            let message = format!("the repair is not finished: {} is down", down.name);
+            return Err(
+                Failure::new(Exit::NotReady, "NOT_READY", message).hint(format!(
+                    "run `{}`, and then `{}` again",
+                    cluster.command_line("up -d --wait none"),
+                    cluster.command_line("repair --accept-loss")
+                )),
+            );
+        }
+        let reports = ReplicaReports::request(&status).await;
+        let Some(remaining) = reports.remaining_work() else {
+            return Ok(reports);
         };
-        let steps = completed_steps(&status);
-        if steps > most_steps {
-            most_steps = steps;
-            deadline = Instant::now() + SERVING_TIMEOUT;
-        }
-        if Instant::now() >= deadline {
-            return Err(unfinished(cluster, &remaining));
+        if progress.has_stalled(&reports) {
+            let message = format!("the repair is not finished: {remaining}");
+            return Err(not_ready(cluster, message));
         }
         sleep(LOOK_AGAIN).await;
     }
 }
 
-/// Names one thing that the repair still waits for.
-async fn remaining_work(status: &ClusterStatus) -> Option<String> {
-    if let Some(stuck) = stuck_groups(status).await.first() {
-        return Some(format!("{} has no leader", stuck.group));
-    }
-    if let Some(node) = status
-        .nodes
-        .iter()
-        .find(|node| node.state == NodeState::Starting)
-    {
-        return Some(format!("{} is still starting", node.name));
-    }
-    if !has_majority(status) {
-        return Some("no majority of the nodes is ready".to_owned());
-    }
-    let leaderless = status.leaderless_partitions.first()?;
-    Some(format!(
-        "{}/{} has no leader",
-        leaderless.topic, leaderless.partition
-    ))
+/// A deadline that moves whenever more partitions have recovered than before.
+struct Progress {
+    deadline: Instant,
+    most_steps: usize,
 }
 
-/// A number that grows while a repair makes progress: each partition records its loss, and then elects a leader.
-fn completed_steps(status: &ClusterStatus) -> usize {
-    let leaders: usize = status
-        .nodes
-        .iter()
-        .filter_map(|node| node.load.as_ref())
-        .map(|load| load.led)
-        .sum();
-    status.losses.len() + leaders
+impl Progress {
+    fn new() -> Self {
+        Self {
+            deadline: Instant::now() + PROGRESS_TIMEOUT,
+            most_steps: 0,
+        }
+    }
+
+    fn has_stalled(&mut self, reports: &ReplicaReports) -> bool {
+        let steps = reports.completed_steps();
+        if steps > self.most_steps {
+            self.most_steps = steps;
+            self.deadline = Instant::now() + PROGRESS_TIMEOUT;
+        }
+        Instant::now() >= self.deadline
+    }
 }
 
-fn unfinished(cluster: &Cluster, reason: &str) -> Failure {
-    let message = format!("the repair is not finished: {reason}");
+fn not_ready(cluster: &Cluster, message: String) -> Failure {
     Failure::new(Exit::NotReady, "NOT_READY", message).hint(format!(
-        "run `{}`, and then `{}` again",
-        cluster.command_line("up -d --wait none"),
-        cluster.command_line("repair --accept-loss")
+        "`{}` shows paused nodes and network faults; end them, and repeat this command",
+        cluster.command_line("status")
     ))
 }
 

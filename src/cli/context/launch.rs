@@ -161,7 +161,7 @@ impl ReadyCluster {
     }
 }
 
-pub(crate) fn has_majority(status: &ClusterStatus) -> bool {
+fn has_majority(status: &ClusterStatus) -> bool {
     status.ready_nodes() * 2 > status.nodes.len()
 }
 

@@ -45,11 +45,12 @@ pub(super) fn refuse(limit: Limit) -> ResponseError {
     ResponseError::GroupMaxSizeReached
 }
 
-/// Whether `bytes` are too many for one write of a group. If so, it reports the limit.
-pub(super) fn refuses_write(bytes: usize) -> bool {
-    let is_too_large = bytes > RECORD;
-    if is_too_large {
-        report_limit(Limit::GroupWriteBytes(RECORD));
+/// Fails, and reports the limit, if `bytes` are too many for one write of a group.
+pub(super) fn check_write_size(bytes: usize) -> Result<(), Limit> {
+    if bytes <= RECORD {
+        return Ok(());
     }
-    is_too_large
+    let limit = Limit::GroupWriteBytes(RECORD);
+    report_limit(limit);
+    Err(limit)
 }

@@ -25,7 +25,9 @@ use crate::api::{
     HealScope, InjectedFault, LinkEffect, LinkFault, NodeAction, NodeState, NodeView, Problem,
     ProcessFault,
 };
-use crate::probe::{detached_broker_error, end_idle_state, node_statuses, wait_until_ports_close};
+use crate::probe::{
+    STATUS_TIMEOUT, detached_broker_error, end_idle_state, node_statuses, wait_until_ports_close,
+};
 
 /// Timeout of a pause. The node's task has a shorter timeout, and reports why the pause failed.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -154,7 +156,11 @@ async fn wait_for_report(
         loop {
             let mut status = context.current_status();
             status.nodes.retain(|view| view.id == node);
-            if holds(node_statuses(&status, &context.profile).await.first()) {
+            if holds(
+                node_statuses(&status, &context.profile, STATUS_TIMEOUT)
+                    .await
+                    .first(),
+            ) {
                 return;
             }
             sleep(CHECK_EVERY).await;

@@ -155,7 +155,7 @@ impl StartConditions {
         }
     }
 
-    /// Requires at most a majority from now on. Call this when the user has stopped a node during the start.
+    /// Requires at most a majority from now on. Call this when the user has stopped or paused a node during the start.
     pub(crate) fn accept_majority(&mut self) {
         let majority = self.nodes / 2 + 1;
         self.required = self.required.min(majority);

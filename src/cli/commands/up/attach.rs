@@ -7,8 +7,8 @@ use chronik_model::{ClientListener, ClusterSpec};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, check_option_conflicts, find,
-    load_spec, stuck_groups,
+    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, ReplicaReports,
+    check_option_conflicts, find, load_spec,
 };
 use tokio::time::{Instant, sleep};
 
@@ -194,7 +194,8 @@ async fn too_few_ready(status: &ClusterStatus) -> Failure {
         let heal = command(&status.cluster, "net heal");
         error = error.hint(format!("{heal} ends the network faults"));
     }
-    if !stuck_groups(status).await.is_empty() {
+    let reports = ReplicaReports::request(status).await;
+    if !reports.stuck_groups().is_empty() {
         let repair = command(&status.cluster, "repair");
         error = error.hint(format!(
             "{repair} shows what is lost, without changing anything"

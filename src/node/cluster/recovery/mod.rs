@@ -49,10 +49,8 @@ const PAUSE_PER_REPORT: Duration = Duration::from_millis(1);
 /// at least [`MIN_PASS_INTERVAL`] apart.
 const MANY_GROUPS: usize = 100;
 const MIN_PASS_INTERVAL: Duration = Duration::from_millis(50);
-/// For this long after a node has found the file [`ACCEPT_LOSS`], its replicas may recover without
-/// the lost records. The partitions recover after the metadata group, so this must be long enough
-/// for both.
-const ACCEPTED_FOR: Duration = Duration::from_mins(1);
+/// The file [`ACCEPT_LOSS`] counts for this long after its last change. `repair` writes it every second while it runs.
+const ACCEPTED_FOR: Duration = Duration::from_secs(10);
 /// If a replica has not recovered after this time and no leader can restore it, the group is
 /// reported as stuck. This is much longer than an election, which takes milliseconds.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
@@ -116,7 +114,6 @@ pub(crate) async fn run_recovery(cluster: Cluster) {
     let mut recoverer = Recoverer {
         accept_loss: cluster.spec.data_dir.join(ACCEPT_LOSS),
         cluster,
-        accepted_at: None,
         since: HashMap::new(),
         without_candidate: HashMap::new(),
         backlog: Backlog::default(),
@@ -161,7 +158,6 @@ fn log_failures(results: Vec<(GroupId, io::Result<()>)>) -> Option<(GroupId, io:
 struct Recoverer {
     cluster: Cluster,
     accept_loss: PathBuf,
-    accepted_at: Option<Instant>,
     /// For each replica that has not recovered, when a pass first failed to recover it. If no
     /// leader can restore it, it counts as stuck [`STUCK_AFTER`] later.
     since: HashMap<GroupId, Instant>,
@@ -349,13 +345,10 @@ impl Recoverer {
     }
 
     /// Whether the user has accepted the loss of records that no voter has any more.
-    fn accepts_loss(&mut self) -> AcceptLoss {
-        if std::fs::remove_file(&self.accept_loss).is_ok() {
-            tracing::warn!("the user accepts the loss of records that no replica has any more");
-            self.accepted_at = Some(Instant::now());
-        }
-        match self.accepted_at {
-            Some(at) if at.elapsed() < ACCEPTED_FOR => AcceptLoss::Loss,
+    fn accepts_loss(&self) -> AcceptLoss {
+        let written = std::fs::metadata(&self.accept_loss).and_then(|file| file.modified());
+        match written.map(|at| at.elapsed()) {
+            Ok(Ok(age)) if age < ACCEPTED_FOR => AcceptLoss::Loss,
             _ => AcceptLoss::Nothing,
         }
     }

@@ -8,7 +8,7 @@ use futures::future::join_all;
 
 use super::Recoverer;
 use super::reports::RecoveryTarget;
-use crate::raft::RaftGroup;
+use crate::raft::{RaftGroup, RecoveryState};
 
 /// The replicas that recover together share their syncs, and the round trips that record their losses.
 const MAX_CONCURRENT_RECOVERIES: usize = 64;
@@ -35,8 +35,14 @@ impl Recoverer {
     ) -> Vec<(GroupId, io::Result<()>)> {
         let mut results = Vec::new();
         for batch in replicas.chunks(MAX_CONCURRENT_RECOVERIES) {
+            // While the earlier batches recovered, an election may have made the recovery of a replica unnecessary.
+            let batch: Vec<_> = batch
+                .iter()
+                .filter(|replica| self.needs_recovery(&replica.group))
+                .collect();
             let with_loss: Vec<_> = batch
                 .iter()
+                .copied()
                 .filter(|replica| replica.may_lose_records())
                 .collect();
             // After a kill between this step and the next, the losses are recorded again.
@@ -56,6 +62,14 @@ impl Recoverer {
             self.recorded.remove(id);
         }
         results
+    }
+
+    fn needs_recovery(&self, group: &RaftGroup) -> bool {
+        match group.recovery_state() {
+            RecoveryState::Complete => false,
+            RecoveryState::CatchesUp { .. } => self.cluster.leadership(group.id()).leader.is_none(),
+            RecoveryState::Empty | RecoveryState::Damaged => true,
+        }
     }
 
     /// The replica's loss, if any, must have been recorded.

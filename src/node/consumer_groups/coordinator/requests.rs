@@ -157,9 +157,8 @@ impl Coordinator {
             .iter()
             .map(|change| offset_record(id, change))
             .collect();
-        if limits::refuses_write(records.iter().map(LogRecord::len).sum()) {
-            return Err(ResponseError::InvalidCommitOffsetSize);
-        }
+        limits::check_write_size(records.iter().map(LogRecord::len).sum())
+            .map_err(|_| ResponseError::InvalidCommitOffsetSize)?;
         if !self.groups.contains_key(id) {
             if committer.generation >= 0 {
                 return Err(match commit.transaction {

@@ -100,7 +100,7 @@ impl ConsumerGroup {
         }
         assignment.retain(|id, _| self.members.contains_key(id));
         let record = self.metadata_record(&assignment);
-        if limits::refuses_write(record.len()) {
+        if limits::check_write_size(record.len()).is_err() {
             let result = Err(ResponseError::UnknownServerError);
             return self.complete_sync(self.generation, BTreeMap::new(), result, effects);
         }

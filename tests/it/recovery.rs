@@ -174,11 +174,7 @@ async fn a_repair_fails_if_the_node_with_the_only_copy_is_killed_and_a_second_re
         fs::remove_dir_all(user.cluster().join(node).join("data")).unwrap();
     }
     user.ok(&["up", "-d", "--wait", "none"]);
-    until("the nodes report their loss", async || {
-        let report = user.ok(&["repair"]);
-        report.contains("lost entries").then_some(()).ok_or(report)
-    })
-    .await;
+    assert!(user.ok(&["repair"]).contains("lost entries"));
     // The pause keeps the repair from finishing before the kill.
     user.ok(&["pause", "3"]);
     let mut repair = user.spawn(&["repair", "--accept-loss"]);
@@ -214,10 +210,17 @@ fn all_records_stay_readable_after_repair_discards_the_data_of_a_damaged_node() 
         code, 4,
         "a node without an identity does not start: {refused:#}"
     );
-    let (code, refused) = user.json(&["repair", "--accept-loss"]);
-    assert_eq!(code, 0, "the other one lost nothing: {refused:#}");
+    user.fails(&["repair", "--accept-loss"], 5, "--accept-loss --without 1");
+    // Node 2 has the only usable copy, so a repair that is refused must not touch it.
+    user.fails(
+        &["repair", "--accept-loss", "--without", "2"],
+        5,
+        "node-1 is down",
+    );
     user.ok(&["repair", "--accept-loss", "--without", "1"]);
     assert_eq!(lines(&user, "orders", 100).len(), 100);
     user.ok(&["produce", "orders", "--count", "1"]);
     assert!(data.with_extension("given-up-1").exists());
+    let text = user.ok(&["repair", "--accept-loss", "--without", "1,2"]);
+    assert!(text.contains("no topic is left"), "{text}");
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_model::{Capability, LostRecords, NodeId};
+use chronik_model::{Capability, NodeId};
 use chronik_supervisor::{
     ClusterHandle, LossPermission, NodeAction, ReplicaReports, Selector, StuckGroup, set_data_aside,
 };
@@ -74,27 +74,52 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             refuse_while_down(&cluster, &handle, &args.without).await?;
             give_up(printer, &handle, &args.without).await?;
         }
-        let groups = stuck_groups(&cluster, &handle).await?;
+        let reports = settled_reports(&handle).await?;
+        let groups = reports.stuck_groups();
         if groups.is_empty() && args.without.is_empty() {
-            let text = "nothing to repair: no running node needs records that the others have lost";
-            return Ok(Outcome::new(json!({ "groups": [], "accepted": false })).with_text(text));
+            return without_stuck_groups(&cluster, &handle, &reports).await;
         }
         if !args.accept_loss {
             return Ok(shown(&cluster, &groups));
         }
         refuse_while_down(&cluster, &handle, &args.without).await?;
         let reports = repair(&cluster, &handle, &args.without).await?;
-        Ok(repaired(&groups, reports.losses()))
+        Ok(repaired(&groups, &reports))
     })
 }
 
-/// Some nodes may not have reported when `groups` was read, so the offsets of `losses` take precedence.
-fn repaired(groups: &[StuckGroup], losses: &[LostRecords]) -> Outcome {
+/// The absence of reports proves nothing if the running nodes cannot serve: the node with the records may be down.
+async fn without_stuck_groups(
+    cluster: &Cluster,
+    handle: &ClusterHandle,
+    reports: &ReplicaReports,
+) -> CommandResult {
+    if let Some(remaining) = reports.remaining_work()
+        && !reports.are_answering_nodes_serving()
+    {
+        refuse_while_down(cluster, handle, &[]).await?;
+        let message = format!("cannot tell whether a repair is needed: {remaining}");
+        return Err(not_ready(cluster, message));
+    }
+    let text =
+        "nothing to repair: the replicas of the running nodes are complete, and have leaders";
+    Ok(Outcome::new(json!({ "groups": [], "accepted": false })).with_text(text))
+}
+
+/// Some nodes may not have reported when `groups` was read, so the offsets of the recorded losses take precedence.
+fn repaired(groups: &[StuckGroup], reports: &ReplicaReports) -> Outcome {
+    let losses = reports.losses();
+    let summary = if reports.has_topics() {
+        "the repair is finished"
+    } else {
+        "the repair is finished, and no topic is left"
+    };
     let lines: Vec<String> = groups
         .iter()
         .filter(|stuck| losses.iter().all(|loss| loss.partition != stuck.group))
         .map(kept)
         .chain(losses.iter().map(ToString::to_string))
+        .chain([summary.to_owned()])
         .collect();
     let groups: Vec<Value> = groups.iter().map(as_json).collect();
     let data = json!({ "groups": groups, "losses": losses, "accepted": true });
@@ -125,26 +150,21 @@ async fn give_up(
     Ok(())
 }
 
-/// The Raft groups that cannot elect a leader. Waits until the nodes report some, or until it is clear that there are none.
-async fn stuck_groups(
-    cluster: &Cluster,
-    handle: &ClusterHandle,
-) -> Result<Vec<StuckGroup>, Failure> {
+/// Asks the nodes until they report Raft groups that cannot elect a leader, or until it is clear that they will not.
+async fn settled_reports(handle: &ClusterHandle) -> Result<ReplicaReports, Failure> {
     let began = Instant::now();
     let mut progress = Progress::new();
     loop {
         let status = handle.quick_status().await?;
         let reports = ReplicaReports::request(&status).await;
-        let groups = reports.stuck_groups();
-        let all_nodes_run = status.nodes.iter().all(|node| node.state.can_answer());
-        let may_report_later = all_nodes_run || began.elapsed() < REPORT_TIMEOUT;
-        let remaining = match reports.remaining_work() {
-            Some(remaining) if groups.is_empty() && may_report_later => remaining,
-            _ => return Ok(groups),
+        let is_clear = reports.remaining_work().is_none() || !reports.stuck_groups().is_empty();
+        let is_late = if status.nodes.iter().all(|node| node.state.can_answer()) {
+            progress.has_stalled(&reports)
+        } else {
+            began.elapsed() >= REPORT_TIMEOUT
         };
-        if progress.has_stalled(&reports) {
-            let message = format!("cannot tell whether a repair is needed: {remaining}");
-            return Err(not_ready(cluster, message));
+        if is_clear || is_late {
+            return Ok(reports);
         }
         sleep(LOOK_AGAIN).await;
     }
@@ -163,11 +183,16 @@ async fn refuse_while_down(
         .find(|node| !without.contains(&node.id));
     let Some(down) = down else { return Ok(()) };
     let message = format!(
-        "{} is down, and may have the records that the others lost",
+        "{} is down, and may have records that the others lack",
         down.name
     );
     let start = cluster.command_line(&format!("start {}", down.id.0));
-    let without = format!("repair --accept-loss --without {}", down.id.0);
+    let excluded: Vec<String> = without
+        .iter()
+        .chain([&down.id])
+        .map(|node| node.0.to_string())
+        .collect();
+    let without = format!("repair --accept-loss --without {}", excluded.join(","));
     Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
         .hint(start)
         .hint(format!(

@@ -87,6 +87,19 @@ impl ReplicaReports {
         }
     }
 
+    /// Whether some node has answered, and none of those that have answered has [remaining work](Self::remaining_work).
+    pub fn are_answering_nodes_serving(&self) -> bool {
+        !self.answers.is_empty() && self.answers.iter().find_map(remaining_work_of).is_none()
+    }
+
+    /// Whether a node has a replica of a topic other than Kafka's internal ones.
+    pub fn has_topics(&self) -> bool {
+        self.answers
+            .iter()
+            .flat_map(|node| &node.partitions)
+            .any(|replica| !replica.topic.starts_with("__"))
+    }
+
     /// A number that grows while a repair makes progress: each partition records its loss, elects a leader, and restores
     /// its replicas.
     pub fn completed_steps(&self) -> usize {

@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
 use chronik_model::NodeId;
 
@@ -131,13 +130,11 @@ fn losing_a_majority_of_disks_blocks_startup_until_the_user_accepts_the_data_los
     for node in [1, 2] {
         fs::remove_dir_all(up["nodes"][node]["data_dir"].as_str().unwrap()).unwrap();
     }
-    // The files of a repair that was killed a minute ago must not permit this loss.
+    // The files of a repair that was killed just now must not permit this loss.
     for node in ["node-1", "node-2", "node-3"] {
         let data = user.cluster().join(node).join("data");
         fs::create_dir_all(&data).unwrap();
-        let file = fs::File::create(data.join("accept-loss")).unwrap();
-        file.set_modified(SystemTime::now() - Duration::from_mins(1))
-            .unwrap();
+        fs::write(data.join("accept-loss"), "").unwrap();
     }
     let (code, refused) = user.json(&["up", "-d"]);
     assert_eq!((code, &refused["error"]["code"]), (3, &"NOT_READY".into()));
@@ -177,6 +174,11 @@ async fn a_repair_fails_if_the_node_with_the_only_copy_is_killed_and_a_second_re
     assert!(user.ok(&["repair"]).contains("lost entries"));
     // The pause keeps the repair from finishing before the kill.
     user.ok(&["pause", "3"]);
+    user.fails(
+        &["repair", "--accept-loss", "--without", "1"],
+        5,
+        "resume 3",
+    );
     let mut repair = user.spawn(&["repair", "--accept-loss"]);
     until("the repair has begun", async || {
         fs::metadata(user.cluster().join("node-3/data/accept-loss"))

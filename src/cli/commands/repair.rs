@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use chronik_model::{Capability, NodeId};
 use chronik_supervisor::{
-    ClusterHandle, LossPermission, NodeAction, ReplicaReports, Selector, StuckGroup, set_data_aside,
+    ClusterHandle, LossPermission, NodeAction, NodeState, ReplicaReports, Selector, StuckGroup,
+    set_data_aside,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -72,6 +73,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         cluster.load_spec_requiring(Capability::Storage, "repair")?;
         if !args.without.is_empty() {
             refuse_while_down(&cluster, &handle, &args.without).await?;
+            refuse_during_faults(&cluster, &handle, &args.without).await?;
             give_up(printer, &handle, &args.without).await?;
         }
         let reports = settled_reports(&handle).await?;
@@ -80,7 +82,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             return without_stuck_groups(&cluster, &handle, &reports).await;
         }
         if !args.accept_loss {
-            return Ok(shown(&cluster, &groups));
+            return Ok(shown(&cluster, &groups, &reports));
         }
         refuse_while_down(&cluster, &handle, &args.without).await?;
         let reports = repair(&cluster, &handle, &args.without).await?;
@@ -101,9 +103,16 @@ async fn without_stuck_groups(
         let message = format!("cannot tell whether a repair is needed: {remaining}");
         return Err(not_ready(cluster, message));
     }
-    let text =
-        "nothing to repair: the replicas of the running nodes are complete, and have leaders";
-    Ok(Outcome::new(json!({ "groups": [], "accepted": false })).with_text(text))
+    let mut lines = vec![String::from(
+        "nothing to repair: the replicas of the running nodes are complete, and have leaders",
+    )];
+    lines.extend(unanswered_note(reports));
+    Ok(Outcome::new(json!({ "groups": [], "accepted": false })).with_text(lines.join("\n")))
+}
+
+fn unanswered_note(reports: &ReplicaReports) -> Option<String> {
+    let nodes = names(&reports.unanswered);
+    (!nodes.is_empty()).then(|| format!("note: {nodes} did not answer; a partition with replicas there may be missing from this result"))
 }
 
 /// Some nodes may not have reported when `groups` was read, so the offsets of the recorded losses take precedence.
@@ -199,6 +208,33 @@ async fn refuse_while_down(
             "{} continues without its data",
             cluster.command_line(&without)
         )))
+}
+
+/// The nodes `without` start empty, and must then reach all other nodes.
+async fn refuse_during_faults(
+    cluster: &Cluster,
+    handle: &ClusterHandle,
+    without: &[NodeId],
+) -> Result<(), Failure> {
+    let status = handle.quick_status().await?;
+    let paused = status
+        .nodes
+        .iter()
+        .find(|node| node.state == NodeState::Paused && !without.contains(&node.id));
+    let (obstacle, remedy) = match paused {
+        Some(node) => (
+            format!("{} is paused", node.name),
+            format!("resume {}", node.id.0),
+        ),
+        None if status.has_lasting_link_fault() => {
+            ("the network has a fault".into(), "net heal".into())
+        }
+        None => return Ok(()),
+    };
+    let message =
+        format!("{obstacle}, so the excluded nodes could not copy the records of the others");
+    Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
+        .hint(cluster.command_line(&remedy)))
 }
 
 /// Permits the loss, starts the nodes `without`, and waits until every partition has a leader and complete replicas.
@@ -297,8 +333,12 @@ fn not_ready(cluster: &Cluster, message: String) -> Failure {
     ))
 }
 
-fn shown(cluster: &Cluster, groups: &[StuckGroup]) -> Outcome {
+fn shown(cluster: &Cluster, groups: &[StuckGroup], reports: &ReplicaReports) -> Outcome {
     let mut lines: Vec<String> = groups.iter().map(line).collect();
+    if groups.iter().any(|stuck| stuck.group == "metadata") {
+        lines.push("note: partitions may lose records too; the nodes can tell that only after the metadata is repaired".into());
+    }
+    lines.extend(unanswered_note(reports));
     let accept = cluster.command_line("repair --accept-loss");
     lines.push(format!(
         "nothing was changed; {accept} continues with the best copy that is left"

@@ -231,6 +231,13 @@ impl fmt::Display for ReachedLimit {
 }
 
 impl ClusterStatus {
+    /// Whether a fault between nodes is active that does not end by itself.
+    pub fn has_lasting_link_fault(&self) -> bool {
+        self.faults
+            .iter()
+            .any(|fault| matches!(fault.fault, Fault::Link(_)) && fault.ends_in_ms.is_none())
+    }
+
     /// The address of the browser page.
     pub fn page_url(&self) -> String {
         format!("http://127.0.0.1:{}/_ui", self.page_port)

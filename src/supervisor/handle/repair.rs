@@ -37,7 +37,7 @@ pub struct StuckGroup {
 pub struct ReplicaReports {
     answers: Vec<NodeStatus>,
     /// The nodes that are down or paused, or did not answer in time.
-    unanswered: Vec<NodeId>,
+    pub unanswered: Vec<NodeId>,
 }
 
 impl ReplicaReports {
@@ -155,8 +155,8 @@ fn name_of(replica: &PartitionStatus) -> String {
 
 /// The user's permission for one node to finish its recovery, even if some log entries are lost on all replicas.
 ///
-/// It ends when this value is dropped. It also expires unless it is renewed every few seconds, so a `repair` that was
-/// killed cannot permit a later loss.
+/// It ends when this value is dropped. Unless it is renewed, it also ends after some seconds, and when the node starts
+/// again. So a `repair` that was killed cannot permit a later loss.
 #[derive(Debug)]
 pub struct LossPermission {
     data_dir: PathBuf,
@@ -206,7 +206,7 @@ mod tests {
     fn remaining_after(change: impl FnOnce(&mut ReplicaReports)) -> Option<String> {
         let replica = PartitionStatus {
             topic: "orders".into(),
-            topic_id: TopicId(Default::default()),
+            topic_id: TopicId::random(),
             partition: 0,
             role: ReplicaRole::Leader,
             leader: Some(NodeId(1)),

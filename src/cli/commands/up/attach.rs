@@ -7,8 +7,8 @@ use chronik_model::{ClientListener, ClusterSpec};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    Fault, LaunchRequest, LinkMode, NodeState, NodeView, Problem, ReplicaReports,
-    check_option_conflicts, find, load_spec,
+    LaunchRequest, LinkMode, NodeState, NodeView, Problem, ReplicaReports, check_option_conflicts,
+    find, load_spec,
 };
 use tokio::time::{Instant, sleep};
 
@@ -152,7 +152,7 @@ async fn until_ready(
             .nodes
             .iter()
             .any(|node| node.state == NodeState::Starting);
-        let gives_up = has_lasting_link_fault(&status)
+        let gives_up = status.has_lasting_link_fault()
             && !is_starting
             && !seems_ready
             && args.timeout.is_none()
@@ -163,13 +163,6 @@ async fn until_ready(
         }
         sleep(LOOK_AGAIN).await;
     }
-}
-
-fn has_lasting_link_fault(status: &ClusterStatus) -> bool {
-    status
-        .faults
-        .iter()
-        .any(|fault| matches!(fault.fault, Fault::Link(_)) && fault.ends_in_ms.is_none())
 }
 
 /// One line for each node that is not ready.
@@ -190,7 +183,7 @@ async fn too_few_ready(status: &ClusterStatus) -> Failure {
     );
     let error = ControlError::new(ControlErrorCode::NotReady, message);
     let mut error = not_ready(status).fold(error, ControlError::with_detail);
-    if has_lasting_link_fault(status) {
+    if status.has_lasting_link_fault() {
         let heal = command(&status.cluster, "net heal");
         error = error.hint(format!("{heal} ends the network faults"));
     }

@@ -120,6 +120,8 @@ pub(crate) async fn run_recovery(cluster: Cluster) {
         recorded: HashMap::new(),
         retry: Retry::default(),
     };
+    // A node finds lost entries when it starts, so an earlier permission was for another loss. The file is usually absent.
+    drop(tokio::fs::remove_file(&recoverer.accept_loss).await);
     loop {
         let table = peers.borrow_and_update().clone();
         groups.mark_unchanged();

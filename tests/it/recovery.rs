@@ -174,6 +174,7 @@ async fn a_repair_fails_if_the_node_with_the_only_copy_is_killed_and_a_second_re
     assert!(user.ok(&["repair"]).contains("lost entries"));
     // The pause keeps the repair from finishing before the kill.
     user.ok(&["pause", "3"]);
+    assert_eq!(user.data(&["repair"])["unanswered"][0], 3);
     user.fails(
         &["repair", "--accept-loss", "--without", "1"],
         5,

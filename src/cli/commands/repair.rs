@@ -107,7 +107,8 @@ async fn without_stuck_groups(
         "nothing to repair: the replicas of the running nodes are complete, and have leaders",
     )];
     lines.extend(unanswered_note(reports));
-    Ok(Outcome::new(json!({ "groups": [], "accepted": false })).with_text(lines.join("\n")))
+    let data = json!({ "groups": [], "accepted": false, "unanswered": reports.unanswered });
+    Ok(Outcome::new(data).with_text(lines.join("\n")))
 }
 
 fn unanswered_note(reports: &ReplicaReports) -> Option<String> {
@@ -343,8 +344,8 @@ fn shown(cluster: &Cluster, groups: &[StuckGroup], reports: &ReplicaReports) -> 
     lines.push(format!(
         "nothing was changed; {accept} continues with the best copy that is left"
     ));
-    let data =
-        json!({ "groups": groups.iter().map(as_json).collect::<Vec<_>>(), "accepted": false });
+    let groups: Vec<Value> = groups.iter().map(as_json).collect();
+    let data = json!({ "groups": groups, "accepted": false, "unanswered": reports.unanswered });
     Outcome::new(data).with_text(lines.join("\n"))
 }
 

@@ -34,8 +34,9 @@ offset their records can be kept. Without --accept-loss, nothing is changed.
 
 Exit codes:
   0  nothing to repair, partitions shown, or partitions repaired
-  3  a partition had no leader in time, or a node went down during the repair
+  3  a node did not answer or went down, or a partition had no leader in time
   5  a node that may have the records is down: start it, or exclude it with --without
+     (--without also needs the other nodes to be neither paused nor cut off)
   6  no such cluster, or not running (`chronik-dev up -d --wait none` starts it)
 
 Example:

@@ -34,7 +34,14 @@ pub(crate) struct StorageContext {
 /// The threads of a storage. Dropping this value stops them.
 pub(super) struct StorageThreads {
     pub shared: Arc<StorageContext>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    /// `None` once the threads have been joined.
+    threads: Mutex<Option<ThreadHandles>>,
+}
+
+struct ThreadHandles {
+    /// The threads that write the write-ahead log and the segments.
+    writers: [JoinHandle<()>; 2],
+    trash: JoinHandle<()>,
 }
 
 /// Opens the storage in `dir` and starts its threads. Also returns the logs that recovery found damaged. `faults` holds
@@ -64,7 +71,8 @@ pub(super) fn start(
         groups,
     });
     let wal = Wal::new(allocator, options.sync, recovered.wal_position);
-    let threads = Mutex::new(start_threads(&shared, wal, recovered, options.wal_bytes)?);
+    let threads = start_threads(&shared, wal, recovered, options.wal_bytes)?;
+    let threads = Mutex::new(Some(threads));
     Ok((Arc::new(StorageThreads { shared, threads }), damage))
 }
 
@@ -107,7 +115,7 @@ fn start_threads(
     wal: Wal,
     recovered: Recovered,
     checkpoint_bytes: u64,
-) -> io::Result<Vec<JoinHandle<()>>> {
+) -> io::Result<ThreadHandles> {
     let (to_flusher, stored) = mpsc::channel();
     let segment_writer = recovered.segment_writer;
     let wal_position = recovered.wal_position;
@@ -122,9 +130,14 @@ fn start_threads(
     }
     let named = |name: &str| thread::Builder::new().name(name.to_owned());
     let flusher = named("segments").spawn(move || flusher.run(&stored))?;
+    let disk = shared.disk.clone();
     let shared = shared.clone();
     let writer = named("wal").spawn(move || threads::run_writer(&shared, wal, &to_flusher))?;
-    Ok(vec![writer, flusher])
+    let trash = named("trash").spawn(move || disk.trash.run())?;
+    Ok(ThreadHandles {
+        writers: [writer, flusher],
+        trash,
+    })
 }
 
 impl StorageContext {
@@ -151,15 +164,17 @@ impl StorageThreads {
     pub(super) fn join(&self) {
         // The write-ahead log has all acknowledged changes, so no write needs to wait for space.
         self.shared.disk.capacity.set_when_full(WhenFull::Fail);
-        let threads = self
-            .threads
-            .lock()
-            .map(|mut threads| std::mem::take(&mut *threads));
-        for thread in threads.unwrap_or_default() {
+        let Ok(Some(threads)) = self.threads.lock().map(|mut threads| threads.take()) else {
+            return;
+        };
+        for thread in threads.writers {
             if thread.thread().id() != thread::current().id() {
                 drop(thread.join());
             }
         }
+        // The last checkpoint may have added to the trash, so this thread stops last.
+        self.shared.disk.trash.stop();
+        drop(threads.trash.join());
     }
 }
 

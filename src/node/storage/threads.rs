@@ -1,4 +1,4 @@
-//! The two threads of a storage: the write-ahead log writer and the segment flusher.
+//! The two threads that write to a storage: the write-ahead log writer and the segment flusher.
 //!
 //! ```text
 //!   calls -> queue -> writer: one write, one sync, the callbacks -> flusher: segments, checkpoint
@@ -190,7 +190,9 @@ impl Flusher {
         let Some(since) = self.dirty_since else {
             return stored.recv().map_err(|_| RecvTimeoutError::Disconnected);
         };
-        stored.recv_timeout(CHECKPOINT_AFTER.saturating_sub(since.elapsed()))
+        // With a timeout of zero, `recv_timeout` returns a queued batch. A steady load would then delay the checkpoint.
+        let time_left = CHECKPOINT_AFTER.checked_sub(since.elapsed());
+        stored.recv_timeout(time_left.ok_or(RecvTimeoutError::Timeout)?)
     }
 
     /// Waits for more batches, but not if many bytes are queued or the storage is being closed.

@@ -18,7 +18,7 @@ mod reports;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -183,7 +183,7 @@ impl Recoverer {
             self.initialize_metadata(peers).await;
             return defaults::TICK_EVERY;
         }
-        let accepts = self.accepts_loss();
+        let accepts = AcceptLoss::read(&self.accept_loss);
         let image = self.newest_metadata().await;
         let reports = self.ask(open, peers).await;
         let mut results = Vec::new();
@@ -346,15 +346,6 @@ impl Recoverer {
         *self.cluster.stuck.lock().expect("no holder panics") = stuck;
     }
 
-    /// Whether the user has accepted the loss of records that no voter has any more.
-    fn accepts_loss(&self) -> AcceptLoss {
-        let written = std::fs::metadata(&self.accept_loss).and_then(|file| file.modified());
-        match written.map(|at| at.elapsed()) {
-            Ok(Ok(age)) if age < ACCEPTED_FOR => AcceptLoss::Loss,
-            _ => AcceptLoss::Nothing,
-        }
-    }
-
     /// Asks every peer about `groups`. Peers that lead one of them also send its entries again.
     ///
     /// A report counts only if the peer's process was already running when this pass began. A
@@ -399,6 +390,17 @@ enum AcceptLoss {
     Loss,
 }
 
+impl AcceptLoss {
+    /// `path` is the node's file [`ACCEPT_LOSS`], which need not exist.
+    fn read(path: &Path) -> Self {
+        let written = std::fs::metadata(path).and_then(|file| file.modified());
+        match written.map(|at| at.elapsed()) {
+            Ok(Ok(age)) if age < ACCEPTED_FOR => Self::Loss,
+            _ => Self::Nothing,
+        }
+    }
+}
+
 impl Cluster {
     /// Answers the peer `from`, which is recovering its replicas of the Raft groups `ids`. Returns this node's state
     /// for each group, such as its log end. Where this node is the leader, it also starts resending the log to the
@@ -422,5 +424,23 @@ impl Cluster {
             boot: self.boot,
             groups: reports,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn the_permission_to_lose_records_ends_if_it_is_not_renewed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(ACCEPT_LOSS);
+        assert_eq!(AcceptLoss::read(&path), AcceptLoss::Nothing);
+        let file = std::fs::File::create(&path).unwrap();
+        assert_eq!(AcceptLoss::read(&path), AcceptLoss::Loss);
+        file.set_modified(SystemTime::now() - ACCEPTED_FOR).unwrap();
+        assert_eq!(AcceptLoss::read(&path), AcceptLoss::Nothing);
     }
 }

@@ -18,6 +18,7 @@ mod ledger;
 mod power_loss;
 mod reserve;
 mod sync_delay;
+mod trash;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -43,6 +44,7 @@ pub(super) use power_loss::simulate_requested_power_loss;
 use rustix::buffer::spare_capacity;
 use rustix::io::{pread, retry_on_intr};
 use sync_delay::SyncDelay;
+use trash::Trash;
 
 use super::StorageOptions;
 
@@ -54,6 +56,7 @@ pub(crate) struct Disk {
     root_handle: File,
     pub capacity: Capacity,
     pub sync_delay: SyncDelay,
+    pub trash: Trash,
     sync: SyncMode,
     ledger: Option<Ledger>,
     pub(super) faults: Faults,
@@ -88,6 +91,7 @@ impl Disk {
             root_handle: File::open(root)?,
             capacity: Capacity::of(root, options.wal_bytes)?,
             sync_delay: SyncDelay::of(root),
+            trash: Trash::new(root),
             sync: options.sync,
             ledger: Ledger::open_if_exists(root)?,
             faults,
@@ -208,11 +212,11 @@ impl Disk {
         tolerate_missing(self.named("remove", path, fs::remove_file))
     }
 
-    /// Deletes a directory with its content, if it exists. Fails on an I/O error.
+    /// Removes a directory, if it exists. Its files are deleted later, by the [`Trash`]. Fails on an I/O error.
     pub(crate) fn remove_dir(&self, path: &str) -> io::Result<()> {
         self.faults.inject_before(DiskOperation::Name, path)?;
         self.update_ledger(|ledger| ledger.forget_directory(path))?;
-        tolerate_missing(self.named("remove", path, fs::remove_dir_all))
+        tolerate_missing(self.named("remove", path, |full| self.trash.put(&full)))
     }
 
     /// Creates `to` as a hard link to the damaged file `from`, to keep it for analysis. Do not write to the file

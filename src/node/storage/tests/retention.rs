@@ -2,6 +2,7 @@
 //! replace them, and records that clients have deleted.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use super::*;
 
@@ -143,6 +144,23 @@ fn closing_the_storage_does_not_recreate_a_removed_log() {
     drop((log, storage));
     let storage = open(dir.path());
     assert_eq!(storage.shared().groups().len(), 0);
+}
+
+#[test]
+fn a_running_storage_deletes_the_files_of_a_removed_log() {
+    let dir = ram_dir();
+    let storage = open(dir.path());
+    grow(&records(&storage, 0), 10);
+    storage.remove_group(group_id(0)).unwrap();
+    // More than one write-ahead log file causes a checkpoint.
+    grow(&records(&storage, 1), 1000);
+    let entry_count = |name| fs::read_dir(dir.path().join(name)).map_or(0, Iterator::count);
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while storage.stats().checkpoints == 0 || entry_count("groups") + entry_count("trash") > 1 {
+        assert!(Instant::now() < deadline, "the removed log is still there");
+        std::thread::park_timeout(Duration::from_millis(5));
+    }
+    assert!(dir.path().join("trash").is_dir());
 }
 
 #[test]

@@ -1,0 +1,141 @@
+//! Deletes the directories of removed logs in the background.
+//!
+//! On some file systems, such as ext4 with `discard`, deleting a directory takes milliseconds, and a test suite can
+//! remove thousands of logs. Writes, a stop and a start must not wait for that. So a directory is first moved into
+//! `trash`, where recovery does not look, and a thread deletes it from there.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Condvar, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use uuid::Uuid;
+
+/// When the storage stops, deleting goes on for this long. The next start deletes the rest.
+const STOP_GRACE: Duration = Duration::from_millis(500);
+
+pub(crate) struct Trash {
+    directory: PathBuf,
+    state: Mutex<TrashState>,
+    changed: Condvar,
+}
+
+struct TrashState {
+    may_have_entries: bool,
+    /// `None` until the storage stops.
+    deadline: Option<Instant>,
+}
+
+impl Trash {
+    /// The trash of the storage directory `root`. It may have entries from an earlier run.
+    pub(super) fn new(root: &Path) -> Self {
+        Self {
+            directory: root.join("trash"),
+            state: Mutex::new(TrashState {
+                may_have_entries: true,
+                deadline: None,
+            }),
+            changed: Condvar::new(),
+        }
+    }
+
+    /// Moves the directory `path` into the trash. The move needs space, so on a full disk the directory is deleted at
+    /// once. Fails if it is missing, or can be neither moved nor deleted.
+    pub(super) fn put(&self, path: &Path) -> io::Result<()> {
+        let entry = self.directory.join(Uuid::new_v4().to_string());
+        let moved = fs::create_dir_all(&self.directory).and_then(|()| fs::rename(path, entry));
+        if moved.is_err() {
+            return fs::remove_dir_all(path);
+        }
+        self.state().may_have_entries = true;
+        self.changed.notify_one();
+        Ok(())
+    }
+
+    /// Deletes entries as they arrive. After [`Self::stop`], returns when the trash is empty or [`STOP_GRACE`] is over.
+    pub(crate) fn run(&self) {
+        while self.wait_for_entries() {
+            let entries = fs::read_dir(&self.directory).into_iter().flatten();
+            for entry in entries.flatten().take_while(|_| !self.is_past_deadline()) {
+                let path = entry.path();
+                if let Err(error) = fs::remove_dir_all(&path) {
+                    tracing::warn!(path = %path.display(), %error, "cannot delete the files of a removed log");
+                }
+            }
+        }
+    }
+
+    pub(crate) fn stop(&self) {
+        self.state().deadline = Some(Instant::now() + STOP_GRACE);
+        self.changed.notify_one();
+    }
+
+    /// Returns false if the storage has stopped and no entry has arrived since the last call.
+    fn wait_for_entries(&self) -> bool {
+        let is_idle = |state: &mut TrashState| !state.may_have_entries && state.deadline.is_none();
+        let state = self.changed.wait_while(self.state(), is_idle);
+        std::mem::take(&mut state.expect("no holder panics").may_have_entries)
+    }
+
+    fn is_past_deadline(&self) -> bool {
+        let deadline = self.state().deadline;
+        deadline.is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
+    fn state(&self) -> MutexGuard<'_, TrashState> {
+        self.state.lock().expect("no holder panics")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log_directory(root: &Path) -> PathBuf {
+        let path = root.join("log");
+        fs::create_dir(&path).unwrap();
+        fs::write(path.join("segment"), b"records").unwrap();
+        path
+    }
+
+    fn entry_count(trash: &Trash) -> usize {
+        fs::read_dir(&trash.directory).unwrap().count()
+    }
+
+    #[test]
+    fn the_name_of_a_directory_is_free_before_its_files_are_deleted() {
+        let root = tempfile::tempdir().unwrap();
+        let trash = Trash::new(root.path());
+        for _ in 0..2 {
+            trash.put(&log_directory(root.path())).unwrap();
+        }
+        assert!(!root.path().join("log").exists());
+        assert_eq!(entry_count(&trash), 2);
+    }
+
+    #[test]
+    fn the_next_run_deletes_the_entries_for_which_a_stop_had_no_time() {
+        let root = tempfile::tempdir().unwrap();
+        let run_until = |trash: &Trash, deadline| {
+            trash.state().deadline = Some(deadline);
+            trash.run();
+            entry_count(trash)
+        };
+        let first = Trash::new(root.path());
+        first.put(&log_directory(root.path())).unwrap();
+        assert_eq!(run_until(&first, Instant::now()), 1);
+        let second = Trash::new(root.path());
+        let in_a_minute = Instant::now() + Duration::from_secs(60);
+        assert_eq!(run_until(&second, in_a_minute), 0);
+    }
+
+    #[test]
+    fn a_directory_that_cannot_be_moved_is_deleted_at_once() {
+        let root = tempfile::tempdir().unwrap();
+        let trash = Trash::new(root.path());
+        fs::write(&trash.directory, b"").unwrap();
+        let path = log_directory(root.path());
+        trash.put(&path).unwrap();
+        assert!(!path.exists());
+    }
+}

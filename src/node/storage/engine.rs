@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::thread::{self, JoinHandle};
 
-use super::disk::{Disk, Faults, WhenFull};
+use super::disk::{Disk, Faults, SpaceLevel, WhenFull};
 use super::group::LogInner;
 use super::queue::WriteQueue;
 use super::recovery::{self, Recovered};
@@ -85,6 +85,11 @@ fn prepare(dir: &Path, options: StorageOptions, faults: Faults) -> io::Result<Ar
         }
     }
     let disk = Disk::open(dir, options, faults)?;
+    // Recovery fails instead of waiting for space, and the thread of the trash starts only after it.
+    if disk.capacity.space() < SpaceLevel::Enough {
+        disk.trash.delete_entries();
+        disk.capacity.measure()?;
+    }
     let new_wal = disk.create_dir(wal::DIRECTORY)?;
     let new_groups = disk.create_dir("groups")?;
     if new_wal || new_groups {

@@ -251,15 +251,7 @@ impl SegmentWriter {
         };
         // On a file system with copy-on-write, a deletion needs space too.
         let capacity = &self.disk.capacity;
-        for (group, name) in std::mem::take(&mut self.obsolete_files) {
-            let directory = directory(group);
-            let path = format!("{directory}/{name}");
-            self.file_cache.forget(&path);
-            capacity.retry_while_full(|| match live().get(&group) {
-                Some(log) => log.snapshots.discard(&name),
-                None => sealed::remove(&self.disk, &path),
-            })?;
-        }
+        // Directories go first, so that their obsolete files move into the trash with them.
         for group in std::mem::take(&mut self.removed) {
             capacity.retry_while_full(|| {
                 let live = live();
@@ -269,6 +261,15 @@ impl SegmentWriter {
                 let directory = directory(group);
                 self.file_cache.close_files_in(&directory);
                 self.disk.remove_dir(&directory)
+            })?;
+        }
+        for (group, name) in std::mem::take(&mut self.obsolete_files) {
+            let directory = directory(group);
+            let path = format!("{directory}/{name}");
+            self.file_cache.forget(&path);
+            capacity.retry_while_full(|| match live().get(&group) {
+                Some(log) => log.snapshots.discard(&name),
+                None => sealed::remove(&self.disk, &path),
             })?;
         }
         Ok(())
@@ -346,8 +347,11 @@ mod tests {
             assert!(disk.exists(&format!("{}/{name}", directory(id))), "{name}");
         }
         writer.removed.insert(id);
+        writer.schedule_deletion(id, &names);
         let none = LiveLogs::default();
         writer.checkpoint(start, &none).unwrap();
         assert!(!disk.exists(&directory(id)));
+        let moved = format!("trash/{}", disk.list("trash").unwrap()[0]);
+        assert_eq!(disk.list(&moved).unwrap().len(), names.len());
     }
 }

@@ -162,7 +162,7 @@ impl Flusher {
 
     fn take_all(&mut self, stored: &Receiver<SyncedBatch>) -> io::Result<()> {
         loop {
-            match self.next(stored) {
+            match next_batch(stored, self.dirty_since) {
                 Ok(first) => {
                     let ops = self.gather(first, stored)?;
                     self.flush_all(ops)?;
@@ -184,15 +184,6 @@ impl Flusher {
             self.checkpoint()?;
         }
         Ok(())
-    }
-
-    fn next(&self, stored: &Receiver<SyncedBatch>) -> Result<SyncedBatch, RecvTimeoutError> {
-        let Some(since) = self.dirty_since else {
-            return stored.recv().map_err(|_| RecvTimeoutError::Disconnected);
-        };
-        // With a timeout of zero, `recv_timeout` returns a queued batch. A steady load would then delay the checkpoint.
-        let time_left = CHECKPOINT_AFTER.checked_sub(since.elapsed());
-        stored.recv_timeout(time_left.ok_or(RecvTimeoutError::Timeout)?)
     }
 
     /// Waits for more batches, but not if many bytes are queued or the storage is being closed.
@@ -304,5 +295,38 @@ impl Flusher {
         self.dirty_since = None;
         self.dirty_bytes = 0;
         Ok(())
+    }
+}
+
+/// Waits for the next batch. Fails with a timeout when a checkpoint is due for the writes since `dirty_since`.
+fn next_batch(
+    stored: &Receiver<SyncedBatch>,
+    dirty_since: Option<Instant>,
+) -> Result<SyncedBatch, RecvTimeoutError> {
+    let Some(since) = dirty_since else {
+        return stored.recv().map_err(|_| RecvTimeoutError::Disconnected);
+    };
+    // With a timeout of zero, `recv_timeout` would return a queued batch.
+    let time_left = CHECKPOINT_AFTER.checked_sub(since.elapsed());
+    stored.recv_timeout(time_left.ok_or(RecvTimeoutError::Timeout)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_steady_load_does_not_delay_a_checkpoint_that_is_due() {
+        let (writer, stored) = std::sync::mpsc::channel();
+        let batch = SyncedBatch {
+            wal_position: WalPosition::ORIGIN,
+            unsynced: false,
+            ops: Vec::new(),
+        };
+        writer.send(batch).unwrap();
+        let overdue = Instant::now().checked_sub(CHECKPOINT_AFTER * 2);
+        let next = next_batch(&stored, overdue);
+        assert_eq!(next.err(), Some(RecvTimeoutError::Timeout));
+        assert!(next_batch(&stored, None).is_ok());
     }
 }

@@ -25,6 +25,8 @@ const QUOTA: &str = "quota";
 const SYNC_DELAY: &str = "sync-delay";
 /// A copy of the user's quota while the disk is full.
 const SAVED_QUOTA: &str = "quota.saved";
+/// A directory with this name holds the files of deleted partitions, which a node never reads again.
+const TRASH: &str = "trash";
 /// The quota of a full disk, in bytes: below the space that a node needs, and no number that a user would choose.
 const FULL_QUOTA: u64 = (1 << 20) - 1;
 
@@ -104,7 +106,7 @@ pub fn has_all_kinds(dir: &Path) -> io::Result<bool> {
     Ok(FileClass::ALL.into_iter().all(found))
 }
 
-/// The files below a directory with their sizes. Files that vanish during the scan are left out.
+/// The files of a data directory with their sizes. The trash, and files that vanish during the scan, are left out.
 fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_owned()];
@@ -115,6 +117,7 @@ fn files(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
         for entry in entries {
             let entry = entry?;
             match entry.metadata() {
+                Ok(_) if entry.file_name() == TRASH => {}
                 Ok(meta) if meta.is_dir() => dirs.push(entry.path()),
                 Ok(meta) => found.push((entry.path(), meta.len())),
                 Err(_gone) => {}
@@ -190,6 +193,8 @@ mod tests {
         for name in names {
             fs::write(dir.path().join(name), &sound).unwrap();
         }
+        fs::create_dir_all(dir.path().join("trash/1")).unwrap();
+        fs::write(dir.path().join("trash/1/0.log"), vec![7; 90_000]).unwrap();
         assert!(has_all_kinds(dir.path()).unwrap());
         for (class, name) in FileClass::ALL.into_iter().zip(names) {
             let proof = damage(dir.path(), class, 1).unwrap();

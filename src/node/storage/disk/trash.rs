@@ -1,7 +1,7 @@
 //! Deletes the directories of removed logs in the background.
 //!
-//! On some file systems, such as ext4 with `discard`, deleting a directory takes milliseconds, and a test suite can
-//! remove thousands of logs. Writes, a stop and a start must not wait for that. So a directory is first moved into
+//! On some file systems, such as ext4 with `discard`, each deletion takes milliseconds, and a test suite can remove
+//! thousands of logs. That would delay writes, a stop and a start by seconds. So a log's directory is first moved into
 //! `trash`, where recovery does not look, and a thread deletes it from there.
 
 use std::path::{Path, PathBuf};
@@ -11,8 +11,9 @@ use std::{fs, io};
 
 use uuid::Uuid;
 
-/// When the storage stops, deleting goes on for this long. The next start deletes the rest.
-const STOP_GRACE: Duration = Duration::from_millis(500);
+/// When the storage stops, deleting goes on for this long, and the next start deletes the rest. This is enough for the
+/// topics of a usual project, and a small part of the time after which a stopping node is killed.
+const DELETE_TIME_AT_STOP: Duration = Duration::from_millis(500);
 
 pub(crate) struct Trash {
     directory: PathBuf,
@@ -39,8 +40,8 @@ impl Trash {
         }
     }
 
-    /// Moves the directory `path` into the trash. The move needs space, so on a full disk the directory is deleted at
-    /// once. Fails if it is missing, or can be neither moved nor deleted.
+    /// Moves the directory `path` into the trash. If the move fails, for example on a full disk, deletes the directory
+    /// at once. Fails if it is missing, or can be neither moved nor deleted.
     pub(super) fn put(&self, path: &Path) -> io::Result<()> {
         let entry = self.directory.join(Uuid::new_v4().to_string());
         let moved = fs::create_dir_all(&self.directory).and_then(|()| fs::rename(path, entry));
@@ -52,21 +53,27 @@ impl Trash {
         Ok(())
     }
 
-    /// Deletes entries as they arrive. After [`Self::stop`], returns when the trash is empty or [`STOP_GRACE`] is over.
+    /// Deletes entries as they arrive. After [`Self::stop`], returns when the trash is empty or
+    /// [`DELETE_TIME_AT_STOP`] is over.
     pub(crate) fn run(&self) {
         while self.wait_for_entries() {
-            let entries = fs::read_dir(&self.directory).into_iter().flatten();
-            for entry in entries.flatten().take_while(|_| !self.is_past_deadline()) {
-                let path = entry.path();
-                if let Err(error) = fs::remove_dir_all(&path) {
-                    tracing::warn!(path = %path.display(), %error, "cannot delete the files of a removed log");
-                }
+            self.delete_entries();
+        }
+    }
+
+    /// Deletes the present entries. Logs an error and goes on, because the node works without that space.
+    pub(crate) fn delete_entries(&self) {
+        let entries = fs::read_dir(&self.directory).into_iter().flatten();
+        for entry in entries.flatten().take_while(|_| !self.is_past_deadline()) {
+            let path = entry.path();
+            if let Err(error) = fs::remove_dir_all(&path) {
+                tracing::warn!(path = %path.display(), %error, "cannot delete the files of a removed log");
             }
         }
     }
 
     pub(crate) fn stop(&self) {
-        self.state().deadline = Some(Instant::now() + STOP_GRACE);
+        self.state().deadline = Some(Instant::now() + DELETE_TIME_AT_STOP);
         self.changed.notify_one();
     }
 
@@ -125,7 +132,7 @@ mod tests {
         first.put(&log_directory(root.path())).unwrap();
         assert_eq!(run_until(&first, Instant::now()), 1);
         let second = Trash::new(root.path());
-        let in_a_minute = Instant::now() + Duration::from_secs(60);
+        let in_a_minute = Instant::now() + Duration::from_mins(1);
         assert_eq!(run_until(&second, in_a_minute), 0);
     }
 

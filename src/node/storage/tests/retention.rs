@@ -4,6 +4,8 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use chronik_model::defaults::LOW_DISK_SPACE;
+
 use super::*;
 
 #[test]
@@ -133,7 +135,7 @@ fn recovery_ignores_a_snapshot_beyond_the_log_end() {
 
 #[test]
 fn closing_the_storage_does_not_recreate_a_removed_log() {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = ram_dir();
     let storage = open(dir.path());
     let log = records(&storage, 0);
     grow(&log, 10);
@@ -141,9 +143,22 @@ fn closing_the_storage_does_not_recreate_a_removed_log() {
     storage.remove_group(group_id(0)).unwrap();
     storage.close().unwrap();
     assert!(!dir.path().join(&log.inner.directory).exists());
+    assert_eq!(fs::read_dir(dir.path().join("trash")).unwrap().count(), 0);
     drop((log, storage));
     let storage = open(dir.path());
     assert_eq!(storage.shared().groups().len(), 0);
+}
+
+#[test]
+fn a_start_on_a_full_disk_uses_the_space_of_removed_logs() {
+    let dir = ram_dir();
+    let removed = dir.path().join("trash/removed");
+    fs::create_dir_all(&removed).unwrap();
+    let quota = 2 * LOW_DISK_SPACE;
+    let segment = fs::File::create(removed.join("segment")).unwrap();
+    segment.set_len(quota).unwrap();
+    fs::write(dir.path().join("quota"), quota.to_string()).unwrap();
+    assert_eq!(open(dir.path()).space_level(), SpaceLevel::Enough);
 }
 
 #[test]

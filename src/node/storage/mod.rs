@@ -10,7 +10,7 @@
 //!                                          `-> segments (page cache) -> checkpoint (sync)
 //! <dir>/checkpoint   <dir>/wal/wal-<n>.log   <dir>/groups/<group>/<first index>-<n>.{log,idx}
 //!                                            <dir>/groups/<group>/<index>-<term>.state
-//! <dir>/trash/<random name>                  a removed log, until its files are deleted
+//! <dir>/trash/removed-log-<uuid>             a removed log, until its files are deleted
 //! ```
 //!
 //! [`Storage::close`] writes a last checkpoint, so the next start replays nothing. After a crash,

@@ -14,6 +14,7 @@ use uuid::Uuid;
 /// When the storage stops, deleting goes on for this long, and the next start deletes the rest. This is enough for the
 /// topics of a usual project, and a small part of the time after which a stopping node is killed.
 const DELETE_TIME_AT_STOP: Duration = Duration::from_millis(500);
+const ENTRY_PREFIX: &str = "removed-log-";
 
 pub(crate) struct Trash {
     directory: PathBuf,
@@ -43,7 +44,8 @@ impl Trash {
     /// Moves the directory `path` into the trash. If the move fails, for example on a full disk, deletes the directory
     /// at once. Fails if it is missing, or can be neither moved nor deleted.
     pub(super) fn put(&self, path: &Path) -> io::Result<()> {
-        let entry = self.directory.join(Uuid::new_v4().to_string());
+        let name = format!("{ENTRY_PREFIX}{}", Uuid::new_v4());
+        let entry = self.directory.join(name);
         let moved = fs::create_dir_all(&self.directory).and_then(|()| fs::rename(path, entry));
         if moved.is_err() {
             return fs::remove_dir_all(path);
@@ -64,7 +66,8 @@ impl Trash {
     /// Deletes the present entries. Logs an error and goes on, because the node works without that space.
     pub(crate) fn delete_entries(&self) {
         let entries = fs::read_dir(&self.directory).into_iter().flatten();
-        for entry in entries.flatten().take_while(|_| !self.is_past_deadline()) {
+        let own_entries = entries.flatten().filter(has_generated_name);
+        for entry in own_entries.take_while(|_| !self.is_past_deadline()) {
             let path = entry.path();
             if let Err(error) = fs::remove_dir_all(&path) {
                 tracing::warn!(path = %path.display(), %error, "cannot delete the files of a removed log");
@@ -92,6 +95,12 @@ impl Trash {
     fn state(&self) -> MutexGuard<'_, TrashState> {
         self.state.lock().expect("no holder panics")
     }
+}
+
+/// Whether [`Trash::put`] has named the entry. Any other entry belongs to the user or to another program.
+fn has_generated_name(entry: &fs::DirEntry) -> bool {
+    let name = entry.file_name();
+    name.to_string_lossy().starts_with(ENTRY_PREFIX)
 }
 
 #[cfg(test)]
@@ -134,6 +143,17 @@ mod tests {
         let second = Trash::new(root.path());
         let in_a_minute = Instant::now() + Duration::from_mins(1);
         assert_eq!(run_until(&second, in_a_minute), 0);
+    }
+
+    #[test]
+    fn a_directory_that_the_user_has_put_into_the_trash_is_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let trash = Trash::new(root.path());
+        trash.put(&log_directory(root.path())).unwrap();
+        fs::create_dir(trash.directory.join("photos")).unwrap();
+        trash.delete_entries();
+        assert_eq!(entry_count(&trash), 1);
+        assert!(trash.directory.join("photos").exists());
     }
 
     #[test]

@@ -40,9 +40,17 @@ PROXY = "the test's proxy is bypassed, because nodes name their own ports"
 ACCEPTED = {
     "kcat": under_kills("kcat exits when all of its connections are down at the same moment", "brokers are down"),
     "kafka-python 2.0.2": under_kills("the client has no idempotent producer: it repeats records", "is there twice"),
-    "kafka-python 3.0.0": under_kills(
-        "after a leader change the client checks its position before every fetch", r"records were read \d+ s after"
-    ),
+    "kafka-python 3.0.0": [
+        *under_kills(
+            "after a leader change the client checks its position before every fetch", r"records were read \d+ s after"
+        ),
+        Failure(
+            "a new consumer gives up if it picks the killed broker twice in a row, as it does with Apache Kafka",
+            r"(?s)in ensure_coordinator_ready_async.*in _do_refresh_metadata.*ECONNREFUSED",
+            ["one address"],
+            is_race=True,
+        ),
+    ],
     "kafkajs": under_kills(
         "the client drops records of a partition that moves to a broker which has already answered",
         "send returned without an ack",

@@ -100,7 +100,9 @@ impl Trash {
 /// Whether [`Trash::put`] has named the entry. Any other entry belongs to the user or to another program.
 fn has_generated_name(entry: &fs::DirEntry) -> bool {
     let name = entry.file_name();
-    name.to_string_lossy().starts_with(ENTRY_PREFIX)
+    name.to_string_lossy()
+        .strip_prefix(ENTRY_PREFIX)
+        .is_some_and(|id| Uuid::try_parse(id).is_ok())
 }
 
 #[cfg(test)]
@@ -150,10 +152,13 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let trash = Trash::new(root.path());
         trash.put(&log_directory(root.path())).unwrap();
-        fs::create_dir(trash.directory.join("photos")).unwrap();
+        let foreign = ["photos", "removed-log-notes"].map(|name| trash.directory.join(name));
+        for path in &foreign {
+            fs::create_dir(path).unwrap();
+        }
         trash.delete_entries();
-        assert_eq!(entry_count(&trash), 1);
-        assert!(trash.directory.join("photos").exists());
+        assert_eq!(entry_count(&trash), foreign.len());
+        assert!(foreign.iter().all(|path| path.exists()));
     }
 
     #[test]

@@ -152,7 +152,8 @@ fn closing_the_storage_does_not_recreate_a_removed_log() {
 #[test]
 fn a_start_on_a_full_disk_uses_the_space_of_removed_logs() {
     let dir = ram_dir();
-    let removed = dir.path().join("trash/removed-log-1");
+    let name = format!("trash/removed-log-{}", uuid::Uuid::new_v4());
+    let removed = dir.path().join(name);
     fs::create_dir_all(&removed).unwrap();
     let quota = 2 * LOW_DISK_SPACE;
     let segment = fs::File::create(removed.join("segment")).unwrap();

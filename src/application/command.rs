@@ -1,7 +1,7 @@
 //! The user's command, for both `run` and `crash-test`.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Write};
 
 use chronik_supervisor::{ControlError, ProcessGroup, StdoutTarget, UserCommand};
 
@@ -34,12 +34,30 @@ impl CommandSpec {
         &self,
         more_variables: &[(&str, String)],
     ) -> Result<UserCommand, RunnerError> {
+        self.spawn_words(&self.words, more_variables).await
+    }
+
+    /// Like [`Self::spawn`], with another program or other arguments.
+    pub(crate) async fn spawn_words(
+        &self,
+        words: &[OsString],
+        more_variables: &[(&str, String)],
+    ) -> Result<UserCommand, RunnerError> {
         let variables = [&self.variables[..], more_variables].concat();
-        UserCommand::spawn(&self.words, &variables, &self.stdout, self.group)
+        UserCommand::spawn(words, &variables, &self.stdout, self.group)
             .await
             .map_err(|source| RunnerError::Spawn {
-                program: self.words[0].clone(),
+                program: words[0].clone(),
                 source,
             })
+    }
+
+    /// Adds a line to the command's output, if that is a file. It writes at once, so that the line precedes its effects.
+    pub(crate) fn log(&self, line: &str) {
+        if let StdoutTarget::File(log) = &self.stdout {
+            let mut log: &std::fs::File = log;
+            // The verdict does not depend on the log.
+            drop(log.write_all(format!("{line}\n").as_bytes()));
+        }
     }
 }

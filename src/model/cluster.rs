@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::security::Security;
-use super::{ClusterId, ContainerAddresses, Engine, HostPort, NodeId, Settings, defaults};
+use super::{ClientListener, ClusterId, Engine, HostPort, NodeId, Settings};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -206,96 +206,57 @@ pub struct ClusterSpec {
     /// The relays through which all clients connect. Their ports change with each start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_links: Option<ClientListener>,
-    /// The relays for clients in containers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub containers: Option<ClientListener>,
+    /// The relays for clients in containers. `env` and `status` name the first listener.
+    #[serde(
+        rename = "container_listeners",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub containers: Vec<ClientListener>,
     #[serde(default, skip_serializing_if = "Security::is_off")]
     pub security: Security,
 }
 
-/// One relay in front of the Kafka port of each node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClientListener {
-    pub address: Ipv4Addr,
-    /// The host that responses name.
-    pub host: String,
-    /// Node 1 first. Empty until the ports are reserved.
-    pub ports: Vec<u16>,
-    /// The counterpart of [`PortPlan::forwarded_port`] on this listener's address.
-    pub bootstrap_port: Option<u16>,
-    /// Whether the nodes advertise their own ports, so that a client that starts at one of them passes no relay.
-    pub can_be_bypassed: bool,
-    /// Empty unless this is the listener for containers.
-    #[serde(default)]
-    pub dialed: ContainerAddresses,
-}
-
-impl ClientListener {
-    /// Creates the listener settings for the relays that Kafka clients connect to. The relays bind and advertise
-    /// `address`. No ports are assigned yet.
-    pub fn new(address: Ipv4Addr) -> Self {
-        Self {
-            address,
-            host: address.to_string(),
-            ports: Vec::new(),
-            bootstrap_port: None,
-            can_be_bypassed: false,
-            dialed: ContainerAddresses::default(),
-        }
-    }
-
-    /// The bootstrap server for clients of this listener, as `HOST:PORT`. Panics before the ports are reserved.
-    pub fn bootstrap(&self) -> String {
-        if let Some(address) = self.dialed.kafka.first() {
-            return address.to_string();
-        }
-        let port = self.bootstrap_port.unwrap_or_else(|| self.ports[0]);
-        format!("{}:{port}", self.host)
-    }
-
-    /// The ports that any running node serves.
-    pub fn bootstrap_ports(&self) -> BTreeSet<u16> {
-        self.dialed
-            .kafka
-            .iter()
-            .map(|address| address.port)
-            .chain(self.bootstrap_port)
-            .collect()
-    }
-
-    /// The names by which clients may reach this listener.
-    pub fn hosts(&self) -> BTreeSet<String> {
-        let dialed = self.dialed.all().map(|address| address.host.clone());
-        dialed
-            .chain([self.host.clone(), self.address.to_string()])
-            .collect()
-    }
-}
-
 impl ClusterSpec {
-    /// The addresses of the Schema Registry for containers. Empty without a registry or a listener for containers.
-    pub fn container_registry_addresses(&self) -> Vec<HostPort> {
-        let Some((listener, mut port)) = self.containers.as_ref().zip(self.ports.nodes[0].registry)
-        else {
-            return Vec::new();
-        };
-        if !listener.dialed.schema_registry.is_empty() {
-            return listener.dialed.schema_registry.clone();
+    /// The addresses of the Schema Registry for the clients of `listener`. Empty without a registry.
+    pub fn registry_addresses(&self, listener: &ClientListener) -> Vec<HostPort> {
+        match self.ports.nodes[0].registry {
+            None => Vec::new(),
+            Some(port) if listener.dialed.schema_registry.is_empty() => vec![HostPort {
+                host: listener.host.clone(),
+                port,
+            }],
+            Some(_) => listener.dialed.schema_registry.clone(),
         }
-        if listener.address.is_unspecified() {
-            port = port.saturating_add(defaults::WILDCARD_PORT_OFFSET);
-        }
-        vec![HostPort {
-            host: listener.host.clone(),
-            port,
-        }]
     }
 
-    /// The ports of [`Self::container_registry_addresses`].
-    pub fn container_registry_ports(&self) -> BTreeSet<u16> {
-        self.container_registry_addresses()
+    /// The URL of the Schema Registry for the clients of `listener`; `None` without a registry.
+    pub fn registry_url(&self, listener: &ClientListener) -> Option<String> {
+        Some(format!(
+            "http://{}",
+            self.registry_addresses(listener).first()?
+        ))
+    }
+
+    /// The sockets on which the Schema Registry serves containers, in addition to its port on loopback.
+    pub fn container_registry_sockets(&self) -> BTreeSet<SocketAddr> {
+        self.containers
             .iter()
-            .map(|address| address.port)
+            .filter(|listener| listener.forwarder.is_none())
+            .flat_map(|listener| {
+                self.registry_addresses(listener)
+                    .into_iter()
+                    .map(|address| SocketAddr::from((listener.address, address.port)))
+            })
+            .filter(|socket| Some(*socket) != self.ports.nodes[0].registry_address())
+            .collect()
+    }
+
+    /// The names by which containers may reach the cluster.
+    pub fn container_hosts(&self) -> BTreeSet<String> {
+        self.containers
+            .iter()
+            .flat_map(ClientListener::hosts)
             .collect()
     }
 

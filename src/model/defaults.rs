@@ -14,8 +14,16 @@ pub const PORT_STRIDE: u16 = 100;
 pub const PORT_MOVE: u16 = 10;
 /// All ports of a cluster are below this, because Linux assigns ephemeral ports from 32768 on.
 pub const PORT_CEILING: u16 = 32_000;
-/// A listener on all addresses is this far above the Kafka port of its node: 19092 is a common port of
-/// the external listener in compose files.
+/// The first port for a node in a compose network. No image of a broker uses it, and it is below the ephemeral ports.
+pub const FIRST_FORWARDED_PORT: u16 = 31_001;
+/// The image of the forwarder in a compose network. It has socat and a shell, and Debian 12 has the same socat.
+pub const FORWARDER_IMAGE: &str = "alpine/socat:1.7.4.4";
+/// The command in a forwarder that succeeds if it reaches the cluster.
+pub const FORWARDER_CHECK: [&str; 3] = ["sh", "/chronik/forward.sh", "check"];
+/// The label by which `crash-test` recognizes a forwarder among the services of a compose file.
+pub const FORWARDER_LABEL: &str = "dev.chronik.forwarder";
+/// Unless the user has chosen its port, a listener on all addresses is this far above the Kafka port of its node: 19092
+/// is a common port of the external listener in compose files.
 pub const WILDCARD_PORT_OFFSET: u16 = 10_000;
 /// A project may choose Kafka ports up to this one, so that the listener on all addresses has a port too.
 pub const MAX_KAFKA_PORT: u16 = u16::MAX - WILDCARD_PORT_OFFSET;

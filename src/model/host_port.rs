@@ -75,4 +75,19 @@ impl ContainerAddresses {
     pub fn all(&self) -> impl Iterator<Item = &HostPort> {
         self.kafka.iter().chain(&self.schema_registry)
     }
+
+    /// Returns the addresses for which `is_wanted` is true.
+    #[must_use]
+    pub fn filter(&self, is_wanted: impl Fn(&HostPort) -> bool) -> Self {
+        let wanted = |all: &[HostPort]| {
+            all.iter()
+                .filter(|address| is_wanted(address))
+                .cloned()
+                .collect()
+        };
+        Self {
+            kafka: wanted(&self.kafka),
+            schema_registry: wanted(&self.schema_registry),
+        }
+    }
 }

@@ -6,6 +6,7 @@
 //! No I/O, no clock, no async. All data that the supervisor and its nodes exchange is defined here.
 
 mod bug;
+mod client_listener;
 mod cluster;
 pub mod configs;
 pub mod defaults;
@@ -30,7 +31,8 @@ pub mod template;
 mod voters;
 
 pub use bug::Bug;
-pub use cluster::{ClientListener, ClusterSpec, NodePorts, PlannedPort, PortPlan, Service};
+pub use client_listener::{ClientListener, DOCKER_HOST, Forwarder, host_for_containers};
+pub use cluster::{ClusterSpec, NodePorts, PlannedPort, PortPlan, Service};
 pub use duration::{DurationError, parse_duration, show_duration};
 pub use engine::{Capability, Engine};
 pub use host_port::{ContainerAddresses, HostPort, InvalidHostPort};

@@ -70,6 +70,12 @@ pub fn open_file_limit() -> u64 {
     limit.current.unwrap_or(u64::MAX)
 }
 
+/// The mounts that a process sees, in the format of proc_pid_mountinfo(5). `None` if the process does not exist, or the
+/// system has no such table.
+pub fn mount_table(pid: u32) -> Option<String> {
+    std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).ok()
+}
+
 /// Identifies the network namespace of this process. `None` on a system without namespaces.
 pub fn network_namespace() -> Option<u64> {
     Some(std::fs::metadata("/proc/self/ns/net").ok()?.ino())

@@ -1,5 +1,6 @@
 //! Leases all ports of a plan for one supervisor, until the lease is dropped.
 
+use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
 
@@ -63,6 +64,7 @@ pub struct PortLease {
     plan: PortPlan,
     reserved: Vec<ReservedPort>,
     relays: Vec<Socket>,
+    locked_files: Vec<File>,
 }
 
 /// A port with its lock and its bound sockets. The field order matters: the sockets are dropped
@@ -84,6 +86,11 @@ impl PortLease {
         let (socket, port) = reserve_address(ip, port)?;
         self.relays.extend(HOLDS_PORTS.then_some(socket));
         Ok(port)
+    }
+
+    /// Keeps a file open, and so its lock, until the ports are released.
+    pub fn hold_lock(&mut self, file: File) {
+        self.locked_files.push(file);
     }
 
     /// Sets SO_REUSEADDR on the sockets that reserve the ports, so that an external broker can bind them. This is
@@ -111,6 +118,7 @@ pub fn lease(locks: &PortLocks, plan: PortPlan) -> Result<PortLease, LeaseError>
         plan,
         reserved: reserved?,
         relays: Vec::new(),
+        locked_files: Vec::new(),
     })
 }
 

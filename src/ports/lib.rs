@@ -36,4 +36,4 @@ pub use locks::{LockError, PortLocks, create_private_dir};
 pub use loopback::{
     ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,
 };
-pub use plan::{PortLayout, RegistryPort, SearchPortUse, base_port, plan};
+pub use plan::{PAGE_OFFSET, PortLayout, RegistryPort, SearchPortUse, base_port, plan};

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// Distance from a node's Kafka port to its search port, the highest port of our own node.
 const LAST_SERVICE: u16 = 3;
 /// Distance from the base port to the port of the browser page.
-pub(crate) const PAGE_OFFSET: u16 = 3;
+pub const PAGE_OFFSET: u16 = 3;
 
 const _: () = assert!(LAST_SERVICE < PORT_STRIDE, "nodes' ports must not overlap");
 const _: () = assert!(

@@ -24,7 +24,10 @@ use chronik_supervisor::{ClusterName, Features, UserDirs, find};
 
 use self::file::ProjectFile;
 pub use self::file::containers::{ContainerInterface, ProjectContainers};
-pub use self::import::{ImportError, ImportedSetup, VariableLookup, compose_options, import};
+pub use self::import::{
+    ImportError, ImportedSetup, OVERRIDE_FILE, VariableLookup, compose_options,
+    default_compose_files, import,
+};
 pub use self::mistake::{Mistake, MistakeKind, json_error_message};
 use self::seed::Seed;
 pub use self::setup::{ProjectSetup, SetupError, SetupWarning};
@@ -115,7 +118,7 @@ impl Project {
             is_changed = true;
         }
         if let Some(containers) = &mut self.containers {
-            is_changed |= std::mem::take(&mut containers.dialed)
+            is_changed |= std::mem::take(&mut containers.direct)
                 .all()
                 .next()
                 .is_some();

@@ -51,7 +51,7 @@ pub use process::init::run_as_init;
 pub use process::spawn::{ExitWatcher, Spawner, exec_engine, run_shell_command};
 pub use process::termination_signals::{TerminationSignals, reset_inherited_signals};
 pub use process::user_command::{
-    GRACE_PERIOD, ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output,
+    GRACE_PERIOD, ProcessGroup, StdoutTarget, UserCommand, has_terminal, shell_output, signal_tree,
 };
 pub use relay::runtime::RelayRuntime;
 pub use run::{SupervisorSetup, supervise};
@@ -59,6 +59,7 @@ pub use startup::dry_run::{DryRun, dry_run};
 pub use startup::error::{PortConflict, StartError};
 pub use startup::prepare::check_option_conflicts;
 pub use state_dir::disk_faults::has_all_kinds;
+pub use state_dir::forwarder_dir::ForwarderDir;
 pub use state_dir::log_rotation::older_log;
 pub use state_dir::project_state::{ProjectState, SeedState};
 pub use state_dir::user_dirs::{UserDirs, ensure_private};

@@ -161,8 +161,18 @@ fn start_http_servers(
     let registry = chronik_registry::server::start(spec, trial)
         .map_err(system("start the Schema Registry"))?;
     let mut servers = JoinSet::from_iter(registry);
-    let listeners = chronik_ports::bind_loopback(spec.ports.page)?;
-    let access = Access::for_records(&spec.security);
+    let mut listeners = chronik_ports::bind_loopback(spec.ports.page)?;
+    let mut access = Access::for_records(&spec.security);
+    if let Some(listener) = spec
+        .containers
+        .iter()
+        .find(|listener| listener.published_base().is_some())
+    {
+        listeners.push(chronik_ports::bind_address(
+            (listener.address, spec.ports.page).into(),
+        )?);
+        access.container_hosts = Some(spec.container_hosts());
+    }
     servers.spawn(http::serve(listeners, (setup.page_routes)(spec), access));
     Ok(servers)
 }

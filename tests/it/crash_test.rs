@@ -267,3 +267,20 @@ fn the_verdict_is_unknown_if_a_requested_round_does_not_apply_to_the_service() {
         "{verdict}"
     );
 }
+
+#[test]
+fn a_service_that_survives_its_kill_ends_the_test_with_advice() {
+    let user = User::new();
+    // The service gets its own process group, and its parent exits at once. So it is no descendant of the command.
+    let script = format!("bash -c 'set -m; ({COPIES_ALL}) &'; sleep 600");
+    for round in ["--only=kill-after-produce", "--only=no-fault"] {
+        let (code, result) = crash_test(&user, &["--feed=a", COPY_RULE, round], &script);
+        assert_eq!(code, 7, "{result}");
+        assert!(
+            result["error"]
+                .to_string()
+                .contains("the service still runs"),
+            "{result}"
+        );
+    }
+}

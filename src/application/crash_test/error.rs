@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::container::ContainerError;
 use crate::round::RoundStatus;
 use crate::{CheckError, PostgresError, RunnerError};
 
@@ -20,6 +21,11 @@ pub enum CrashTestError {
     Runner(#[from] RunnerError),
     #[error("cannot signal or wait for the service: {0}")]
     Process(#[from] std::io::Error),
+    #[error(transparent)]
+    Container(#[from] ContainerError),
+    /// Either the test has not ended the service, or it takes another client for the service.
+    #[error("the service's command has ended, but a client is still connected to the cluster")]
+    StillConnected,
     #[error("the service ended before it read a record: {0}")]
     Exited(std::process::ExitStatus),
     #[error("the service did not connect within {} s", .0.as_secs())]

@@ -19,6 +19,8 @@ pub(super) struct Instances {
     pub has_newest_exited: bool,
     /// Whether [`Process::has_exited_before_children`] was true for an instance that has ended in this round.
     pub has_exited_before_children: bool,
+    /// The same for [`Process::may_have_killed_children`].
+    pub may_have_killed_children: bool,
 }
 
 struct Instance {
@@ -108,6 +110,7 @@ impl Instances {
                     process, members, ..
                 } = self.running.remove(index);
                 self.has_exited_before_children |= process.has_exited_before_children();
+                self.may_have_killed_children |= process.may_have_killed_children();
                 self.exits += 1;
                 self.has_newest_exited |= index == self.running.len();
                 return Ok(Some(ExitedInstance { status, members }));

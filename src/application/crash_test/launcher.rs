@@ -1,14 +1,15 @@
-//! Starts and signals the service. No other module of `crash-test` knows that an instance is a group of processes.
+//! Starts and signals the service. The rounds do not know whether an instance is a group of processes, or a container.
 
-use std::io::{self, Write};
+use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::ExitStatus;
 
 use async_trait::async_trait;
-use chronik_supervisor::{StdoutTarget, UserCommand};
+use chronik_supervisor::UserCommand;
 use nix::sys::signal::Signal;
 
-use crate::command::{CommandSpec, RunnerError};
+use super::error::CrashTestError;
+use crate::command::CommandSpec;
 
 /// The variables from which services usually take their HTTP port. The second is that of Spring Boot.
 const PORT_VARIABLES: [&str; 5] = [
@@ -22,7 +23,7 @@ const PORT_VARIABLES: [&str; 5] = [
 #[async_trait(?Send)]
 pub(super) trait Launcher {
     /// Starts an instance of the service. `number` counts the instances that run at the same time, from 1.
-    async fn start(&self, number: u32) -> Result<Box<dyn Process>, RunnerError>;
+    async fn start(&self, number: u32) -> Result<Box<dyn Process>, CrashTestError>;
 
     /// Adds a line to the log of the service.
     fn log(&self, line: &str);
@@ -44,6 +45,11 @@ pub(super) trait Process {
     fn has_exited_before_children(&self) -> bool {
         false
     }
+
+    /// Whether the children of the main process may have been killed at its exit, instead of getting SIGTERM from it.
+    fn may_have_killed_children(&self) -> bool {
+        false
+    }
 }
 
 /// Runs the user's command on this machine.
@@ -55,7 +61,7 @@ pub(super) struct CommandLauncher<'a> {
 
 #[async_trait(?Send)]
 impl Launcher for CommandLauncher<'_> {
-    async fn start(&self, number: u32) -> Result<Box<dyn Process>, RunnerError> {
+    async fn start(&self, number: u32) -> Result<Box<dyn Process>, CrashTestError> {
         let mut variables = instance_variables(number)?;
         variables.extend(
             self.relay_variables
@@ -65,13 +71,8 @@ impl Launcher for CommandLauncher<'_> {
         Ok(Box::new(self.command.spawn(&variables).await?))
     }
 
-    /// It writes at once, so that the line precedes its effects.
     fn log(&self, line: &str) {
-        if let StdoutTarget::File(log) = &self.command.stdout {
-            let mut log: &std::fs::File = log;
-            // The verdict does not depend on the log.
-            drop(log.write_all(format!("{line}\n").as_bytes()));
-        }
+        self.command.log(line);
     }
 }
 
@@ -98,7 +99,7 @@ impl Process for UserCommand {
 }
 
 /// The first instance keeps its usual port, because a feed command may need it.
-fn instance_variables<'a>(number: u32) -> io::Result<Vec<(&'a str, String)>> {
+pub(super) fn instance_variables<'a>(number: u32) -> io::Result<Vec<(&'a str, String)>> {
     // `portpicker` avoids the ports of outgoing connections, but suggests nothing on hosts without IPv6.
     let port = match portpicker::pick_unused_port() {
         Some(port) => port,

@@ -3,13 +3,14 @@
 //! After each fault the service must catch up before the next one begins, so each loss has one cause.
 //!
 //! ```text
-//! CrashTest ─▶ rounds/ ─▶ Harness ─┬▶ Launcher         starts and signals the service
+//! CrashTest ─▶ rounds/ ─▶ Harness ─┬▶ Launcher         starts and signals the service, as processes or as containers
 //!                                  ├▶ Environment      the cluster, its relays, and the stores of rules
 //!                                  ├▶ DependencyRelay  holds messages to a database
 //!                                  └▶ Feed, Checker    the inputs, and the rules
 //! ```
 
 mod checker;
+mod container;
 mod dependency;
 mod doubt;
 mod environment;
@@ -37,6 +38,9 @@ use chronik_supervisor::{ClusterHandle, FaultApi, HealScope};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::container::{
+    ContainerCommand, ContainerError, ContainerService, HostView, NotReadyReason, ProjectForwarder,
+};
 pub use self::dependency::{Dependency, DependencyError};
 use self::dependency::{DependencyRelay, RelayListener};
 use self::doubt::find_doubt;
@@ -95,6 +99,14 @@ impl CrashTestPlan {
     }
 }
 
+/// The service under test.
+#[derive(Clone, Copy)]
+pub struct Service<'a> {
+    pub command: &'a CommandSpec,
+    /// What the command means, if it starts a container.
+    pub container: Option<&'a ContainerService>,
+}
+
 /// Each method fails if the service cannot be run, or the cluster cannot be controlled, fed or read.
 pub struct CrashTest<'a> {
     harness: Harness<'a>,
@@ -110,11 +122,11 @@ impl<'a> CrashTest<'a> {
     /// Runs the command of `--reset`, and opens the relays. [`Self::start`] must follow.
     pub async fn prepare(
         plan: CrashTestPlan,
-        command: &'a CommandSpec,
+        service: Service<'a>,
         handle: &'a ClusterHandle,
         spec: &ClusterSpec,
     ) -> Result<Self, CrashTestError> {
-        let (testbed, listeners) = setup::real_testbed(&plan, command, handle, spec).await?;
+        let (testbed, listeners) = setup::real_testbed(&plan, service, handle, spec).await?;
         Ok(Self {
             _listeners: listeners,
             ..Self::on_testbed(plan, testbed).await?
@@ -184,6 +196,7 @@ impl<'a> CrashTest<'a> {
             self.doubt = find_doubt(&self.harness, round).await;
         }
         self.harness.instances.has_exited_before_children = false;
+        self.harness.instances.may_have_killed_children = false;
         if let RoundStatus::Failed(why) = &status
             && self.doubt.is_some()
         {
@@ -216,6 +229,7 @@ impl<'a> CrashTest<'a> {
     /// Stops the service, and returns the report. That uses the last check, so the stop is not taken for a fault.
     pub async fn finish(mut self) -> Result<ApplicationReport, CrashTestError> {
         self.harness.instances.terminate_all().await?;
+        self.harness.confirm_disconnected().await?;
         let facts = ServiceFacts::of(&self.harness);
         let mut result = CrashTestResult {
             not_run: remaining(&self.results)

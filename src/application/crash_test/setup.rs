@@ -1,32 +1,34 @@
 //! Prepares the topics, the store and the relays, and starts the service for the first time.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use chronik_model::ClusterSpec;
 use chronik_model::rule::{Rule, Side};
+use chronik_model::{ClusterSpec, host_for_containers};
 use chronik_supervisor::ClusterHandle;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::checker::Checker;
+use super::container::ContainerLauncher;
 use super::dependency::{Dependency, DependencyRelay, RelayListener};
 use super::environment::{Environment, RunningCluster};
 use super::error::{CrashTestError, Outcome};
 use super::feed::FeedCommand;
 use super::feed::numbers::{first_unused, from_clock};
 use super::harness::{Harness, Load, Testbed};
-use super::launcher::CommandLauncher;
-use super::{CrashTestPlan, guess};
+use super::launcher::{CommandLauncher, Launcher};
+use super::{CrashTestPlan, Service, guess};
+use crate::CheckError;
 use crate::topics::run_command;
-use crate::{CheckError, CommandSpec};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the testbed for a real service, and the listeners that must live as long as it does.
 pub(super) async fn real_testbed<'a>(
     plan: &CrashTestPlan,
-    command: &'a CommandSpec,
+    service: Service<'a>,
     handle: &'a ClusterHandle,
     spec: &ClusterSpec,
 ) -> Result<(Testbed<'a>, Vec<RelayListener>), CrashTestError> {
@@ -38,28 +40,47 @@ pub(super) async fn real_testbed<'a>(
             .await
             .map_err(CrashTestError::Reset)?;
     }
+    let interface = match service.container {
+        Some(container) => Some(container.listener(spec)?.interface()),
+        None => None,
+    };
     let mut relays = Vec::new();
     let mut listeners = Vec::new();
     let mut relay_variables = Vec::new();
     for dependency in &plan.dependencies {
         let relay = DependencyRelay::default();
-        let listener = listen(dependency, relay.clone()).await?;
-        relay_variables.extend(
-            dependency
-                .variable(listener.port)
-                .map(|(name, value)| (name.to_owned(), value)),
+        let listener = listen(
+            dependency,
+            interface.unwrap_or(Ipv4Addr::LOCALHOST),
+            relay.clone(),
+        )
+        .await?;
+        let host = interface.map_or_else(
+            || dependency.local_relay_host().to_owned(),
+            host_for_containers,
         );
+        relay_variables.extend(dependency.variables(&host, listener.port));
         relays.push(relay);
         listeners.push(listener);
     }
+    let command = service.command;
+    let launcher: Box<dyn Launcher> = match service.container {
+        Some(container) => Box::new(ContainerLauncher::new(
+            container,
+            command,
+            spec,
+            relay_variables,
+        )?),
+        None => Box::new(CommandLauncher {
+            command,
+            relay_variables,
+        }),
+    };
     let feed_command = plan.feed.command.clone();
     let feed_command = feed_command.map(|text| FeedCommand::new(text, variables));
     let testbed = Testbed {
         environment: Box::new(cluster),
-        launcher: Box::new(CommandLauncher {
-            command,
-            relay_variables,
-        }),
+        launcher,
         feed_command,
         relays,
     };
@@ -68,6 +89,7 @@ pub(super) async fn real_testbed<'a>(
 
 async fn listen(
     dependency: &Dependency,
+    interface: Ipv4Addr,
     relay: DependencyRelay,
 ) -> Result<RelayListener, CrashTestError> {
     let address = dependency.address();
@@ -76,7 +98,7 @@ async fn listen(
         .unwrap_or_else(|elapsed| Err(elapsed.into()))
         .map_err(|source| CrashTestError::DependencyDown { address, source })?;
     let port = dependency.relay_port();
-    RelayListener::start(dependency, relay)
+    RelayListener::start(dependency, interface, relay)
         .map_err(|source| CrashTestError::RelayPort { port, source })
 }
 
@@ -110,8 +132,12 @@ pub(super) async fn first_start(harness: &mut Harness<'_>) -> Outcome {
 
 async fn start_service(harness: &mut Harness<'_>) -> Outcome {
     let limit = harness.plan.timeout;
+    // The time for pulling or building an image does not count.
+    harness.spawn().await?;
     let began = Instant::now();
-    if !(harness.start().await? && harness.wait(Load::Idle, limit, Harness::is_fed).await?) {
+    if !(harness.wait_until_started().await?
+        && harness.wait(Load::Idle, limit, Harness::is_fed).await?)
+    {
         let error = match harness.feed.take_failure() {
             Some(error) => CrashTestError::FeedCommand(error),
             None if harness.activity.connections == 0 => CrashTestError::NotConnected(limit),

@@ -94,15 +94,13 @@ pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         ("BOOTSTRAP_SERVERS", bootstrap.clone()),
         ("KAFKA_BOOTSTRAP_SERVERS", bootstrap),
     ];
-    let containers = spec.containers.iter();
-    variables
-        .extend(containers.map(|listener| ("CONTAINER_BOOTSTRAP_SERVERS", listener.bootstrap())));
-    let registries = spec.container_registry_addresses();
-    variables.extend(
-        registries
-            .first()
-            .map(|address| ("CONTAINER_SCHEMA_REGISTRY_URL", format!("http://{address}"))),
-    );
+    if let Some(listener) = spec.containers.first() {
+        variables.push(("CONTAINER_BOOTSTRAP_SERVERS", listener.bootstrap()));
+        variables.extend(
+            spec.registry_url(listener)
+                .map(|url| ("CONTAINER_SCHEMA_REGISTRY_URL", url)),
+        );
+    }
     variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
     variables.extend(
         spec.has_search

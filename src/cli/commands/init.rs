@@ -3,10 +3,12 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use chronik_project::{ImportError, ImportedSetup, TEMPLATE, compose_options};
-use chronik_supervisor::escape;
+use chronik_project::{
+    ImportError, ImportedSetup, OVERRIDE_FILE, TEMPLATE, compose_options, default_compose_files,
+};
+use chronik_supervisor::{ForwarderDir, escape};
 use serde::Serialize;
 
 use crate::cli::context::runtime::block_on;
@@ -14,14 +16,6 @@ use crate::cli::output::environment::{self, PROJECT_FILE};
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::render;
 
-/// Compose does not read this name by itself, so a plain `docker compose up` works as before.
-const OVERRIDE_FILE: &str = "chronik.override.yml";
-const DEFAULT_OVERRIDES: [&str; 4] = [
-    "compose.override.yml",
-    "compose.override.yaml",
-    "docker-compose.override.yml",
-    "docker-compose.override.yaml",
-];
 /// File modes, before the umask.
 const SHARED: u32 = 0o666;
 const PRIVATE: u32 = 0o600;
@@ -73,6 +67,14 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     paths.extend(default_override(&paths));
     let mut setup = block_on(import(&paths))?;
     write_files(&mut setup)?;
+    if !setup.in_containers.is_empty()
+        && let Err(error) = ForwarderDir::new(Path::new(ForwarderDir::NAME)).install()
+    {
+        setup.warnings.insert(format!(
+            "cannot write {}, which the override needs: {error}",
+            ForwarderDir::NAME
+        ));
+    }
     paths.push(OVERRIDE_FILE.into());
     let result = InitResult {
         file: PROJECT_FILE,
@@ -109,7 +111,8 @@ impl InitResult {
             self.compose_override
                 .map(|file| match &self.compose_command {
                     Some(command) => {
-                        format!("wrote {file}; then `{command}` starts the other containers")
+                        let directory = ForwarderDir::NAME;
+                        format!("wrote {file} and {directory}; then `{command}` starts the other containers")
                     }
                     None => format!("wrote {file}, which switches off all containers of the file"),
                 }),
@@ -123,10 +126,9 @@ fn default_override(paths: &[PathBuf]) -> Option<PathBuf> {
     let [path] = paths else { return None };
     path.file_stem()
         .filter(|stem| *stem == "compose" || *stem == "docker-compose")?;
-    DEFAULT_OVERRIDES
-        .map(|name| path.with_file_name(name))
+    default_compose_files(&path.with_file_name(""))
         .into_iter()
-        .find(|path| path.is_file())
+        .nth(1)
 }
 
 async fn import(paths: &[PathBuf]) -> Result<ImportedSetup, Failure> {

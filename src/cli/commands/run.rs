@@ -162,7 +162,7 @@ impl Args {
         self.check_faults(&engine, nodes)?;
         let like = self.like.and_then(|like| like.setting(printer, &engine));
         Ok(LaunchRequest {
-            containers: self.containers.listener(printer, project, None)?,
+            containers: self.containers.listeners(printer, project, &[])?,
             settings: options.settings(&engine, like)?,
             client_links: self.has_verdict(),
             ..options.temporary_launch_request(engine)?

@@ -1,9 +1,14 @@
 //! `status`: shows a running cluster, once or continuously.
 
+use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime};
 
+use chronik_client::admin::Admin;
+use chronik_client::{BrokerAddress, BrokerProfile, ClientError};
+use chronik_model::ClusterSpec;
 use chronik_model::defaults::LOW_DISK_SPACE;
 use chronik_supervisor::{ClusterEvents, ClusterHandle, ClusterStatus};
+use kafka_protocol::messages::MetadataRequest;
 use tokio::time::timeout;
 
 use crate::cli::context::cluster::ClusterNameArgs;
@@ -16,6 +21,7 @@ use crate::cli::output::render::{self, tables};
 
 /// With `--watch`, the status is refreshed at each event, and at least this often.
 const REFRESH: Duration = Duration::from_secs(1);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -23,7 +29,7 @@ const REFRESH: Duration = Duration::from_secs(1);
     after_long_help = "\
 Exit codes:
   0  the cluster answered; with --exit-code: all nodes are ready
-  3  with --exit-code: a node is not ready
+  3  with --exit-code: a node is not ready, or a port for containers does not answer
   4  with --exit-code: a node exited unexpectedly
   6  no such cluster, or not running
   8  the cluster directory is locked and its supervisor does not answer
@@ -45,7 +51,8 @@ pub(crate) struct Args {
 /// Prints the cluster's status. Fails if the cluster is not running.
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
-        let handle = args.cluster.choose(printer)?.connect().await?;
+        let cluster = args.cluster.choose(printer)?;
+        let handle = cluster.connect().await?;
         if args.watch {
             return watch(printer, &handle).await;
         }
@@ -55,6 +62,12 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         outcome.warnings.extend(full.map(|full| full.to_string()));
         if args.exit_code {
             outcome.exit = exit(&status);
+            if outcome.exit == Exit::Ok
+                && let Some(problem) = check_container_listeners(&cluster.spec()?).await
+            {
+                outcome.exit = Exit::NotReady;
+                outcome.warnings.push(problem);
+            }
         }
         Ok(outcome.with_text(tables::status(&status, printer.stdout)))
     })
@@ -68,6 +81,40 @@ fn exit(status: &ClusterStatus) -> Exit {
         return Exit::NotReady;
     }
     Exit::Ok
+}
+
+/// Requests Metadata on the port that containers dial, for each listener. This is the health check of the image. Returns
+/// the first problem.
+async fn check_container_listeners(spec: &ClusterSpec) -> Option<String> {
+    let within = spec.engine.request_timeout(METADATA_TIMEOUT);
+    for listener in &spec.containers {
+        let port = listener
+            .bootstrap_ports()
+            .first()
+            .copied()
+            .unwrap_or(listener.ports[0]);
+        let ip = Some(listener.address)
+            .filter(|ip| !ip.is_unspecified())
+            .unwrap_or(Ipv4Addr::LOCALHOST);
+        let broker = BrokerProfile::of(spec).at((ip, port).into());
+        if let Err(error) = request_metadata(&broker, within).await {
+            return Some(format!(
+                "{} does not answer a Metadata request: {error}",
+                listener.bootstrap()
+            ));
+        }
+    }
+    None
+}
+
+/// This does not resolve the advertised host, which only the containers may know.
+async fn request_metadata(broker: &BrokerAddress, within: Duration) -> Result<(), ClientError> {
+    let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+    Admin::connect(broker, within)
+        .await?
+        .call(request)
+        .await
+        .map(drop)
 }
 
 async fn watch(printer: &Printer, handle: &ClusterHandle) -> CommandResult {

@@ -19,6 +19,7 @@ use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::millis;
 use crate::cli::context::postgres::postgres_settings;
 use crate::cli::context::runtime::block_on;
+use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
@@ -106,7 +107,7 @@ impl VerdictArgs {
             strict: self.strict,
             allowed: self.allow.clone(),
             settle: self.settle.unwrap_or(defaults::SETTLE),
-            postgres: postgres_settings([DATABASE_URL]),
+            postgres: postgres_settings([DATABASE_URL], environment::variable),
             ..VerdictOptions::default()
         }
     }

@@ -1,25 +1,25 @@
-//! The listener for clients in containers. `up`, `run` and `crash-test` share its options.
+//! The listeners for clients in containers. `up`, `run` and `crash-test` share their options.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 
-use chronik_model::{ClientListener, HostPort};
-use chronik_project::{ContainerInterface, Project};
+use chronik_model::{ClientListener, ContainerAddresses, Forwarder, HostPort, host_for_containers};
+use chronik_project::{ContainerInterface, Project, ProjectContainers};
 
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
 
-/// The name of the host in the containers of Docker and Podman.
-pub(crate) const CONTAINER_HOST: &str = "host.docker.internal";
-const BRIDGES: [&str; 3] = ["docker0", "podman0", "cni-podman0"];
+/// The default bridge of Docker. The containers of all other networks reach its address too.
+const BRIDGE: &str = "docker0";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ContainerArgs {
-    /// Also listen on the container bridge, or on this IPv4 address; false turns that off
+    /// Also listen on Docker's bridge, or on this IPv4 address; false turns that off
     #[arg(long, env = "CHRONIK_LISTEN_CONTAINERS", value_name = "ADDRESS", num_args = 0..=1, require_equals = true, default_missing_value = "bridge", help_heading = "Clients")]
     listen_containers: Option<ContainerInterface>,
-    /// The address that containers dial [default: that of chronik.toml, ADDRESS, or host.docker.internal]
-    #[arg(long, env = "CHRONIK_ADVERTISE", value_name = "HOST[:PORT]", requires = "listen_containers", value_parser = advertised, help_heading = "Clients")]
-    advertise: Option<AdvertisedAddress>,
+    /// The addresses that containers dial, separated by commas [default: ADDRESS]
+    #[arg(long, env = "CHRONIK_ADVERTISE", value_name = "HOST[:PORT]", value_delimiter = ',', requires = "listen_containers", value_parser = advertised, help_heading = "Clients")]
+    advertise: Vec<AdvertisedAddress>,
 }
 
 #[derive(Debug, Clone)]
@@ -29,6 +29,7 @@ enum AdvertisedAddress {
 }
 
 fn advertised(text: &str) -> Result<AdvertisedAddress, &'static str> {
+    let text = text.trim();
     if HostPort::is_host(text) {
         return Ok(AdvertisedAddress::Host(text.to_owned()));
     }
@@ -38,114 +39,194 @@ fn advertised(text: &str) -> Result<AdvertisedAddress, &'static str> {
 }
 
 impl ContainerArgs {
-    /// The listener that the options, the project file or the `stored` cluster ask for, in this order.
+    /// Asks for a listener as `--listen-containers` does, on the address of the project file if that has one.
+    pub(crate) fn enable_listener(&mut self, project: &Project) {
+        let of_file = project.containers.as_ref().and_then(|file| file.listen);
+        self.listen_containers = [self.listen_containers, of_file]
+            .into_iter()
+            .flatten()
+            .find(|interface| *interface != ContainerInterface::Off)
+            .or(Some(ContainerInterface::Bridge));
+    }
+
+    /// The listeners that the options and the project file ask for, or else those of the `stored` cluster.
     ///
     /// Fails if the option names a bridge or an address that this machine lacks. In the other cases that is a warning,
     /// because a project must also work while Docker is stopped.
-    pub(crate) fn listener(
+    pub(crate) fn listeners(
         &self,
         printer: &Printer,
         project: &Project,
-        stored: Option<ClientListener>,
-    ) -> Result<Option<ClientListener>, Failure> {
+        stored: &[ClientListener],
+    ) -> Result<Vec<ClientListener>, Failure> {
         let file = project.containers.as_ref();
         let found = match self.listen_containers.or(file.and_then(|file| file.listen)) {
-            Some(ContainerInterface::Off) => return Ok(None),
-            None if file.is_none() && stored.is_none() => return Ok(None),
-            Some(ContainerInterface::Address(address)) => require_local(on_address(address)),
-            None if let Some(stored) = stored => require_local(stored),
-            Some(ContainerInterface::Bridge) | None => on_bridge(),
+            Some(ContainerInterface::Off) => return Ok(Vec::new()),
+            None if file.is_none() && stored.is_empty() => return Ok(Vec::new()),
+            Some(ContainerInterface::Address(address)) => require_local(address),
+            None if let Some(stored) = stored.first() => require_local(stored.interface()),
+            Some(ContainerInterface::Bridge) | None => container_bridge().ok_or_else(no_bridge),
         };
-        let mut listener = match found {
+        let address = match found {
             Err(failure) if self.listen_containers.is_none() => {
                 let hints = failure.hints.join("; ");
                 printer.warn(format!(
                     "warning: containers cannot connect, because {}; {hints}",
                     failure.message
                 ));
-                return Ok(None);
+                return Ok(Vec::new());
             }
             found => found?,
         };
-        if listener.address.is_unspecified() {
+        if address.is_unspecified() {
             printer.warn("warning: --listen-containers=0.0.0.0 opens ports on all addresses; only --sasl adds authentication");
         }
-        if let Some(file) = file {
-            listener.dialed = file.dialed.clone();
-            listener.host = file.host.clone().unwrap_or(listener.host);
+        if file.is_none() && self.listen_containers.is_none() {
+            return Ok(stored.to_vec());
         }
-        if let Some(address) = &self.advertise {
-            address.apply_to(&mut listener);
+        self.listeners_on(address, &file.cloned().unwrap_or_default())
+    }
+
+    /// Fails if two listeners would have the same port.
+    fn listeners_on(
+        &self,
+        address: Ipv4Addr,
+        file: &ProjectContainers,
+    ) -> Result<Vec<ClientListener>, Failure> {
+        let mut file = file.clone();
+        if address.is_unspecified() {
+            // The cluster itself may be in a container, under the broker's name.
+            let hosts: Vec<_> = file
+                .forwarded
+                .all()
+                .map(|dialed| dialed.host.clone())
+                .collect();
+            file.serve_directly(&hosts);
         }
-        Ok(Some(listener))
+        let mut listeners: Vec<_> = self
+            .advertise
+            .iter()
+            .map(|advertised| advertised.listener(address))
+            .collect();
+        let ports = distinct_ports(&listeners)?;
+        let direct = file.direct.filter(|dialed| !ports.contains(&dialed.port));
+        if direct.all().next().is_some() {
+            listeners.push(direct_listener(address, direct));
+        }
+        let forwarded = forwarded_listener(address, &file);
+        if self.needs_plain_listener(listeners.iter().chain(&forwarded)) {
+            listeners.push(direct_listener(address, ContainerAddresses::default()));
+        }
+        listeners.extend(forwarded);
+        Ok(listeners)
+    }
+
+    /// A plain listener has no dialed address, so it serves containers that know nothing of the project.
+    fn needs_plain_listener<'a>(
+        &self,
+        mut others: impl Iterator<Item = &'a ClientListener>,
+    ) -> bool {
+        if self.listen_containers.is_some() && self.advertise.is_empty() {
+            others.all(|listener| !listener.dialed.kafka.is_empty())
+        } else {
+            others.next().is_none()
+        }
     }
 }
 
+/// The Kafka ports that the listeners of `--advertise` are dialed on. Fails if two have the same one.
+fn distinct_ports(listeners: &[ClientListener]) -> Result<BTreeSet<u16>, Failure> {
+    let mut ports = BTreeSet::new();
+    for dialed in listeners.iter().flat_map(|listener| &listener.dialed.kafka) {
+        if !ports.insert(dialed.port) {
+            let message = format!(
+                "--advertise has port {} twice, but a port can advertise only one host",
+                dialed.port
+            );
+            return Err(Failure::usage(message)
+                .hint("give each address its own port, as in localhost:9092,kafka:29092"));
+        }
+    }
+    Ok(ports)
+}
+
 impl AdvertisedAddress {
-    fn apply_to(&self, listener: &mut ClientListener) {
+    fn listener(&self, address: Ipv4Addr) -> ClientListener {
         match self {
-            Self::Host(host) => listener.host.clone_from(host),
-            Self::WithPort(address) => {
-                listener.host.clone_from(&address.host);
-                listener.dialed.kafka.insert(0, address.clone());
+            Self::Host(host) => ClientListener {
+                host: host.clone(),
+                ..ClientListener::new(address)
+            },
+            Self::WithPort(dialed) => {
+                let kafka = vec![dialed.clone()];
+                direct_listener(
+                    address,
+                    ContainerAddresses {
+                        kafka,
+                        ..ContainerAddresses::default()
+                    },
+                )
             }
         }
     }
 }
 
-fn on_address(address: Ipv4Addr) -> ClientListener {
-    let mut listener = ClientListener::new(address);
-    if address.is_unspecified() {
-        listener.host = "localhost".into();
+/// Its responses name the host of the first Kafka address.
+fn direct_listener(address: Ipv4Addr, dialed: ContainerAddresses) -> ClientListener {
+    let host = match dialed.kafka.first() {
+        Some(first) => first.host.clone(),
+        None if address.is_unspecified() => "localhost".to_owned(),
+        None => host_for_containers(address),
+    };
+    ClientListener {
+        host,
+        dialed,
+        ..ClientListener::new(address)
     }
-    listener
 }
 
-fn on_bridge() -> Result<ClientListener, Failure> {
-    let (_, address) = container_bridge().ok_or_else(no_bridge)?;
-    Ok(ClientListener {
-        host: CONTAINER_HOST.into(),
-        ..ClientListener::new(address)
+fn forwarded_listener(address: Ipv4Addr, file: &ProjectContainers) -> Option<ClientListener> {
+    Some(ClientListener {
+        host: file.forwarded.kafka.first()?.host.clone(),
+        dialed: file.forwarded.clone(),
+        forwarder: Some(Forwarder {
+            directory: file.forwarder_directory.clone(),
+            gateway: SocketAddrV4::new(address, 0),
+            node_ports: Vec::new(),
+        }),
+        ..ClientListener::new(Ipv4Addr::LOCALHOST)
     })
 }
 
-fn require_local(listener: ClientListener) -> Result<ClientListener, Failure> {
-    if TcpListener::bind((listener.address, 0)).is_ok() {
-        return Ok(listener);
+fn require_local(address: Ipv4Addr) -> Result<Ipv4Addr, Failure> {
+    if TcpListener::bind((address, 0)).is_ok() {
+        return Ok(address);
     }
-    let message = format!("{} is not an address of this machine", listener.address);
+    let message = format!("{address} is not an address of this machine");
     Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-        .hint("start Docker or Podman, and use --listen-containers without an address"))
+        .hint("start Docker, and use --listen-containers without an address"))
 }
 
-/// The name and address of the network interface on which containers reach this machine.
+/// The address at which containers reach this machine.
 ///
-/// On Linux, it is the container bridge; `None` if no known bridge has an IPv4 address. Elsewhere it is loopback,
-/// because the containers' virtual machine forwards to it.
-pub(crate) fn container_bridge() -> Option<(String, Ipv4Addr)> {
+/// On Linux, it is that of Docker's bridge; `None` without one. Elsewhere it is loopback, because the containers' virtual
+/// machine forwards to it.
+pub(crate) fn container_bridge() -> Option<Ipv4Addr> {
     if !chronik_platform::HAS_CONTAINER_BRIDGE {
-        return Some((String::from("loopback"), Ipv4Addr::LOCALHOST));
+        return Some(Ipv4Addr::LOCALHOST);
     }
     nix::ifaddrs::getifaddrs()
         .ok()?
-        .filter(|interface| BRIDGES.contains(&&*interface.interface_name))
-        .find_map(|interface| {
-            Some((
-                interface.interface_name,
-                interface.address?.as_sockaddr_in()?.ip(),
-            ))
-        })
+        .filter(|interface| interface.interface_name == BRIDGE)
+        .find_map(|interface| Some(interface.address?.as_sockaddr_in()?.ip()))
 }
 
 fn no_bridge() -> Failure {
     Failure::new(
         Exit::Precondition,
         "PRECONDITION",
-        "this machine has no container bridge",
+        format!("this machine has no container bridge {BRIDGE}"),
     )
-    .fact(format!("looked for: {}", BRIDGES.join(", ")))
-    .hint("start Docker or Podman, or name an address: --listen-containers=ADDRESS")
-    .hint(format!(
-        "with Docker Desktop: --listen-containers=127.0.0.1 --advertise {CONTAINER_HOST}"
-    ))
+    .hint("start Docker, or name an address: --listen-containers=ADDRESS")
+    .hint("with Docker Desktop: --listen-containers=127.0.0.1")
 }

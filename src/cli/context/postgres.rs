@@ -2,11 +2,12 @@
 
 use chronik_application::PostgresSettings;
 
-use crate::cli::output::environment::variable;
-
 /// The settings for the first of these variables that has a URL of PostgreSQL. As with `psql`, `PGUSER`, `PGPASSWORD` and
-/// `PGOPTIONS` complete a URL.
-pub(crate) fn postgres_settings<'a>(names: impl IntoIterator<Item = &'a str>) -> PostgresSettings {
+/// `PGOPTIONS` complete a URL. `variable` returns the value for a name.
+pub(crate) fn postgres_settings<'a>(
+    names: impl IntoIterator<Item = &'a str>,
+    variable: impl Fn(&str) -> Option<String>,
+) -> PostgresSettings {
     let (name, url) = names
         .into_iter()
         .find_map(|name| {

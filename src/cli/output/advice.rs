@@ -14,7 +14,11 @@ const OTHER_DIRECTORY: &str = "choose a directory that this user can write and t
 const WIPE_OTHERS: &str =
     "remove a cluster of `chronik-dev ls` with `down --wipe`, or choose ports: --port-base PORT";
 const BRIDGE_PORT: &str = "stop the container or the cluster that has this port (`docker ps`, `chronik-dev ls`), \
-    or start with --listen-containers=false";
+    or choose another port with --advertise HOST:PORT or in [containers] of chronik.toml";
+/// The processes that hold a published port, on Linux and with Docker Desktop.
+const DOCKER_PROXIES: [&str; 2] = ["docker-proxy", "com.docker"];
+const CONTAINER_PORT: &str = "a container publishes that port, which `docker ps` shows; \
+    if it is your old broker, run `docker compose down` first";
 const PORTS: &str = "chronik-dev ports shows which process uses which port";
 
 /// Formats a `chronik-dev` command line that targets `cluster`, to suggest to the user. `arguments` begins with the
@@ -250,8 +254,21 @@ fn free_port(conflict: &PortConflict) -> String {
             let down = command(user.as_str(), "down");
             format!("{down} stops the cluster that uses it")
         }
+        None if is_published(&conflict.taken) => CONTAINER_PORT.into(),
+        // The system does not show the processes of root to other users.
+        None if conflict.taken.holder.is_none() => String::from(
+            "stop the process that has it; if `docker ps` shows the port, run `docker compose down` first",
+        ),
         None => String::from("stop that process"),
     }
+}
+
+fn is_published(taken: &PortTaken) -> bool {
+    let is_proxy = |name: &str| DOCKER_PROXIES.iter().any(|proxy| name.starts_with(proxy));
+    taken
+        .holder
+        .as_ref()
+        .is_some_and(|holder| is_proxy(&holder.name))
 }
 
 fn details(taken: &PortTaken) -> serde_json::Value {

@@ -1,9 +1,11 @@
 //! The table `[containers]`: the addresses at which services in containers reach the cluster.
 
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::str::FromStr;
 
-use chronik_model::{ContainerAddresses, HostPort};
+use chronik_model::{ContainerAddresses, DOCKER_HOST, HostPort};
+use chronik_supervisor::ForwarderDir;
 use serde::Deserialize;
 use toml::Value;
 
@@ -14,24 +16,42 @@ use crate::Mistake;
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ContainerKeys {
     listen: Option<Value>,
+    forwarder: bool,
     kafka: Vec<HostPort>,
     schema_registry: Vec<HostPort>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct ProjectContainers {
     /// `None` stands for the choice of a stored cluster, or else the bridge.
     pub listen: Option<ContainerInterface>,
-    /// The host that Metadata responses name: that of the first Kafka address.
-    pub host: Option<String>,
-    pub dialed: ContainerAddresses,
+    /// The addresses that are ports of this machine.
+    pub direct: ContainerAddresses,
+    /// The addresses that exist only in the compose network.
+    pub forwarded: ContainerAddresses,
+    /// The directory that the forwarders in that network have mounted.
+    pub forwarder_directory: PathBuf,
+}
+
+impl ProjectContainers {
+    /// Serves the addresses with these hosts on this machine, for a container that maps the hosts to it.
+    pub fn serve_directly(&mut self, hosts: &[String]) {
+        let moved = self
+            .forwarded
+            .filter(|address| hosts.contains(&address.host));
+        self.forwarded = self
+            .forwarded
+            .filter(|address| !hosts.contains(&address.host));
+        self.direct.kafka.extend(moved.kafka);
+        self.direct.schema_registry.extend(moved.schema_registry);
+    }
 }
 
 /// The local address of the listener for containers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ContainerInterface {
     Off,
-    /// That of the bridge of Docker or Podman.
+    /// That of the bridge of Docker.
     Bridge,
     Address(Ipv4Addr),
 }
@@ -80,11 +100,18 @@ impl ProjectFile {
             kafka: keys.kafka.clone(),
             schema_registry: keys.schema_registry.clone(),
         };
-        let host = keys.kafka.first().map(|first| first.host.clone());
+        let is_forwarded = |address: &HostPort| keys.forwarder && address.host != DOCKER_HOST;
+        if keys.forwarder && !keys.kafka.iter().any(is_forwarded) {
+            return Err(self.mistake(
+                &["containers", "forwarder"],
+                "a forwarder needs its address in the compose network, as in kafka = [\"kafka:29092\"]",
+            ));
+        }
         Ok(ProjectContainers {
             listen,
-            host,
-            dialed,
+            direct: dialed.filter(|address| !is_forwarded(address)),
+            forwarded: dialed.filter(is_forwarded),
+            forwarder_directory: self.directory().join(ForwarderDir::NAME),
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use chronik_model::HostPort;
+use chronik_model::{DOCKER_HOST, HostPort};
 use chronik_ports::RegistryPort;
 
 use super::compose::Replacement;
@@ -10,7 +10,6 @@ use super::listener::{Listener, client_listeners};
 use super::role::{ClassifiedService, Role};
 use super::setup::ImportedSetup;
 
-const DOCKER_HOST: &str = "host.docker.internal";
 const OTHER_API: &str = "only Kafka and the Schema Registry are served";
 
 impl Replacement<'_> {
@@ -46,26 +45,14 @@ impl Replacement<'_> {
 
     fn note_network(&self, client: &ClassifiedService<'_>, setup: &mut ImportedSetup) {
         let service = client.service;
-        for server in &self.replaced {
-            if service.is_internal && client.dials(server) {
-                setup.not_supported.add(
-                    &service.label(),
-                    "an internal network does not reach the host",
-                );
-            }
-            if service.network_mode.strip_prefix("service:") == Some(&server.service.name) {
-                setup.not_supported.add(
-                    &format!("network_mode of {}", service.label()),
-                    "its localhost no longer has the broker",
-                );
-            }
-        }
-        for address in setup
-            .dialed
-            .all()
-            .filter(|address| service.ports.contains_key(&address.port))
-        {
-            setup.warnings.insert(format!("{} now publishes port {} on 127.0.0.1 only, because the cluster needs it on the bridge", service.label(), address.port));
+        let is_mapped = |address: &&HostPort| {
+            address.host != DOCKER_HOST && service.extra_hosts.contains(&address.host)
+        };
+        for address in setup.dialed.all().filter(is_mapped) {
+            setup.not_supported.add(
+                &format!("{address} for {}", service.label()),
+                "its extra_hosts hides the forwarder",
+            );
         }
         // A proxy keeps its name, and its upstream port is served.
         let Some(broker) = self
@@ -103,11 +90,22 @@ fn add_advertised(
         .iter()
         .filter(|listener| listener.protocol == setup.security.served_protocol())
         .collect();
-    if usable.iter().any(|listener| !listener.is_local()) {
-        usable.retain(|listener| !listener.is_local());
+    let is_on_host = |listener: &Listener<'_>| listener.is_local() || listener.host == DOCKER_HOST;
+    let through_host: Vec<_> = usable
+        .iter()
+        .filter(|listener| {
+            listener.host == DOCKER_HOST && server.service.ports.contains_key(&listener.port)
+        })
+        .map(|listener| HostPort {
+            host: DOCKER_HOST.into(),
+            port: listener.port,
+        })
+        .collect();
+    if usable.iter().any(|listener| !is_on_host(listener)) {
+        usable.retain(|listener| !is_on_host(listener));
     }
     for listener in usable {
-        let is_name = !listener.is_local()
+        let is_name = !is_on_host(listener)
             && HostPort::is_host(listener.host)
             && listener.host.parse::<Ipv4Addr>().is_err();
         let address = if is_name {
@@ -118,6 +116,9 @@ fn add_advertised(
         } else {
             own(listener.bound_port)
         };
+        add_once(&mut setup.dialed.kafka, address);
+    }
+    for address in through_host {
         add_once(&mut setup.dialed.kafka, address);
     }
     if let Some(port) = server.registry_ports.first() {
@@ -131,6 +132,8 @@ fn add_dialed(
     listeners: &[Listener<'_>],
     setup: &mut ImportedSetup,
 ) {
+    let shares_network =
+        client.service.network_mode.strip_prefix("service:") == Some(&server.service.name);
     for address in &client.dialed {
         let label = format!("{address} for {}", client.service.label());
         let is_remote_ip = address
@@ -138,13 +141,24 @@ fn add_dialed(
             .parse::<Ipv4Addr>()
             .is_ok_and(|ip| !ip.is_loopback() && !ip.is_unspecified());
         if is_remote_ip
+            && !server.service.hosts.contains(&address.host)
             && listeners
                 .iter()
                 .any(|listener| listener.port == address.port)
         {
             setup
                 .not_supported
-                .add(&label, "only a name can be mapped to the host");
+                .add(&label, "that IP address does not lead to the forwarder");
+        }
+        let mut address = address.clone();
+        let is_served = listeners
+            .iter()
+            .any(|listener| listener.bound_port == address.port);
+        if shares_network
+            && is_served
+            && ["localhost", "127.0.0.1"].contains(&address.host.as_str())
+        {
+            address.host.clone_from(&server.service.name);
         }
         let port = match server.service.ports.get(&address.port) {
             Some(inside) if address.host == DOCKER_HOST => *inside,
@@ -156,13 +170,13 @@ fn add_dialed(
             .find(|listener| listener.bound_port == port)
         {
             Some(listener) if listener.protocol == setup.security.served_protocol() => {
-                add_once(&mut setup.dialed.kafka, address.clone());
+                add_once(&mut setup.dialed.kafka, address);
             }
             Some(listener) => setup
                 .not_supported
                 .add(&label, &other_protocol(listener, setup)),
             None if server.registry_ports.contains(&port) => {
-                add_once(&mut setup.dialed.schema_registry, address.clone());
+                add_once(&mut setup.dialed.schema_registry, address);
             }
             None => setup.not_supported.add(&label, OTHER_API),
         }
@@ -186,12 +200,10 @@ fn note_published_ports(
             Some(listener) if listener.protocol != setup.security.served_protocol() => setup
                 .not_supported
                 .add(&label, &other_protocol(listener, setup)),
-            Some(listener) if listener.is_local() => setup
+            Some(listener) if listener.host == DOCKER_HOST => {}
+            Some(_) => setup
                 .not_supported
                 .add(&label, "a node has one port for the host"),
-            Some(_) => setup
-                .not_needed
-                .add(&label, "its listener advertises an address for containers"),
             None if server.registry_ports.contains(inside) => setup
                 .not_supported
                 .add(&label, "the registry has one port for the host"),

@@ -1,6 +1,7 @@
 //! Chooses the services of a compose file that chronik-dev replaces, and takes over their configuration.
 
 use std::cmp::Reverse;
+use std::path::Path;
 
 use chronik_model::defaults;
 use chronik_ports::RegistryPort;
@@ -16,8 +17,8 @@ pub(super) struct Replacement<'a> {
     pub remaining: Vec<&'a ClassifiedService<'a>>,
 }
 
-/// `None` if no service is a broker.
-pub(super) fn import(mut services: Services) -> Option<ImportedSetup> {
+/// `None` if no service is a broker. `mount` is the forwarders' directory, as the override has to name it.
+pub(super) fn import(mut services: Services, mount: &Path) -> Option<ImportedSetup> {
     add_link_aliases(&mut services);
     let all: Vec<_> = services.values().map(ClassifiedService::new).collect();
     let replacement = Replacement::choose(&all)?;
@@ -37,7 +38,7 @@ pub(super) fn import(mut services: Services) -> Option<ImportedSetup> {
         .flat_map(|other| other.service.ports.keys().copied());
     setup.avoid_default_ports(&published.collect());
     replacement.add_addresses(&mut setup);
-    setup.compose_override = Some(replacement.override_text(&setup.dialed));
+    setup.compose_override = Some(replacement.override_text(&setup.dialed, mount));
     Some(setup)
 }
 
@@ -64,7 +65,7 @@ impl<'a> Replacement<'a> {
                     .iter()
                     .filter(|other| other.role != Role::Broker && other.dials(broker));
                 (
-                    broker.service.has_profile,
+                    !broker.service.profiles.is_empty(),
                     Reverse(clients.count()),
                     !broker.service.ports.contains_key(&defaults::PORT_BASE),
                 )
@@ -208,7 +209,7 @@ impl<'a> Replacement<'a> {
                 "it creates topics, but also runs {}",
                 Vec::from_iter(script.other_programs.clone()).join(", ")
             ),
-            _ => "the override maps the replaced names to the host".into(),
+            _ => "the addresses stay the same".into(),
         };
         setup.in_containers.add(&label, &reason);
         if classified.role == Role::Client {

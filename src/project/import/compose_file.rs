@@ -128,7 +128,7 @@ impl<'a> ComposeFile<'a> {
             .extend(self.environment(&keys["environment"]));
         service.depends_on.extend(names(&keys["depends_on"]));
         service.volumes_from.extend(names(&keys["volumes_from"]));
-        service.has_profile |= items(&keys["profiles"]).next().is_some();
+        service.profiles.extend(names(&keys["profiles"]));
         Ok(())
     }
 
@@ -150,14 +150,20 @@ impl<'a> ComposeFile<'a> {
         service
             .ports
             .extend(items(&keys["ports"]).flat_map(published));
-        service.port_entries.extend(items(&keys["ports"]).cloned());
         if let Some(mode) = keys.get("network_mode") {
             service.network_mode = text(mode);
         }
-        if !networks.is_empty() {
-            service.is_internal = networks
-                .iter()
-                .all(|name| self.root["networks"][name]["internal"] == true);
+        for name in networks {
+            let address = keys["networks"][&name].get("ipv4_address").map(text);
+            service.hosts.extend(address.clone());
+            let attachment = service.networks.entry(name).or_default();
+            attachment.ipv4_address = address.or(attachment.ipv4_address.take());
+        }
+        let is_internal = |name: &str| self.root["networks"][name]["internal"] == true;
+        if service.networks.is_empty() {
+            service.is_internal |= is_internal("default");
+        } else {
+            service.is_internal |= service.networks.keys().all(|name| is_internal(name));
         }
     }
 
@@ -242,7 +248,7 @@ fn apply_commands(keys: &Value, service: &mut ComposeService) {
 }
 
 /// The ports in the container by those on the host.
-pub(super) fn published(port: &Value) -> BTreeMap<u16, u16> {
+fn published(port: &Value) -> BTreeMap<u16, u16> {
     let short = short_syntax(port, ["published", "target"]);
     let mut ranges = short.trim_end_matches("/tcp").rsplit(':').map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));

@@ -1,141 +1,225 @@
-//! Writes the compose file that switches off the replaced services, and maps their names to the host.
+//! Writes the compose file that turns the brokers and the registry into forwarders, and switches off the other replaced
+//! services.
+//!
+//! A forwarder keeps the name and the networks of its service, so the other services need no change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::path::Path;
 
-use chronik_model::{ContainerAddresses, HostPort};
-use serde_json::json;
+use chronik_model::defaults::{FORWARDER_CHECK, FORWARDER_IMAGE, FORWARDER_LABEL};
+use chronik_model::{ContainerAddresses, DOCKER_HOST, HostPort};
+use serde_json::{Value, json};
 
 use super::compose::Replacement;
-use super::compose_file::published;
-use super::role::Role;
-use super::service::ComposeService;
+use super::role::{ClassifiedService, Role};
+use super::service::{ComposeService, NetworkAttachment};
 
 const HEADER: &str = "\
-# Switches off the services that chronik.toml replaces, and maps their names to the host.
+# Replaces the brokers with small forwarders to the cluster of chronik.toml, and switches off what only they needed.
 # Give it as the last -f of `docker compose`, version 2.24.4 or later.
 services:
 ";
+/// A forwarder joins this network if none of its own leads to the host.
+const HOST_NETWORK: &str = "chronik-host";
 
 impl Replacement<'_> {
-    /// JSON's strings and lists are valid in YAML.
-    pub(super) fn override_text(&self, dialed: &ContainerAddresses) -> String {
-        let hosts = self
-            .replaced
+    /// JSON's values are valid in YAML.
+    pub(super) fn override_text(&self, dialed: &ContainerAddresses, mount: &Path) -> String {
+        let replaced = self.replaced.iter().map(|server| {
+            if self.is_forwarder(server) {
+                let lines = forwarder(server.service, &self.aliases(server, dialed), mount);
+                entry(server.service, " !override", &lines)
+            } else {
+                entry(
+                    server.service,
+                    "",
+                    &["profiles: !override [replaced-by-chronik]".into()],
+                )
+            }
+        });
+        let repaired = self
+            .remaining
             .iter()
-            .filter(|server| matches!(server.role, Role::Broker | Role::Registry))
-            .flat_map(|server| &server.service.hosts)
-            .chain(dialed.all().map(|address| &address.host))
-            .filter(|host| HostPort::is_host(host) && *host != "localhost")
-            .cloned()
-            .collect();
-        let off = self.replaced.iter().map(|server| {
-            entry(
-                server.service,
-                &["profiles: !override [replaced-by-chronik]".into()],
-            )
-        });
-        let repaired = self.remaining.iter().map(|client| {
-            let mut lines = self.repairs(client.service, &hosts);
-            lines.extend(ports_on_loopback(client.service, dialed));
-            entry(client.service, &lines)
-        });
+            .map(|client| entry(client.service, "", &self.reference_removals(client.service)));
+        let needs_network = self.forwarders().any(|server| server.is_internal);
+        let network = needs_network.then(|| format!("networks:\n  {HOST_NETWORK}: {{}}\n"));
         [HEADER.to_owned()]
             .into_iter()
-            .chain(off)
+            .chain(replaced)
             .chain(repaired)
+            .chain(network)
             .collect()
     }
 
-    fn repairs(&self, service: &ComposeService, hosts: &BTreeSet<String>) -> Vec<String> {
-        let is_replaced = |name: &&str| {
+    fn is_forwarder(&self, server: &ClassifiedService<'_>) -> bool {
+        matches!(server.role, Role::Broker | Role::Registry) && !self.remaining.is_empty()
+    }
+
+    /// The brokers come first.
+    fn forwarders(&self) -> impl Iterator<Item = &ComposeService> {
+        self.replaced
+            .iter()
+            .filter(|server| self.is_forwarder(server))
+            .map(|server| server.service)
+    }
+
+    /// The first forwarder also gets the advertised names that belong to no service.
+    fn aliases(
+        &self,
+        server: &ClassifiedService<'_>,
+        dialed: &ContainerAddresses,
+    ) -> BTreeSet<String> {
+        let service = server.service;
+        let is_first = self
+            .forwarders()
+            .next()
+            .is_some_and(|first| first.name == service.name);
+        let unowned = dialed
+            .all()
+            .map(|address| &address.host)
+            .filter(|host| is_first && self.forwarders().all(|other| !other.hosts.contains(*host)));
+        service
+            .hosts
+            .iter()
+            .chain(unowned)
+            .filter(|host| HostPort::is_host(host) && host.parse::<Ipv4Addr>().is_err())
+            .filter(|host| ![&service.name, "localhost", DOCKER_HOST].contains(&host.as_str()))
+            .cloned()
+            .collect()
+    }
+
+    /// The lines that remove the references of `service` to what no longer exists.
+    fn reference_removals(&self, service: &ComposeService) -> Vec<String> {
+        let is_replaced = |name: &str| {
             self.replaced
                 .iter()
-                .any(|server| server.service.name == *name)
+                .any(|server| server.service.name == name)
         };
-        let mut lines = Vec::new();
+        let is_off =
+            |name: &str| is_replaced(name) && self.forwarders().all(|server| server.name != name);
         // Compose derives dependencies from these keys.
         let shared_network = service
             .network_mode
             .strip_prefix("service:")
-            .filter(is_replaced);
+            .filter(|name| is_off(name));
         let linked = service
             .links
             .iter()
             .chain(&service.volumes_from)
             .map(|link| linked_service(link));
-        let dropped: BTreeSet<_> = service
-            .depends_on
-            .iter()
-            .map(String::as_str)
+        let dropped: BTreeSet<_> = (service.depends_on.iter().map(String::as_str))
             .chain(linked)
             .chain(shared_network)
-            .filter(is_replaced)
+            .filter(|name| is_off(name))
             .collect();
-        if !dropped.is_empty() {
-            lines.push("depends_on:".to_owned());
-        }
-        lines.extend(
-            dropped
-                .iter()
-                .map(|name| format!("  {}: !reset null", key(name))),
-        );
-        for (name, entries) in [
-            ("links", &service.links),
-            ("volumes_from", &service.volumes_from),
-        ] {
-            let kept: Vec<_> = entries
-                .iter()
-                .filter(|entry| !is_replaced(&linked_service(entry)))
-                .collect();
-            if kept.len() < entries.len() {
-                lines.push(format!("{name}: !override {}", json!(kept)));
-            }
-        }
-        if shared_network.is_some() {
-            lines.push("network_mode: !reset null".into());
-        }
-        let added: Vec<_> = hosts
-            .difference(&service.extra_hosts)
-            .filter(|host| !service.hosts.contains(*host))
-            .map(|host| format!("{host}:host-gateway"))
-            .collect();
-        // Docker refuses host entries for a container in the network of another.
-        if !added.is_empty() && (shared_network.is_some() || !service.network_mode.contains(':')) {
-            lines.push(format!("extra_hosts: {}", json!(added)));
-        }
+        let mut lines = self.dependency_lines(service, &dropped);
+        lines.extend(list_without("links", &service.links, is_off));
+        lines.extend(list_without(
+            "volumes_from",
+            &service.volumes_from,
+            is_replaced,
+        ));
+        lines.extend(shared_network.map(|_| "network_mode: !reset null".into()));
         lines
+    }
+
+    /// A service that has waited for a job with topics must still start the broker's forwarder.
+    fn dependency_lines(&self, service: &ComposeService, dropped: &BTreeSet<&str>) -> Vec<String> {
+        if dropped.is_empty() {
+            return Vec::new();
+        }
+        let removed = dropped
+            .iter()
+            .map(|name| format!("  {}: !reset null", key(name)));
+        let added = (self.forwarders().next())
+            .filter(|broker| {
+                broker.profiles.is_empty() && !service.depends_on.contains(&broker.name)
+            })
+            .map(|broker| format!("  {}: {{condition: service_healthy}}", key(&broker.name)));
+        ["depends_on:".to_owned()]
+            .into_iter()
+            .chain(removed)
+            .chain(added)
+            .collect()
     }
 }
 
-/// Docker publishes a port on all addresses, so it would also take the port on the bridge. `None` without such a port.
-fn ports_on_loopback(service: &ComposeService, dialed: &ContainerAddresses) -> Option<String> {
-    let is_needed = |port: &u16| dialed.all().any(|address| address.port == *port);
-    service.ports.keys().find(|port| is_needed(port))?;
-    let mut entries = Vec::new();
-    for entry in &service.port_entries {
-        let ports = published(entry);
-        if ports.keys().any(is_needed) {
-            entries.extend(
-                ports
-                    .iter()
-                    .map(|(on_host, inside)| json!(format!("127.0.0.1:{on_host}:{inside}"))),
-            );
-        } else {
-            entries.push(entry.clone());
-        }
+fn forwarder(service: &ComposeService, aliases: &BTreeSet<String>, mount: &Path) -> Vec<String> {
+    let source = json!(mount.to_string_lossy().replace('$', "$$"));
+    let mut lines = vec![
+        format!("image: {FORWARDER_IMAGE}"),
+        format!("labels: [{FORWARDER_LABEL}]"),
+        format!("extra_hosts: [\"{DOCKER_HOST}:host-gateway\"]"),
+        "entrypoint: [sh, /chronik/forward.sh, serve]".to_owned(),
+        format!(
+            "healthcheck: {{test: [CMD, {}], interval: 2s, retries: 30}}",
+            FORWARDER_CHECK.join(", ")
+        ),
+        format!(
+            "volumes: [{{type: bind, source: {source}, target: /chronik, bind: {{create_host_path: false, selinux: z}}}}]"
+        ),
+    ];
+    if !service.profiles.is_empty() {
+        lines.push(format!("profiles: {}", json!(service.profiles)));
     }
-    Some(format!("ports: !override {}", json!(entries)))
+    if service.network_mode == "bridge" {
+        lines.push("network_mode: bridge".into());
+    } else {
+        lines.push(format!("networks: {}", json!(networks(service, aliases))));
+    }
+    lines
+}
+
+fn networks(service: &ComposeService, aliases: &BTreeSet<String>) -> BTreeMap<String, Value> {
+    let default = BTreeMap::from([("default".to_owned(), NetworkAttachment::default())]);
+    let own = if service.networks.is_empty() {
+        &default
+    } else {
+        &service.networks
+    };
+    let attachments = own.iter().map(|(name, attachment)| {
+        let mut keys = json!({ "aliases": aliases });
+        if let Some(address) = &attachment.ipv4_address {
+            keys["ipv4_address"] = json!(address);
+        }
+        (name.clone(), keys)
+    });
+    attachments
+        .chain(
+            service
+                .is_internal
+                .then(|| (HOST_NETWORK.to_owned(), json!({}))),
+        )
+        .collect()
+}
+
+/// The line that replaces the list `name`; `None` if no entry names a dropped service.
+fn list_without(
+    name: &str,
+    entries: &BTreeSet<String>,
+    is_dropped: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let kept: Vec<_> = entries
+        .iter()
+        .filter(|entry| !is_dropped(linked_service(entry)))
+        .collect();
+    (kept.len() < entries.len()).then(|| format!("{name}: !override {}", json!(kept)))
 }
 
 fn linked_service(link: &str) -> &str {
     link.split_once(':').map_or(link, |(name, _alias)| name)
 }
 
-fn entry(service: &ComposeService, lines: &[String]) -> String {
+fn entry(service: &ComposeService, tag: &str, lines: &[String]) -> String {
     if lines.is_empty() {
         return String::new();
     }
-    format!("  {}:\n    {}\n", key(&service.name), lines.join("\n    "))
+    format!(
+        "  {}:{tag}\n    {}\n",
+        key(&service.name),
+        lines.join("\n    ")
+    )
 }
 
 fn key(name: &str) -> String {

@@ -27,12 +27,27 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use chronik_supervisor::shell_output;
+use chronik_supervisor::{ForwarderDir, shell_output};
 
 use self::compose_file::{ComposeFile, Services};
 pub use self::setup::ImportedSetup;
 use self::variables::ComposeVariables;
 
+/// Compose does not read this name by itself, so a plain `docker compose up` works as before.
+pub const OVERRIDE_FILE: &str = "chronik.override.yml";
+/// These two lists are in Compose's order of preference.
+const DEFAULT_FILES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yml",
+    "docker-compose.yaml",
+];
+const DEFAULT_OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
 /// A mounted file that is larger is no script or configuration.
 const MAX_FILE_BYTES: u64 = 4 << 20;
 const COMPOSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -79,7 +94,7 @@ pub async fn import(
         path.extension().and_then(OsStr::to_str),
         Some("yml" | "yaml" | "json")
     );
-    let is_compose = is_yaml || text.lines().any(|line| line.starts_with("services:"));
+    let is_compose = is_yaml || is_compose_file(&text);
     if paths.len() > 1 && !(is_compose && path.is_file()) {
         return Err(ImportError::CannotCombine);
     }
@@ -122,7 +137,29 @@ fn import_compose(
         Some(text) => ComposeFile::parse(&paths[0], text, variables)?.add_to(&mut services, 0)?,
         None => services = compose_file::read_all(paths, variables, 0)?,
     }
-    compose::import(services).ok_or(ImportError::NoBroker)
+    compose::import(services, &forwarder_mount(&paths[0])).ok_or(ImportError::NoBroker)
+}
+
+/// The path from the directory of the first compose file, where all relative paths begin, to the forwarders' directory
+/// in the working directory.
+fn forwarder_mount(compose_file: &Path) -> PathBuf {
+    let working = Path::new(".").canonicalize().unwrap_or_default();
+    let start = Some(compose_file)
+        .filter(|file| file.is_file())
+        .and_then(|file| file.with_file_name(".").canonicalize().ok())
+        .unwrap_or_else(|| working.clone());
+    let shared = start
+        .iter()
+        .zip(&working)
+        .take_while(|(left, right)| left == right)
+        .count();
+    let up = start.iter().skip(shared).map(|_| OsStr::new(".."));
+    [OsStr::new(".")]
+        .into_iter()
+        .chain(up)
+        .chain(working.iter().skip(shared))
+        .chain([OsStr::new(ForwarderDir::NAME)])
+        .collect()
 }
 
 /// The options that give these files to Compose, quoted for a shell.
@@ -150,6 +187,24 @@ async fn compose_config(paths: &[PathBuf]) -> Option<String> {
         }
     }
     None
+}
+
+/// The files that a plain `docker compose` reads in `directory`: one with a default name, and its override.
+pub fn default_compose_files(directory: &Path) -> Vec<PathBuf> {
+    let first_of = |names: [&str; 4]| {
+        names
+            .iter()
+            .map(|name| directory.join(name))
+            .find(|path| path.is_file())
+    };
+    [DEFAULT_FILES, DEFAULT_OVERRIDES]
+        .into_iter()
+        .map_while(first_of)
+        .collect()
+}
+
+fn is_compose_file(text: &str) -> bool {
+    text.lines().any(|line| line.starts_with("services:"))
 }
 
 fn read_text(path: &Path) -> io::Result<String> {

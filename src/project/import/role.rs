@@ -371,10 +371,10 @@ fn registry_ports(service: &ComposeService) -> Vec<u16> {
     ports
 }
 
-/// Finds `HOST:PORT`, and `-z HOST PORT` as `nc` takes it.
+/// Finds `HOST:PORT`, and `-z HOST PORT` as `nc` takes it. An image with a version, such as `kafka:4.0`, is no address.
 fn addresses_in(text: &str) -> BTreeSet<HostPort> {
     static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(\w[\w.-]*):(\d+)\b|-v?zv? ([\w.-]+) (\d+)\b")
+        Regex::new(r"(\w[\w.-]*):(\d+(?:\.\d+)*)\b|-v?zv? ([\w.-]+) (\d+)\b")
             .expect("the expression is valid")
     });
     ADDRESS

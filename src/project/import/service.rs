@@ -4,10 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
-
-use super::read_text;
 use super::variables::Variables;
+use super::{is_compose_file, read_text};
 
 /// A mounted directory may hold a whole source tree or a database.
 const MAX_FILES_IN_MOUNT: usize = 64;
@@ -30,13 +28,11 @@ pub(super) struct ComposeService {
     pub name: String,
     /// Without the registry, the owner and the tag.
     pub image: String,
-    /// The names by which other containers reach it.
+    /// The names and fixed addresses by which other containers reach it.
     pub hosts: BTreeSet<String>,
     pub environment: Variables,
     /// The ports in the container by those on the host.
     pub ports: BTreeMap<u16, u16>,
-    /// The entries of `ports` as they are written.
-    pub port_entries: Vec<Value>,
     /// Each is `SERVICE` or `SERVICE:MODE`.
     pub volumes_from: BTreeSet<String>,
     /// By the path in the container.
@@ -51,10 +47,17 @@ pub(super) struct ComposeService {
     /// Without their addresses.
     pub extra_hosts: BTreeSet<String>,
     pub network_mode: String,
+    /// Empty if it is only in the network `default`.
+    pub networks: BTreeMap<String, NetworkAttachment>,
     /// Whether none of its networks leads to the host.
     pub is_internal: bool,
-    pub has_profile: bool,
+    pub profiles: BTreeSet<String>,
     pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct NetworkAttachment {
+    pub ipv4_address: Option<String>,
 }
 
 #[derive(Debug)]
@@ -139,7 +142,12 @@ impl ComposeService {
             .into_iter()
             .chain(&self.hooks)
             .map(|words| words.join(" "));
-        let files = self.mounted_files().into_values().flatten();
+        // A service that mounts the project also has the compose file, with the addresses of all other services.
+        let files = self
+            .mounted_files()
+            .into_values()
+            .flatten()
+            .filter(|text| !is_compose_file(text));
         self.environment
             .values()
             .cloned()

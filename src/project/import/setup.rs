@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::admin::NewTopic;
 use chronik_model::configs::{ConfigEffect, ConfigError, check_setting, check_topic_config};
-use chronik_model::{ContainerAddresses, defaults};
+use chronik_model::{ContainerAddresses, DOCKER_HOST, defaults};
 use chronik_ports::RegistryPort;
 use chronik_protocol::topic::check_name;
 use serde_json::Value;
@@ -28,6 +28,8 @@ pub struct ImportedSetup {
     ports: Vec<u16>,
     /// The other ports of brokers on the host, for the nodes that have none.
     further_ports: Vec<u16>,
+    /// The published ports of listeners for containers. Nodes get these last.
+    ports_by_name: Vec<u16>,
     pub(super) dialed: ContainerAddresses,
     /// The text of a compose file; `None` for a server.properties.
     pub compose_override: Option<String>,
@@ -74,6 +76,8 @@ impl ImportedSetup {
         properties.keys().find(|name| is_known(name))?;
         let mut setup = Self::default();
         setup.add_broker(properties, Some);
+        // No port is published.
+        setup.ports_by_name.clear();
         // The other brokers have files of their own.
         let needed = ["default.replication.factor", "min.insync.replicas"]
             .into_iter()
@@ -98,6 +102,7 @@ impl ImportedSetup {
         self.ports
             .iter()
             .chain(&self.further_ports)
+            .chain(&self.ports_by_name)
             .copied()
             .filter(|port| (1..=defaults::MAX_KAFKA_PORT).contains(port) && seen.insert(*port))
             .take(self.nodes().into())
@@ -254,6 +259,10 @@ impl ImportedSetup {
             lines.push(
                 "listen = false  # no service of the compose file stays in a container".into(),
             );
+        } else {
+            lines.push(
+                "forwarder = true  # these addresses exist only in the compose network".into(),
+            );
         }
         let lists = [
             ("kafka", &self.dialed.kafka),
@@ -352,6 +361,12 @@ impl ImportedSetup {
                     .chain(on_host(listener.bound_port)),
             );
         }
+        // A program on the host may have the broker's name in its hosts file.
+        let for_containers = listeners
+            .iter()
+            .filter(|listener| listener.host != DOCKER_HOST);
+        self.ports_by_name
+            .extend(for_containers.filter_map(|listener| on_host(listener.bound_port)));
     }
 }
 

@@ -79,8 +79,13 @@ fn a_script_that_is_not_fully_understood_stays_in_its_container() {
         "if true; then T=a; else T=b; fi; kafka-topics --create --topic $T",
         "[ -z $COUNT ] && COUNT=1; kafka-topics --create --topic a --partitions $COUNT",
         "xargs -I{} kafka-topics --create --topic {} < list",
+        "echo a b | xargs -n1 rpk topic create",
     ] {
-        let text = assert_script_gives(script, &["computed at run time", "job:\n    extra_hosts"]);
+        let text = assert_script_gives(
+            script,
+            &["service job (it creates topics that are computed at run time"],
+        );
+        assert!(!text.contains("replaced-by-chronik"), "{text}");
         assert!(!text.contains("[topics"), "{text}");
     }
     assert_script_gives(
@@ -97,7 +102,7 @@ fn a_script_that_is_not_fully_understood_stays_in_its_container() {
 fn recursion_in_a_script_or_between_files_ends() {
     assert_script_gives(
         "A=a; f() { A=$A$A$A; f; f; /s/topics.sh; }; f",
-        &["job:\n    extra_hosts"],
+        &["service job (the addresses stay"],
     );
     for text in ["include: [compose.yml]", "services: {a: {extends: a}}"] {
         assert!(matches!(
@@ -142,7 +147,7 @@ fn many_services_may_share_one_anchor() {
             "compose.yml",
             &format!("x-base: &base {{image: shop}}{KAFKA}{}", workers.concat()),
         )],
-        &["w199:"],
+        &["service w199"],
     );
 }
 
@@ -212,16 +217,50 @@ fn a_dialed_listener_with_another_security_protocol_is_named() {
 }
 
 #[test]
-fn a_remaining_service_does_not_take_a_port_on_the_bridge() {
-    let rest = "  registry: {image: cp-schema-registry}\n  shop: {ports: ['8081:80', '53:53/udp'], volumes_from: ['kafka:ro']}";
-    assert_imports(
+fn a_forwarder_takes_the_names_and_networks_of_its_broker() {
+    let rest = "    container_name: broker
+    profiles: [all]
+    networks: {back: {aliases: [queue], ipv4_address: 10.5.0.2}}
+  shop: {command: 'shop 10.5.0.2:29092', networks: [back], volumes_from: ['kafka:ro']}
+networks: {back: {internal: true}}";
+    let text = assert_imports(
         &[("compose.yml", &format!("{KAFKA}{rest}"))],
         &[
-            r#"ports: !override ["127.0.0.1:8081:80","53:53/udp"]"#,
-            "on 127.0.0.1 only",
+            r#"kafka = ["kafka:29092", "10.5.0.2:29092"]"#,
+            r#"{"back":{"aliases":["broker","queue"],"ipv4_address":"10.5.0.2"},"chronik-host":{}}"#,
+            r#"profiles: ["all"]"#,
             "volumes_from: !override []",
         ],
     );
+    assert!(!text.contains("for service shop"), "{text}");
+}
+
+#[test]
+fn a_service_that_waited_for_a_replaced_job_waits_for_the_forwarder() {
+    let rest = "  job: {image: apache/kafka, command: kafka-topics --create --topic a}\n  shop: {depends_on: [job]}";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &["job: !reset null\n      kafka: {condition: service_healthy}"],
+    );
+}
+
+#[test]
+fn a_published_port_of_a_listener_for_containers_is_served_on_the_host() {
+    let text = KAFKA.replace("'9092:9092'", "'29092:29092', '9092:9092'");
+    assert_imports(&[("compose.yml", &text)], &["ports = [9092, 29092]"]);
+}
+
+#[test]
+fn a_mounted_compose_file_or_an_image_tag_names_no_dialed_address() {
+    let file = format!("{KAFKA}      A: kafka:1\n  tools: {{volumes: ['.:/app']}}");
+    let text = assert_imports(
+        &[
+            ("compose.yml", &file),
+            ("start.sh", "docker run apache/kafka:4.0.0"),
+        ],
+        &[],
+    );
+    assert!(!text.contains("for service tools"), "{text}");
 }
 
 #[test]

@@ -84,7 +84,7 @@ impl TopicScript {
                 "rpk" => script.add_rpk(command),
                 program if WITHOUT_EFFECT.contains(&program) => {}
                 program => {
-                    script.has_unknown_topics |= command.has("--create") && command.has("--topic");
+                    script.has_unknown_topics |= passes_on_creation(command);
                     script.other_programs.insert(program.into());
                 }
             }
@@ -147,6 +147,19 @@ impl TopicScript {
             }
         }
     }
+}
+
+/// Whether a program such as `xargs` gets a command that creates topics as its arguments.
+fn passes_on_creation(command: &ShellCommand) -> bool {
+    let words: Vec<_> = command
+        .arguments
+        .iter()
+        .flat_map(|argument| argument.split_whitespace())
+        .collect();
+    let runs = |program| words.iter().any(|word| word.contains(program));
+    let is_kafka_topics =
+        words.contains(&"--create") && (runs("kafka-topics") || words.contains(&"--topic"));
+    is_kafka_topics || words.windows(2).any(|pair| pair == ["topic", "create"])
 }
 
 /// Whether a variable without a known value stands where an option would.

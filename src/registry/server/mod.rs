@@ -14,7 +14,6 @@ mod subjects;
 mod tests;
 
 use std::io;
-use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitStatus;
 
@@ -24,7 +23,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chronik_client::BrokerProfile;
 use chronik_client::admin::BrokerAddresses;
-use chronik_model::{ClientListener, ClusterSpec};
+use chronik_model::ClusterSpec;
 use chronik_ports::http::{self, Access, BodyError};
 use chronik_ports::{BindError, bind_address, bind_loopback};
 use serde_json::Value;
@@ -73,7 +72,7 @@ pub fn start(
         .stack_size(STACK_BYTES)
         .spawn(move || runtime.block_on(work(store, requests)))?;
     let access = Access {
-        container_hosts: spec.containers.as_ref().map(ClientListener::hosts),
+        container_hosts: Some(spec.container_hosts()).filter(|hosts| !hosts.is_empty()),
         ..Access::default()
     };
     let routes = Router::new().fallback(respond).with_state(queue);
@@ -82,13 +81,8 @@ pub fn start(
 
 fn listen(spec: &ClusterSpec, local_port: u16) -> std::result::Result<Vec<TcpListener>, BindError> {
     let mut listeners = bind_loopback(local_port)?;
-    if let Some(containers) = &spec.containers {
-        for port in spec.container_registry_ports() {
-            let address = SocketAddr::from((containers.address, port));
-            if Some(address) != spec.ports.nodes[0].registry_address() {
-                listeners.push(bind_address(address)?);
-            }
-        }
+    for socket in spec.container_registry_sockets() {
+        listeners.push(bind_address(socket)?);
     }
     Ok(listeners)
 }

@@ -317,7 +317,7 @@ impl Supervisor {
             phases: self.phases.clone(),
             bootstrap: self.spec.bootstrap(),
             page_port: self.spec.ports.page,
-            container_bootstrap: self.spec.containers.as_ref().map(ClientListener::bootstrap),
+            container_bootstrap: self.spec.containers.first().map(ClientListener::bootstrap),
             nodes,
             faults: self.faults.clone(),
             leaderless_partitions: Vec::new(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_model::security::SecurityOptions;
 use chronik_model::{ClientListener, ClusterSpec, Engine, Settings, defaults};
-use chronik_ports::{PlanPolicy, PortLayout, RegistryPort, SearchPortUse};
+use chronik_ports::{PAGE_OFFSET, PlanPolicy, PortLayout, RegistryPort, SearchPortUse};
 use serde::{Deserialize, Serialize};
 
 use super::cluster_name::ClusterName;
@@ -51,7 +51,8 @@ pub struct LaunchRequest {
     pub client_links: bool,
     /// See [`ClientListener::can_be_bypassed`]. Only for an ephemeral cluster.
     pub direct_clients: bool,
-    pub containers: Option<ClientListener>,
+    /// The listeners for containers, without their ports.
+    pub containers: Vec<ClientListener>,
     /// The `--set` values. They override the stored settings of the cluster, and are stored too.
     pub settings: Settings,
     pub features: Features,
@@ -90,7 +91,7 @@ impl LaunchRequest {
             engine: None,
             client_links: false,
             direct_clients: false,
-            containers: None,
+            containers: Vec::new(),
             home: DataLocation::Default,
             ports: PlanPolicy::Default,
             kafka_ports: Vec::new(),
@@ -108,10 +109,33 @@ impl LaunchRequest {
     pub fn layout(&self) -> PortLayout {
         PortLayout {
             engine: self.engine.clone().unwrap_or_default(),
-            kafka: self.kafka_ports.clone(),
+            kafka: self.kafka_ports_on_loopback().to_vec(),
+            page: self
+                .published_bases()
+                .next()
+                .and_then(|base| base.checked_add(PAGE_OFFSET)),
             registry: self.features.registry.unwrap_or_default(),
             ..self.search.into()
         }
+    }
+
+    /// See [`ClientListener::published_base`].
+    pub(crate) fn published_bases(&self) -> impl Iterator<Item = u16> {
+        self.containers
+            .iter()
+            .filter_map(ClientListener::published_base)
+    }
+
+    /// [`Self::kafka_ports`], unless a listener on all addresses needs one of them. That listener then serves the
+    /// clients on this machine too.
+    pub(crate) fn kafka_ports_on_loopback(&self) -> &[u16] {
+        if self
+            .published_bases()
+            .any(|base| self.kafka_ports.contains(&base))
+        {
+            return &[];
+        }
+        &self.kafka_ports
     }
 
     /// Builds the launch request for a throwaway cluster that lasts for one command. The cluster uses a temporary

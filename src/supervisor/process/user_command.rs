@@ -243,8 +243,9 @@ fn killing_clients_of(cluster: &str) -> io::Result<ExitWatcher> {
     ExitWatcher::spawn(script, cluster)
 }
 
-/// Signals the process group that `root` leads, if any, and the descendants of `root` outside that group.
-fn signal_tree(root: u32, signal: Signal) {
+/// Signals the process group that `root` leads, if any, and the descendants of `root` outside that group. Blocks while it
+/// lists them.
+pub fn signal_tree(root: u32, signal: Signal) {
     let group = Pid::from_raw(root.cast_signed());
     let outside_group: Vec<Pid> = process_tree(root)
         .into_iter()

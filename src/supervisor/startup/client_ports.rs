@@ -1,13 +1,14 @@
 //! Reserves the ports of the relays for clients, on this machine and in its containers.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
-use chronik_model::defaults::WILDCARD_PORT_OFFSET;
-use chronik_model::{ClientListener, ClusterSpec, NodePorts, PortPlan, Service};
+use chronik_model::defaults::{FIRST_FORWARDED_PORT, PORT_STRIDE, WILDCARD_PORT_OFFSET};
+use chronik_model::{ClientListener, ClusterSpec, PortPlan, Service};
 use chronik_ports::{BindError, PortLease};
 
 use crate::api::LaunchRequest;
+use crate::state_dir::forwarder_dir::{ForwarderDir, ForwarderLockError};
 
 /// The distance from a node's Raft port to the first port after those of its services.
 const SPARE_PORT_OFFSET: u16 = Service::Registry as u16 + 1 - Service::Raft as u16;
@@ -20,39 +21,52 @@ pub(super) fn reserve(
     lease: &mut PortLease,
 ) -> Result<Vec<String>, BindError> {
     let mut notices = Vec::new();
-    let previous = std::mem::replace(&mut spec.containers, request.containers.clone());
-    let registry_ports = spec.container_registry_ports();
-    if let Some(listener) = &mut spec.containers {
-        notices.extend(drop_occupied_addresses(listener, &spec.ports));
-        listener.bootstrap_port = spec
-            .ports
-            .forwarded_port()
-            .map(|port| usual_port(listener.address, port))
-            .filter(|port| {
-                !is_occupied(listener.address, *port, &spec.ports) && !registry_ports.contains(port)
-            });
-        let fixed = &listener.bootstrap_ports() | &registry_ports;
-        for port in fixed
-            .iter()
-            .filter(|port| !is_occupied(listener.address, **port, &spec.ports))
-        {
-            lease.reserve_relay(listener.address, *port)?;
-        }
-        let ports = spec
-            .ports
-            .nodes
-            .iter()
-            .map(|node| reserve_for_node(lease, listener.address, node, &fixed));
-        listener.ports = ports.collect::<Result<_, _>>()?;
-        notices.push(format!("containers connect to {}", listener.bootstrap()));
-    } else if previous.is_some() {
+    if request.containers.is_empty() && !spec.containers.is_empty() {
         notices.push("the cluster no longer listens for containers".into());
+    }
+    spec.containers.clear();
+    for mut listener in request.containers.iter().cloned() {
+        if let Err(error) = lock_forwarder(&listener, lease) {
+            notices.push(format!(
+                "{} does not lead to this cluster, because {error}",
+                listener.bootstrap()
+            ));
+            continue;
+        }
+        notices.extend(drop_occupied_addresses(&mut listener, &spec.ports));
+        spec.containers.push(listener);
+    }
+    let mut taken = reserve_dialed_ports(spec, lease)?;
+    for index in 0..spec.containers.len() {
+        let registry = spec.registry_addresses(&spec.containers[index]);
+        let listener = &mut spec.containers[index];
+        if listener.forwarder.is_some() {
+            listener.dialed.schema_registry = registry;
+            reserve_behind_forwarder(listener, lease)?;
+        } else {
+            reserve_direct(listener, &mut taken, lease)?;
+        }
+        notices.push(describe(listener));
     }
     spec.client_links = request
         .client_links
         .then(|| client_links(spec, request, lease))
         .transpose()?;
     Ok(notices)
+}
+
+/// The ports that a new cluster with this many nodes must leave to its listeners for containers.
+pub(super) fn needed_on_loopback(request: &LaunchRequest, nodes: usize) -> Vec<u16> {
+    let dialed = request
+        .containers
+        .iter()
+        .filter(|listener| listener.forwarder.is_none() && includes_loopback(listener.address))
+        .flat_map(|listener| listener.dialed.all())
+        .map(|address| address.port);
+    let of_nodes = request
+        .published_bases()
+        .flat_map(|base| published_node_ports(base, nodes));
+    dialed.chain(of_nodes).collect()
 }
 
 fn client_links(
@@ -74,45 +88,141 @@ fn client_links(
     Ok(relays)
 }
 
+/// The ports of a compose network lead to one cluster at a time, so they are leased like those of this machine.
+fn lock_forwarder(
+    listener: &ClientListener,
+    lease: &mut PortLease,
+) -> Result<(), ForwarderLockError> {
+    if let Some(forwarder) = &listener.forwarder {
+        lease.hold_lock(ForwarderDir::new(&forwarder.directory).lock()?);
+    }
+    Ok(())
+}
+
 /// Docker Desktop forwards containers to loopback, where a port cannot advertise one host to them and another to local
 /// clients. Returns a notice for each such address.
 fn drop_occupied_addresses(listener: &mut ClientListener, plan: &PortPlan) -> Vec<String> {
-    let ip = listener.address;
-    let occupied = listener
+    let is_on_loopback = listener.forwarder.is_none() && listener.address == Ipv4Addr::LOCALHOST;
+    listener
         .dialed
         .kafka
-        .extract_if(.., |address| is_occupied(ip, address.port, plan));
-    occupied
-        .map(|address| format!("containers cannot use {address}, because that port of {ip} serves the clients on this machine (`ports` in chronik.toml)"))
+        .extract_if(.., |address| is_on_loopback && plan.contains(address.port))
+        .map(|address| format!("containers cannot use {address}, because that port of 127.0.0.1 serves the clients on this machine (`ports` in chronik.toml)"))
         .collect()
 }
 
-fn is_occupied(ip: Ipv4Addr, port: u16, plan: &PortPlan) -> bool {
-    (ip == Ipv4Addr::LOCALHOST || ip.is_unspecified()) && plan.contains(port)
-}
-
-/// The port on `ip` that corresponds to this port on loopback.
-fn usual_port(ip: Ipv4Addr, loopback_port: u16) -> u16 {
-    if ip.is_unspecified() {
-        loopback_port + WILDCARD_PORT_OFFSET
-    } else {
-        loopback_port
+/// Reserves the ports that containers are configured with. Returns all ports that are now in use on their address.
+fn reserve_dialed_ports(
+    spec: &ClusterSpec,
+    lease: &mut PortLease,
+) -> Result<BTreeSet<u16>, BindError> {
+    let mut taken = BTreeSet::new();
+    let direct = spec
+        .containers
+        .iter()
+        .filter(|listener| listener.forwarder.is_none());
+    for listener in direct {
+        let ip = listener.address;
+        if includes_loopback(ip) {
+            taken.extend(spec.ports.all().map(|planned| planned.port));
+        }
+        for port in listener.bootstrap_ports() {
+            taken.insert(lease.reserve_relay(ip, port)?);
+        }
+        let registry = spec.container_registry_sockets();
+        for port in registry.iter().map(SocketAddr::port) {
+            if taken.insert(port) {
+                lease.reserve_relay(ip, port)?;
+            }
+        }
     }
+    Ok(taken)
 }
 
 /// A node gets the same port at each start if it can, because running containers remember it.
-fn reserve_for_node(
+fn reserve_direct(
+    listener: &mut ClientListener,
+    taken: &mut BTreeSet<u16>,
     lease: &mut PortLease,
-    ip: Ipv4Addr,
-    node: &NodePorts,
-    fixed: &BTreeSet<u16>,
-) -> Result<u16, BindError> {
-    let usual = usual_port(ip, node.kafka);
-    if !fixed.contains(&usual) && !is_occupied(ip, usual, lease.plan()) {
-        return lease.reserve_relay(ip, usual);
+) -> Result<(), BindError> {
+    let plan = lease.plan().clone();
+    let ip = listener.address;
+    let offset = if ip.is_unspecified() {
+        WILDCARD_PORT_OFFSET
+    } else {
+        0
+    };
+    let usual_ports: Vec<_> = match listener.published_base() {
+        Some(base) if plan.nodes.len() == 1 => {
+            listener.ports = vec![base];
+            return Ok(());
+        }
+        Some(base) => published_node_ports(base, plan.nodes.len()).collect(),
+        None => plan.nodes.iter().map(|node| node.kafka + offset).collect(),
+    };
+    let mut reserve = |usual: u16, spare: u16| {
+        if taken.insert(usual) {
+            return lease.reserve_relay(ip, usual);
+        }
+        let spare = if taken.insert(spare) { spare } else { 0 };
+        lease
+            .reserve_relay(ip, spare)
+            .or_else(|_taken| lease.reserve_relay(ip, 0))
+    };
+    listener.bootstrap_port = plan
+        .forwarded_port()
+        .filter(|_| listener.dialed.kafka.is_empty())
+        .map(|port| reserve(port + offset, plan.page + 1))
+        .transpose()?;
+    listener.ports = (plan.nodes.iter().zip(usual_ports))
+        .map(|(node, usual)| reserve(usual, node.raft + SPARE_PORT_OFFSET))
+        .collect::<Result<_, _>>()?;
+    Ok(())
+}
+
+/// The kernel chooses all ports on this machine, so they cannot clash. The ports in the compose network are always the same.
+fn reserve_behind_forwarder(
+    listener: &mut ClientListener,
+    lease: &mut PortLease,
+) -> Result<(), BindError> {
+    let nodes = lease.plan().nodes.len();
+    listener.bootstrap_port = Some(lease.reserve_relay(listener.address, 0)?);
+    listener.ports = (0..nodes)
+        .map(|_| lease.reserve_relay(listener.address, 0))
+        .collect::<Result<_, _>>()?;
+    if let Some(forwarder) = &mut listener.forwarder {
+        let port = lease.reserve_relay(*forwarder.gateway.ip(), 0)?;
+        forwarder.gateway.set_port(port);
+        forwarder.node_ports = (FIRST_FORWARDED_PORT..)
+            .filter(|port| listener.dialed.all().all(|address| address.port != *port))
+            .take(nodes)
+            .collect();
     }
-    let spare = Some(node.raft + SPARE_PORT_OFFSET).filter(|port| !fixed.contains(port));
-    lease
-        .reserve_relay(ip, spare.unwrap_or(0))
-        .or_else(|_taken| lease.reserve_relay(ip, 0))
+    Ok(())
+}
+
+/// A port beyond the highest one becomes 0, for which the kernel chooses one.
+fn published_node_ports(base: u16, nodes: usize) -> impl Iterator<Item = u16> {
+    (1..)
+        .take(nodes)
+        .map(move |id| base.checked_add(id * PORT_STRIDE).unwrap_or(0))
+}
+
+fn includes_loopback(ip: Ipv4Addr) -> bool {
+    ip == Ipv4Addr::LOCALHOST || ip.is_unspecified()
+}
+
+fn describe(listener: &ClientListener) -> String {
+    let bootstrap = listener.bootstrap();
+    if !listener.address.is_unspecified() {
+        return format!("containers connect to {bootstrap}");
+    }
+    if listener.bootstrap_ports().is_empty() {
+        return format!("clients connect to {bootstrap}");
+    }
+    let ports: Vec<_> = listener.ports.iter().map(u16::to_string).collect();
+    format!(
+        "clients connect to {bootstrap}, and then to the ports {}",
+        ports.join(", ")
+    )
 }

@@ -4,7 +4,6 @@
 //! A stored cluster keeps its nodes, and its ports unless it is stopped and the request names others.
 //! A request that contradicts it is rejected.
 
-use std::net::Ipv4Addr;
 use std::path::Path;
 
 use chronik_model::defaults::{
@@ -141,6 +140,7 @@ async fn spec_with_ports(
         let acquired = acquire(user_dirs, &locks, request)?;
         notices.extend(
             moved(&acquired)
+                .filter(|_| request.published_bases().next().is_none())
                 .into_iter()
                 .chain(loss_of_one(nodes(request))),
         );
@@ -179,7 +179,7 @@ pub(super) fn next_ports(
     let of_later_nodes = spec.ports.nodes[1..].iter().map(|node| node.kafka);
     let has_kafka_ports = std::iter::once(spec.ports.bootstrap)
         .chain(of_later_nodes)
-        .zip(&request.kafka_ports)
+        .zip(request.kafka_ports_on_loopback())
         .all(|(stored, asked)| stored == *asked);
     let search = if spec.has_search {
         SearchPortUse::On
@@ -188,7 +188,7 @@ pub(super) fn next_ports(
     };
     let layout = PortLayout {
         engine: spec.engine.clone(),
-        kafka: request.kafka_ports.clone(),
+        kafka: request.kafka_ports_on_loopback().to_vec(),
         page: Some(spec.ports.page).filter(|page| {
             request.ports == PlanPolicy::RandomExceptPage && !request.kafka_ports.contains(page)
         }),
@@ -332,21 +332,20 @@ pub(super) fn acquire(
         .filter(|spec| !spec.ephemeral)
         .map(|spec| spec.ports)
         .collect();
-    let dialed_on_loopback = request
-        .containers
-        .iter()
-        .filter(|listener| listener.address == Ipv4Addr::LOCALHOST)
-        .flat_map(|listener| listener.dialed.all());
     let layout = PortLayout {
         avoided: plans
             .iter()
             .flat_map(PortPlan::all)
             .map(|planned| planned.port)
-            .chain(dialed_on_loopback.map(|address| address.port))
+            .chain(client_ports::needed_on_loopback(request, nodes(request)))
             .collect(),
         ..request.layout()
     };
-    let acquired = chronik_ports::acquire(locks, nodes(request), &layout, request.ports);
+    let policy = match request.ports {
+        PlanPolicy::RandomExceptPage if layout.page.is_some() => PlanPolicy::Random,
+        policy => policy,
+    };
+    let acquired = chronik_ports::acquire(locks, nodes(request), &layout, policy);
     acquired.map_err(|error| match conflict(user_dirs, None, error) {
         StartError::PortTaken(it) if layout.fixed_base_port(it.taken.service).is_some() => {
             StartError::FixedPortTaken(it)
@@ -387,7 +386,7 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         settings: Settings::default(),
         direct: false,
         client_links: None,
-        containers: None,
+        containers: Vec::new(),
         security: Security::default(),
         engine: request.engine.clone().unwrap_or_default(),
         ephemeral: request.home == DataLocation::Ephemeral,

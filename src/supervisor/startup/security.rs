@@ -42,11 +42,7 @@ pub(super) fn apply(
         return Ok(notice);
     }
     let mut hosts = Vec::from(HOSTS.map(String::from));
-    hosts.extend(
-        spec.containers
-            .iter()
-            .flat_map(chronik_model::ClientListener::hosts),
-    );
+    hosts.extend(spec.container_hosts());
     let certificates = match stored.certificates {
         _ if !options.tls => None,
         Some(kept) if hosts.iter().all(|host| kept.hosts.contains(host)) => Some(kept),

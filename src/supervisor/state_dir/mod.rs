@@ -15,6 +15,7 @@
 mod catalog;
 mod claim;
 pub(crate) mod disk_faults;
+pub(crate) mod forwarder_dir;
 mod identity;
 mod link;
 pub(crate) mod log_rotation;

@@ -41,7 +41,7 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         settings: Settings::default(),
         direct: false,
         client_links: None,
-        containers: None,
+        containers: Vec::new(),
         engine: chronik_model::Engine::Own,
         ephemeral,
     }

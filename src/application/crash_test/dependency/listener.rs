@@ -20,10 +20,14 @@ pub(crate) struct RelayListener {
 }
 
 impl RelayListener {
-    /// Listens on loopback. Fails if the port is taken.
-    pub(crate) fn start(dependency: &Dependency, relay: DependencyRelay) -> io::Result<Self> {
+    /// Listens on `address`. Fails if the port is taken.
+    pub(crate) fn start(
+        dependency: &Dependency,
+        address: Ipv4Addr,
+        relay: DependencyRelay,
+    ) -> io::Result<Self> {
         let runtime = RelayRuntime::open("dependency-relay")?;
-        let first = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, dependency.relay_port()))?;
+        let first = std::net::TcpListener::bind((address, dependency.relay_port()))?;
         let port = first.local_addr()?.port();
         // Some clients try only `::1` for localhost, and some hosts have no IPv6.
         let second = match std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)) {
@@ -109,7 +113,8 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let dependency = Dependency::parse("URL", |_| Some(address.clone())).unwrap();
         let relay = DependencyRelay::default();
-        let relay_listener = RelayListener::start(&dependency, relay.clone()).unwrap();
+        let relay_listener =
+            RelayListener::start(&dependency, Ipv4Addr::LOCALHOST, relay.clone()).unwrap();
         let client = TcpStream::connect(("127.0.0.1", relay_listener.port))
             .await
             .unwrap();

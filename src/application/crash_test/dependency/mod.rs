@@ -6,9 +6,11 @@ mod postgres;
 mod protocol;
 mod relay;
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use chronik_model::HostPort;
 pub(super) use listener::RelayListener;
 pub(super) use protocol::Protocol;
 use regex::Regex;
@@ -60,12 +62,26 @@ pub struct Dependency {
 enum Redirect {
     /// The service is configured for this port.
     Port(u16),
-    /// The service gets a variable with the relay's port between these texts.
-    Variable {
-        name: String,
-        before: String,
-        after: String,
-    },
+    Variable(AddressVariable),
+}
+
+/// A variable from which the service takes the address of a dependency.
+#[derive(Clone)]
+struct AddressVariable {
+    name: String,
+    value: String,
+    host: HostPlace,
+    /// Empty, and behind the host, if the value relies on a default port.
+    port: Range<usize>,
+}
+
+#[derive(Clone)]
+enum HostPlace {
+    InValue(Range<usize>),
+    /// The name of a second variable, such as `DB_HOST` beside `DB_PORT`.
+    Variable(String),
+    /// The service connects to localhost.
+    Implied,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -93,7 +109,29 @@ impl Dependency {
         if LIBPQ_HOST.is_match(&value) && value.contains("dbname=") && !value.contains("port=") {
             value.push_str(" port=5432");
         }
-        Self::of_variable(text, &value).ok_or_else(|| DependencyError::NoAddress(text.into()))
+        let dependency = Self::of_variable(text, &value)
+            .ok_or_else(|| DependencyError::NoAddress(text.into()))?;
+        Ok(dependency.with_host_variable(lookup))
+    }
+
+    fn with_host_variable(mut self, lookup: impl Fn(&str) -> Option<String>) -> Self {
+        if let Redirect::Variable(variable) = &mut self.redirect
+            && matches!(variable.host, HostPlace::Implied)
+            && let Some(name) = variable
+                .name
+                .strip_suffix("PORT")
+                .map(|prefix| format!("{prefix}HOST"))
+            && let Some(host) = lookup(&name).filter(|host| HostPort::is_host(host))
+        {
+            variable.host = HostPlace::Variable(name);
+            self.host = host;
+        }
+        self
+    }
+
+    /// The server that a URL names; `None` if it has no address.
+    pub fn of_url(url: &str) -> Option<Self> {
+        Self::parse("URL", |_| Some(url.to_owned())).ok()
     }
 
     fn of_ports(text: &str) -> Option<Self> {
@@ -116,24 +154,15 @@ impl Dependency {
                 host?.end()..host?.end(),
             ),
         };
-        let mut before = value[..place.start].to_owned();
-        before.extend(place.is_empty().then_some(':'));
-        let mut after = value[place.end..].to_owned();
-        // A certificate may be for the name localhost.
-        if let Some(host) = host.filter(|host| host.as_str() != LOCALHOST) {
-            match host.start().checked_sub(place.end) {
-                Some(start) => after.replace_range(start..start + host.len(), LOOPBACK),
-                None => before.replace_range(host.range(), LOOPBACK),
-            }
-        }
         Some(Self {
             host: host.map_or(LOCALHOST, |host| host.as_str()).to_owned(),
             port,
-            redirect: Redirect::Variable {
+            redirect: Redirect::Variable(AddressVariable {
                 name: name.to_owned(),
-                before,
-                after,
-            },
+                value: value.to_owned(),
+                host: host.map_or(HostPlace::Implied, |host| HostPlace::InValue(host.range())),
+                port: place,
+            }),
         })
     }
 
@@ -141,7 +170,19 @@ impl Dependency {
     pub fn variable_name(&self) -> Option<&str> {
         match &self.redirect {
             Redirect::Port(_) => None,
-            Redirect::Variable { name, .. } => Some(name),
+            Redirect::Variable(variable) => Some(&variable.name),
+        }
+    }
+
+    /// The name of its variable, if that has only a port, so that the relay has to be on localhost.
+    pub(super) fn variable_without_host(&self) -> Option<&str> {
+        match &self.redirect {
+            Redirect::Variable(AddressVariable {
+                name,
+                host: HostPlace::Implied,
+                ..
+            }) => Some(name),
+            _ => None,
         }
     }
 
@@ -167,20 +208,46 @@ impl Dependency {
     pub(super) fn relay_port(&self) -> u16 {
         match self.redirect {
             Redirect::Port(port) => port,
-            Redirect::Variable { .. } => 0,
+            Redirect::Variable(_) => 0,
         }
     }
 
-    /// The variable that points the service at a relay on this port.
-    pub(super) fn variable(&self, relay_port: u16) -> Option<(&str, String)> {
-        match &self.redirect {
-            Redirect::Port(_) => None,
-            Redirect::Variable {
-                name,
-                before,
-                after,
-            } => Some((name, format!("{before}{relay_port}{after}"))),
+    /// The host at which a service on this machine reaches the relay. A certificate may be for the name localhost.
+    pub(super) fn local_relay_host(&self) -> &'static str {
+        if self.host == LOCALHOST {
+            LOCALHOST
+        } else {
+            LOOPBACK
         }
+    }
+
+    /// The names and values of the variables that point the service at another address.
+    pub(super) fn variables(&self, host: &str, port: u16) -> Vec<(String, String)> {
+        match &self.redirect {
+            Redirect::Port(_) => Vec::new(),
+            Redirect::Variable(variable) => variable.pointed_at(host, port),
+        }
+    }
+}
+
+impl AddressVariable {
+    fn pointed_at(&self, host: &str, port: u16) -> Vec<(String, String)> {
+        let colon = if self.port.is_empty() { ":" } else { "" };
+        let mut edits = vec![(self.port.clone(), format!("{colon}{port}"))];
+        let mut variables = Vec::new();
+        match &self.host {
+            HostPlace::InValue(place) => edits.push((place.clone(), host.to_owned())),
+            HostPlace::Variable(name) => variables.push((name.clone(), host.to_owned())),
+            HostPlace::Implied => {}
+        }
+        // An edit moves the text behind it.
+        edits.sort_by_key(|(place, _)| Reverse(place.start));
+        let mut value = self.value.clone();
+        for (place, text) in edits {
+            value.replace_range(place, &text);
+        }
+        variables.push((self.name.clone(), value));
+        variables
     }
 }
 
@@ -221,8 +288,27 @@ mod tests {
         ] {
             let dependency = Dependency::parse("URL", |_| Some(value.into())).unwrap();
             assert_eq!(dependency.address(), address);
-            assert_eq!(dependency.variable(7), Some(("URL", redirected.into())));
+            let variables = dependency.variables(dependency.local_relay_host(), 7);
+            assert_eq!(variables, [("URL".into(), redirected.into())]);
         }
+    }
+
+    #[test]
+    fn a_port_takes_its_host_from_the_variable_beside_it() {
+        let lookup = |name: &str| match name {
+            "DB_PORT" => Some("5432".into()),
+            "DB_HOST" => Some("db".into()),
+            _ => None,
+        };
+        let dependency = Dependency::parse("DB_PORT", lookup).unwrap();
+        assert_eq!(dependency.address(), "db:5432");
+        assert_eq!(
+            dependency.variables("relay", 7),
+            [
+                ("DB_HOST".into(), "relay".into()),
+                ("DB_PORT".into(), "7".into())
+            ]
+        );
     }
 
     #[test]

@@ -63,8 +63,8 @@ pub(super) async fn start_and_find_inputs(harness: &mut Harness<'_>) -> Outcome 
         .waiting_for
         .send_replace("the service to fetch a topic".into());
     for _ in 0..MAX_STARTS {
-        let began = Instant::now();
         harness.spawn().await?;
+        let began = Instant::now();
         match watch_start(harness).await? {
             StartOutcome::LackedTopic => harness.stop().await?,
             StartOutcome::TimedOut => break,

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 
 use chronik_supervisor::{GRACE_PERIOD, ServiceFault};
 use nix::sys::signal::Signal;
+use tokio::time::{Instant, sleep};
 
-use super::{Harness, Load};
+use super::{Harness, Load, TICK};
 use crate::crash_test::dependency::DependencyRelay;
-use crate::crash_test::error::{CrashTestError, Outcome, RoundEnd};
+use crate::crash_test::error::{CrashTestError, Outcome};
 use crate::crash_test::instances::Age;
 
 impl Harness<'_> {
@@ -19,7 +20,9 @@ impl Harness<'_> {
         self.before_start = self.environment.activity().await?;
         let number = self.instances.next_number();
         self.mark(&format!("start of instance {number}"));
+        let awaited = self.waiting_for.send_replace("the command to start".into());
         self.instances.add(self.launcher.start(number).await?);
+        self.waiting_for.send_replace(awaited);
         Ok(())
     }
 
@@ -52,21 +55,31 @@ impl Harness<'_> {
             .await
     }
 
-    /// Kills all instances. Ends the round if the service stays connected.
+    /// Kills all instances. Fails if a client stays connected.
     pub(crate) async fn kill(&mut self) -> Outcome {
         self.instances.kill_all().await?;
         self.record(ServiceFault::Kill).await?;
         // Messages that are held must not arrive afterwards.
         self.relays.iter().for_each(DependencyRelay::cut_off);
         self.relays.iter().for_each(DependencyRelay::heal);
-        let within = self.environment.properties().request_timeout;
-        let is_gone = |harness: &Self| harness.activity.open_connections == 0;
-        if !self.wait(Load::Idle, within, is_gone).await? {
-            return Err(RoundEnd::undecided(
-                "the service stayed connected after its command was killed, as in a container",
-            ));
-        }
+        self.confirm_disconnected().await?;
         self.remove_unassigned_members().await
+    }
+
+    /// Call this when no instance runs. Fails if a client stays connected, because no verdict is possible then.
+    pub(crate) async fn confirm_disconnected(&mut self) -> Result<(), CrashTestError> {
+        let deadline = Instant::now() + self.environment.properties().request_timeout;
+        loop {
+            let is_last_look = Instant::now() >= deadline;
+            self.activity = self.environment.activity().await?;
+            if self.activity.open_connections == 0 {
+                return Ok(());
+            }
+            if is_last_look {
+                return Err(CrashTestError::StillConnected);
+            }
+            sleep(TICK).await;
+        }
     }
 
     /// Kills all instances, drops what is held, and starts one instance.

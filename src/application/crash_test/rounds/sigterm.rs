@@ -33,6 +33,11 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
         harness.pass_time(Load::Steady, MOMENT).await?;
         terminate(harness).await?;
     }
+    if harness.instances.may_have_killed_children {
+        return Err(RoundEnd::not_tested(
+            "the container has several processes, and the test cannot see whether they were killed without a shutdown when the main one exited; a script should start the service with `exec`",
+        ));
+    }
     Ok(())
 }
 
@@ -67,7 +72,7 @@ async fn terminate(harness: &mut Harness<'_>) -> Outcome {
     harness.wait_until_started().await?;
     if was_killed {
         return Err(RoundEnd::not_tested(format!(
-            "the service still ran {} s after SIGTERM, and was killed; if a script starts it, start it with `exec`",
+            "the service still ran {} s after SIGTERM, and was killed; a script needs `exec` to pass the signal on, and process 1 of a container needs a handler or `init: true`",
             GRACE_PERIOD.as_secs()
         )));
     }

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::service::{ModelService, ServiceInstance};
-use crate::RunnerError;
+use crate::crash_test::CrashTestError;
 use crate::crash_test::launcher::{Launcher, Process};
 
 struct ModelProcess {
@@ -23,7 +23,7 @@ struct ModelProcess {
 
 #[async_trait(?Send)]
 impl Launcher for ModelService {
-    async fn start(&self, number: u32) -> Result<Box<dyn Process>, RunnerError> {
+    async fn start(&self, number: u32) -> Result<Box<dyn Process>, CrashTestError> {
         let is_frozen = watch::Sender::new(false);
         let sigterm = CancellationToken::new();
         let instance = ServiceInstance::new(self.clone(), number, is_frozen.subscribe());

@@ -15,11 +15,18 @@ use crate::cli::output::outcome::{Exit, Failure};
 const OUTPUT_LINES: usize = 10;
 
 pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic) -> Failure {
-    if let CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) =
-        error
-    {
-        return error.into();
-    }
+    let error = match error {
+        CrashTestError::Control(error) | CrashTestError::Runner(RunnerError::Control(error)) => {
+            return error.into();
+        }
+        CrashTestError::Container(error) => {
+            return log_excerpt(log)
+                .into_iter()
+                .fold(error.into(), Failure::fact);
+        }
+        CrashTestError::StillConnected => return still_connected(&error),
+        other => other,
+    };
     let Some(hint) = hint(&error, log) else {
         return Failure::new(Exit::Unknown, "UNKNOWN", error.to_string());
     };
@@ -33,11 +40,19 @@ pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic
         .fold(failure, Failure::fact)
 }
 
+fn still_connected(error: &CrashTestError) -> Failure {
+    Failure::new(Exit::Unknown, "UNKNOWN", error.to_string())
+        .hint("if your command starts the service elsewhere, the service still runs: stop it. Then test the service itself, or give `docker run` or `docker compose up SERVICE` directly, without a script or sudo")
+        .hint("if another program uses the cluster, stop that; `docker compose up --no-deps SERVICE` starts no other service")
+}
+
 /// `None` for an error of the cluster or of a check.
 fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
     Some(match error {
         CrashTestError::Control(_)
         | CrashTestError::Runner(RunnerError::Control(_))
+        | CrashTestError::Container(_)
+        | CrashTestError::StillConnected
         | CrashTestError::Cluster(_)
         | CrashTestError::TimedOut(_)
         | CrashTestError::Check(_) => return None,
@@ -82,7 +97,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "try it by hand with FEED_FIRST=123456789 FEED_COUNT=1; if that id is too long, choose another with --first-id; for a slow start, raise --timeout"
         }
         CrashTestError::DependencyDown { .. } => {
-            "start it first; in RELAY_PORT:PORT, its own port is the second"
+            "start it first; in RELAY_PORT:PORT, its own port is the second; with Docker Desktop, its container must publish that port"
         }
         CrashTestError::RelayPort { .. } => "the first port of --dependency must be a free one",
         CrashTestError::Runner(RunnerError::Process(_)) | CrashTestError::Process(_) => {

@@ -1,5 +1,6 @@
 //! `crash-test -- CMD`: runs a service on an ephemeral cluster, one round for each fault.
 
+mod container;
 mod failure;
 mod rounds;
 mod service_log;
@@ -28,7 +29,6 @@ use crate::cli::context::container_options::ContainerArgs;
 use crate::cli::context::fault_names::round_of_crash_test;
 use crate::cli::context::postgres::postgres_settings;
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Failure};
 use crate::cli::output::printer::Printer;
 
@@ -43,6 +43,7 @@ CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It i
 again many times. The first round that fails ends the test, and is explained in report/report.html.
 Without --feed and --expect, the test guesses the inputs and the outputs. The table [crash-test] of
 chronik.toml can hold these options.
+If CMD is `docker run` or `docker compose up SERVICE`, the faults hit the container.
 The output of CMD is in report/service.log.
 Each instance has a number in $CHRONIK_INSTANCE and a free port in $CHRONIK_INSTANCE_PORT;
 the second one also has that port in $PORT and $SERVER_PORT.
@@ -55,6 +56,7 @@ Exit codes:
 
 Examples:
   chronik-dev crash-test -- ./service
+  chronik-dev crash-test --dependency DATABASE_URL -- docker compose up billing
   chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => postgres:invoices.order_id' --dependency DATABASE_URL -- npm start"
 )]
 pub(crate) struct Args {
@@ -117,6 +119,7 @@ pub(crate) fn run(printer: &Printer, mut args: Args) -> CommandResult {
     args.complete_from(&project)?;
     args.options.avoid_running_cluster(printer, &mut project);
     args.options.allow_failover(printer, &mut project);
+    let container = container::inspect(printer, &mut args, &mut project)?;
     let request = args.request(printer, &project)?;
     let feed = args.feed()?;
     args.adapt_topics(printer, &mut project, &feed);
@@ -124,6 +127,7 @@ pub(crate) fn run(printer: &Printer, mut args: Args) -> CommandResult {
     let mut test_run = TestRun {
         args,
         project,
+        container,
         request,
         feed,
         log,
@@ -148,21 +152,30 @@ impl Args {
         Failure::system(doing, source).hint("choose another directory with --report")
     }
 
-    fn dependencies(&self) -> Result<Vec<Dependency>, Failure> {
-        self
+    fn dependencies(
+        &self,
+        lookup: impl Fn(&str) -> Option<String>,
+    ) -> Result<Vec<Dependency>, Failure> {
+        let parsed: Result<_, _> = self
             .dependency
             .iter()
-            .map(|text| Dependency::parse(text, environment::variable)).collect::<Result<_, _>>().map_err(|error| {
+            .map(|text| Dependency::parse(text, &lookup))
+            .collect();
+        parsed.map_err(|error| {
             Failure::usage(error.to_string()).hint("export the variable and give its name, or let the service connect to port 5433 with --dependency 5433:5432")
         })
     }
 
-    fn verdict_options(&self, dependencies: &[Dependency]) -> VerdictOptions {
+    fn verdict_options(
+        &self,
+        dependencies: &[Dependency],
+        lookup: impl Fn(&str) -> Option<String>,
+    ) -> VerdictOptions {
         let mut options = self.verdict.options();
         // A guess searches only a database that the user has named.
         let fallback = (!options.rules.is_empty()).then_some(verdict::DATABASE_URL);
         let variables = dependencies.iter().filter_map(Dependency::variable_name);
-        options.postgres = postgres_settings(variables.chain(fallback));
+        options.postgres = postgres_settings(variables.chain(fallback), lookup);
         for dependency in dependencies {
             options.postgres.url = options
                 .postgres
@@ -290,7 +303,7 @@ impl Args {
             .has(Capability::OwnSettings)
             .then_some(defaults::LIKE_KAFKA);
         Ok(LaunchRequest {
-            containers: self.containers.listener(printer, project, None)?,
+            containers: self.containers.listeners(printer, project, &[])?,
             settings: options.settings(&engine, slow_failover)?,
             client_links: true,
             direct_clients: true,

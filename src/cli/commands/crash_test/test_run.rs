@@ -2,23 +2,26 @@
 
 use chronik_application::CommandSpec;
 use chronik_application::crash_test::{
-    CrashTest, CrashTestPlan, FeedPlan, Round, RoundChoice, SHORT_FIRST_ID, STEP_TIMEOUT,
-    blame_long_ids, may_reject_long_ids,
+    ContainerService, CrashTest, CrashTestPlan, Dependency, FeedPlan, HostView, Round, RoundChoice,
+    SHORT_FIRST_ID, STEP_TIMEOUT, Service, blame_long_ids, may_reject_long_ids,
 };
 use chronik_application::report::ApplicationReport;
-use chronik_model::without_passwords;
+use chronik_model::rule::{Rule, Side};
+use chronik_model::{ClusterSpec, without_passwords};
 use chronik_project::Project;
 use chronik_supervisor::{
     LaunchRequest, ProcessGroup, StdoutTarget, TerminationSignals, UserCommand,
 };
 
 use super::Args;
+use super::container::warn_of_leftovers;
 use super::failure::failure;
 use super::rounds::run_rounds;
 use super::service_log::ServiceLog;
 use crate::cli::commands::run;
 use crate::cli::context::cluster::Cluster;
 use crate::cli::context::launch;
+use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure, termination_signals};
 use crate::cli::output::printer::Printer;
 
@@ -26,6 +29,8 @@ use crate::cli::output::printer::Printer;
 pub(super) struct TestRun {
     pub args: Args,
     pub project: Project,
+    /// `None` if the service runs on this machine.
+    pub container: Option<ContainerService>,
     pub request: LaunchRequest,
     pub feed: FeedPlan,
     pub log: ServiceLog,
@@ -82,16 +87,25 @@ async fn test_on_new_cluster(
         launch::start_with_project(printer, &test_run.request, &test_run.project).await?;
     ready.print_warnings(printer);
     let failed = |source| Failure::system("cannot watch the processes of the service", &source);
-    let reaper = UserCommand::start_watchdog(test_run.request.cluster.as_str()).map_err(failed)?;
+    let cluster = test_run.request.cluster.as_str();
+    let mut watchdogs = vec![UserCommand::start_watchdog(cluster).map_err(failed)?];
+    if let Some(container) = &test_run.container {
+        watchdogs.push(container.start_watchdog(cluster).map_err(failed)?);
+    }
     let report = tokio::select! {
         report = Box::pin(test(printer, test_run)) => report,
         () = signals.next() => Err(Failure::interrupted()),
         () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
     };
-    if let Err(error) = reaper.run_cleanup().await {
-        printer.warn(format!(
-            "warning: cannot end the processes of the service: {error}"
-        ));
+    for watchdog in watchdogs {
+        if let Err(error) = watchdog.run_cleanup().await {
+            printer.warn(format!(
+                "warning: cannot end the processes of the service: {error}"
+            ));
+        }
+    }
+    if let Some(container) = &test_run.container {
+        warn_of_leftovers(printer, container, cluster).await;
     }
     launch::stop(printer, launched).await;
     report
@@ -104,34 +118,25 @@ async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport
     };
     let spec = cluster.spec()?;
     let handle = cluster.connect().await?;
-    let dependencies = args.dependencies()?;
+    let container = start_containers(printer, test_run, &spec).await?;
+    let plan = plan(test_run, container).await?;
     let log = &test_run.log;
     let stdout = log
         .file
         .try_clone()
         .map_err(|source| args.log_failure(&source))?;
-    let options = args.verdict_options(&dependencies);
     let command = CommandSpec {
         words: args.command.clone(),
         variables: run::variables(&spec),
         stdout: StdoutTarget::File(stdout),
         group: ProcessGroup::New,
     };
-    let plan = CrashTestPlan {
-        topics: args.topics(&test_run.feed, &options.rules),
-        feed: test_run.feed.clone(),
-        options,
-        rounds: RoundChoice {
-            only: args.only.clone(),
-            also: args.also.clone(),
-        },
-        dependencies,
-        reset: args.reset.clone(),
-        timeout: args.timeout.unwrap_or(STEP_TIMEOUT),
-        has_guessed_rules: false,
+    let service = Service {
+        command: &command,
+        container: test_run.container.as_ref(),
     };
     printer.print_progress("starting the service");
-    let report = match CrashTest::prepare(plan, &command, &handle, &spec).await {
+    let report = match CrashTest::prepare(plan, service, &handle, &spec).await {
         Ok(test) => run_rounds(printer, test).await,
         Err(error) => Err(error),
     };
@@ -156,6 +161,79 @@ async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport
         result.output = log.tail().unwrap_or_default();
     }
     Ok(report)
+}
+
+/// Starts what a service in a container depends on. `None` for a service on this machine.
+async fn start_containers(
+    printer: &Printer,
+    test_run: &TestRun,
+    spec: &ClusterSpec,
+) -> Result<Option<HostView>, Failure> {
+    let Some(container) = &test_run.container else {
+        return Ok(None);
+    };
+    let services = container.services_to_start();
+    if !services.is_empty() {
+        printer.print_progress(format!(
+            "starting the compose services {}",
+            services.join(", ")
+        ));
+    }
+    Ok(Some(container.start_dependencies(spec).await?))
+}
+
+/// A container's variable takes precedence over that of this process.
+async fn plan(test_run: &TestRun, container: Option<HostView>) -> Result<CrashTestPlan, Failure> {
+    let args = &test_run.args;
+    let lookup = |name: &str| {
+        let of_container = container.as_ref().and_then(|view| view.variable(name));
+        of_container.or_else(|| environment::variable(name))
+    };
+    let timeout = args.timeout.unwrap_or(STEP_TIMEOUT);
+    let mut dependencies = args.dependencies(lookup)?;
+    if let Some(view) = &container {
+        for dependency in &mut dependencies {
+            view.resolve(dependency)?;
+        }
+    }
+    let mut options = args.verdict_options(&dependencies, lookup);
+    if let Some(view) = &container {
+        let mut urls = Vec::from_iter(options.postgres.url.clone());
+        for url in urls_of_rules(&mut options.rules) {
+            *url = view.translate(url).unwrap_or_else(|| url.clone());
+            urls.push(url.clone());
+        }
+        let databases: Vec<_> = urls
+            .iter()
+            .filter_map(|url| Dependency::of_url(url))
+            .collect();
+        for server in dependencies.iter().chain(&databases) {
+            view.wait_until_open(server, timeout).await;
+        }
+    }
+    Ok(CrashTestPlan {
+        topics: args.topics(&test_run.feed, &options.rules),
+        feed: test_run.feed.clone(),
+        options,
+        rounds: RoundChoice {
+            only: args.only.clone(),
+            also: args.also.clone(),
+        },
+        dependencies,
+        reset: args.reset.clone(),
+        timeout,
+        has_guessed_rules: false,
+    })
+}
+
+fn urls_of_rules(rules: &mut [Rule]) -> impl Iterator<Item = &mut String> {
+    rules
+        .iter_mut()
+        .flat_map(|rule| std::iter::once(&mut rule.input).chain(&mut rule.outputs))
+        .filter_map(|side| match side {
+            Side::Column(column) => column.url.as_mut(),
+            Side::Topic(_) | Side::Command(_) => None,
+        })
 }
 
 /// This command, for one round.

@@ -17,7 +17,6 @@ use chronik_supervisor::{
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::disk;
-use crate::cli::context::container_options::{CONTAINER_HOST, container_bridge};
 use crate::cli::output::advice::{command, for_port};
 use crate::cli::output::render::first_few;
 
@@ -117,20 +116,8 @@ pub(super) fn check_machine(
         PortPlanOwner::New => findings.extend(port_plan(user_dirs, plan, None)),
     }
     findings.extend(disk::examine(&disks(user_dirs)));
-    findings.push(containers());
     findings.extend(leftovers(user_dirs));
     findings
-}
-
-fn containers() -> Finding {
-    let text = match container_bridge() {
-        Some((name, address)) => format!(
-            "`up --listen-containers` listens on {address} ({name}); on Linux, start containers with \
-             --add-host {CONTAINER_HOST}:host-gateway"
-        ),
-        None => "no bridge of Docker or Podman; `up --listen-containers` needs an address".into(),
-    };
-    Finding::good("containers", text)
 }
 
 /// Checks all running clusters of this user. Reports nodes that exited unexpectedly, partitions without a leader, and
@@ -408,7 +395,6 @@ mod tests {
         let checks: std::collections::BTreeSet<&str> =
             findings.iter().map(|finding| finding.check).collect();
         let expected = [
-            "containers",
             "disk space",
             "disk sync",
             "ipv6",

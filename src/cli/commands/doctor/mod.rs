@@ -1,6 +1,7 @@
 //! `doctor`: checks this machine for problems and prints a fix for each.
 
 mod checks;
+mod containers;
 mod disk;
 mod java;
 
@@ -51,6 +52,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         .or_else(|_none| default_plan())?;
     let mut findings = check_machine(&user_dirs(), &plan, plan_of);
     findings.push(java::check());
+    findings.push(block_on(async { Ok(containers::check().await) })?);
     findings.extend(block_on(async { Ok(outages(&user_dirs()).await) })?);
     let data: Value = findings.iter().map(json).collect();
     let lines: Vec<String> = findings

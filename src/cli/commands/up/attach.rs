@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use chronik_model::{ClientListener, ClusterSpec};
+use chronik_model::{ClientListener, ClusterSpec, HostPort};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
@@ -223,11 +223,15 @@ pub(super) fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Ve
     if request.client_links && spec.client_links.is_none() {
         words.push("--client-links".into());
     }
-    match (&request.containers, &spec.containers) {
-        (Some(asked), Some(open)) if is_served_by(asked, open, spec) => {}
-        (Some(asked), _) => words.push(format!("--listen-containers={}", asked.address)),
-        (None, Some(_)) if !spec.ephemeral => words.push("--listen-containers=false".into()),
-        (None, _) => {}
+    let is_open = |asked: &&ClientListener| {
+        spec.containers
+            .iter()
+            .any(|open| is_served_by(asked, open, spec))
+    };
+    if let Some(asked) = request.containers.iter().find(|asked| !is_open(asked)) {
+        words.push(format!("--listen-containers={}", asked.interface()));
+    } else if request.containers.is_empty() && !spec.containers.is_empty() && !spec.ephemeral {
+        words.push("--listen-containers=false".into());
     }
     if request
         .engine
@@ -242,10 +246,16 @@ pub(super) fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Ve
 fn is_served_by(asked: &ClientListener, open: &ClientListener, spec: &ClusterSpec) -> bool {
     // The start has dropped these addresses with a notice, and a restart would do so again.
     let is_occupied = |port| {
-        (open.address == Ipv4Addr::LOCALHOST || open.address.is_unspecified())
-            && spec.ports.contains(port)
+        open.forwarder.is_none() && open.address == Ipv4Addr::LOCALHOST && spec.ports.contains(port)
     };
-    let mut dialed = asked.dialed.clone();
-    dialed.kafka.retain(|address| !is_occupied(address.port));
-    asked.address == open.address && asked.host == open.host && dialed == open.dialed
+    let has_kafka =
+        |address: &HostPort| open.dialed.kafka.contains(address) || is_occupied(address.port);
+    let has_registry = |address| {
+        open.dialed.schema_registry.contains(address) || spec.ports.nodes[0].registry.is_none()
+    };
+    asked.interface() == open.interface()
+        && asked.forwarder.is_some() == open.forwarder.is_some()
+        && asked.host == open.host
+        && asked.dialed.kafka.iter().all(has_kafka)
+        && asked.dialed.schema_registry.iter().all(has_registry)
 }

@@ -224,17 +224,19 @@ impl Args {
             .like
             .and_then(|like| like.setting(printer, &running));
         // Ports on all addresses must be asked for at each start.
-        let stored_listener = stored
+        let stored_listeners: Vec<_> = stored
+            .into_iter()
             .filter(|spec| !spec.ephemeral)
-            .and_then(|spec| spec.containers)
-            .filter(|listener| !listener.address.is_unspecified());
+            .flat_map(|spec| spec.containers)
+            .filter(|listener| !listener.address.is_unspecified())
+            .collect();
         Ok(LaunchRequest {
             client_links: self.clients.client_links,
             direct_clients: false,
             containers: self
                 .clients
                 .containers
-                .listener(printer, project, stored_listener)?,
+                .listeners(printer, project, &stored_listeners)?,
             engine,
             cluster,
             kafka_ports: options.kafka_ports.clone(),

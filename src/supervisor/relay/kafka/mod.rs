@@ -7,12 +7,14 @@
 //!              rewrite      error responses, and the addresses of brokers
 //!              observer     turns messages into the events of `traffic`
 //!              bootstrap    passes a connection to the cluster's port on to a running node
+//!              gateway      passes the connections from a compose network on to the relays
 //!              deleted_topics  copies the logs of a topic before its deletion
 //! ```
 
 mod bootstrap;
 mod connection;
 mod deleted_topics;
+mod gateway;
 mod observer;
 pub(crate) mod recorder;
 mod result_codes;
@@ -39,6 +41,7 @@ use tokio::task::JoinSet;
 
 use self::bootstrap::BootstrapTarget;
 use self::connection::ActiveClientFault;
+use self::gateway::Gateway;
 use super::runtime::RelayRuntime;
 use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
 
@@ -59,6 +62,8 @@ pub(crate) struct ClientRelays {
     ready_ports: watch::Sender<Vec<u16>>,
     /// Empty while no node has a process.
     bootstrap_relays: JoinSet<()>,
+    /// Has a task if the cluster has a forwarder.
+    gateways: JoinSet<()>,
     /// The last field, because the tasks above run on it.
     runtime: RelayRuntime,
 }
@@ -80,7 +85,7 @@ pub(crate) fn no_client_links(cluster: &str) -> ControlError {
 
 impl ClientRelays {
     /// Starts the thread for the relays between clients and nodes; [`Self::listen`] opens their ports. Fails if the thread
-    /// cannot start.
+    /// or the gateway cannot start.
     pub(crate) fn start(spec: &ClusterSpec) -> io::Result<Self> {
         let listeners: Vec<_> = spec
             .client_links
@@ -89,7 +94,7 @@ impl ClientRelays {
             .cloned()
             .collect();
         let profile = BrokerProfile::of(spec);
-        Ok(Self {
+        let mut relays = Self {
             listeners,
             brokers: spec
                 .ports
@@ -112,8 +117,32 @@ impl ClientRelays {
                 .filter(|_| spec.client_links.is_none()),
             ready_ports: watch::Sender::default(),
             bootstrap_relays: JoinSet::new(),
+            gateways: JoinSet::new(),
             runtime: RelayRuntime::open("client-relays")?,
-        })
+        };
+        relays.open_gateways(spec)?;
+        Ok(relays)
+    }
+
+    fn open_gateways(&mut self, spec: &ClusterSpec) -> io::Result<()> {
+        let _entered = self.runtime.handle().enter();
+        for listener in &spec.containers {
+            let Some(forwarder) = &listener.forwarder else {
+                continue;
+            };
+            let socket = bind_address(forwarder.gateway.into()).map_err(io::Error::other)?;
+            let gateway = Arc::new(Gateway::announce(spec, listener, forwarder)?);
+            self.gateways.spawn(serve(
+                vec![socket],
+                Arc::clone(&self.slots),
+                move |client| {
+                    let gateway = Arc::clone(&gateway);
+                    // The client sees the error too, and reconnects.
+                    async move { drop(gateway.forward(client).await) }
+                },
+            ));
+        }
+        Ok(())
     }
 
     fn open_bootstrap_ports(&self) -> Result<JoinSet<()>, BindError> {

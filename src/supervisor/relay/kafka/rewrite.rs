@@ -236,9 +236,9 @@ pub(super) fn advertise_relays(response: &mut ResponseKind, listener: &ClientLis
     let mut changed = false;
     let mut set = |id: BrokerId, host: &mut StrBytes, port: &mut i32| {
         let node = NodeId::from_broker_id(id.0);
-        if let Some(relay) = node.and_then(|node| listener.ports.get(node.position())) {
+        if let Some(relay) = node.and_then(|node| listener.advertised_port(node)) {
             *host = listener.host.clone().into();
-            *port = (*relay).into();
+            *port = relay.into();
             changed = true;
         }
     };

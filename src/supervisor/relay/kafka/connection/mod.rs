@@ -112,7 +112,10 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<Opti
     let mut first = [0];
     let mut from_node = [0];
     tokio::select! {
-        peeked = client.peek(&mut first) => peeked?,
+        peeked = client.peek(&mut first) => if peeked? == 0 {
+            // A health check closes its connection without a request, and must not count as a client.
+            return Ok(None);
+        },
         // The node has exited, or has closed the idle connection.
         closed = node.peek(&mut from_node) => return closed.map(|_| None),
     };

@@ -1,0 +1,196 @@
+//! Translates the addresses that the service's container uses into those that work on this machine.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::ContainerError;
+use super::docker::{Container, Endpoint, POLL_PAUSE};
+use crate::crash_test::Dependency;
+
+/// The variables and the neighbors of the service's container, as this machine sees them.
+pub struct HostView {
+    pub(super) environment: BTreeMap<String, String>,
+    /// The running containers in the networks of the service.
+    pub(super) neighbors: Vec<Container>,
+    pub(super) networks: Vec<String>,
+    /// The names by which the container reaches this machine.
+    pub(super) host_aliases: Vec<String>,
+    /// False if the containers are in a virtual machine, so that only their published ports can be reached.
+    pub(super) can_reach_container_ips: bool,
+    /// Whether no network of the service leads to this machine.
+    pub(super) is_internal: bool,
+}
+
+impl HostView {
+    /// A variable of the container, in which the address of another container is replaced. `None` if it is not set.
+    pub fn variable(&self, name: &str) -> Option<String> {
+        let lookup = |name: &str| self.environment.get(name).cloned();
+        // A host and its port can be two variables, and only the one with the port is an address.
+        let mut translated = self
+            .environment
+            .keys()
+            .filter_map(|name| Dependency::parse(name, lookup).ok())
+            .filter_map(|dependency| {
+                let (host, port) = self.locate(&dependency.host, dependency.port)?;
+                Some(dependency.variables(&host, port))
+            })
+            .flatten();
+        let found = translated.find(|(other, _)| other == name);
+        found.map(|(_, value)| value).or_else(|| lookup(name))
+    }
+
+    /// A URL in which the address of a container is replaced; `None` if it has no such address.
+    pub fn translate(&self, url: &str) -> Option<String> {
+        let server = Dependency::of_url(url)?;
+        let (host, port) = self.locate(&server.host, server.port)?;
+        server
+            .variables(&host, port)
+            .pop()
+            .map(|(_name, value)| value)
+    }
+
+    /// Gives a dependency its address on this machine. Fails if the container could not reach a relay.
+    pub fn resolve(&self, dependency: &mut Dependency) -> Result<(), ContainerError> {
+        if self.is_internal {
+            return Err(ContainerError::InternalNetwork);
+        }
+        if let Some(name) = dependency.variable_without_host() {
+            return Err(ContainerError::NoHost(name.to_owned()));
+        }
+        if let Some((host, port)) = self.locate(&dependency.host, dependency.port) {
+            dependency.host = host;
+            dependency.port = port;
+        }
+        Ok(())
+    }
+
+    /// Waits at most `within` for a server in a container to open its port, because a new database first creates its files.
+    /// If the port stays closed, its first use reports that.
+    pub async fn wait_until_open(&self, server: &Dependency, within: Duration) {
+        let is_neighbor = self
+            .neighbors
+            .iter()
+            .any(|other| self.address_of(other) == Some(&server.host));
+        if self.can_reach_container_ips && !is_neighbor {
+            return;
+        }
+        let open = async {
+            while TcpStream::connect(server.address()).await.is_err() {
+                sleep(POLL_PAUSE).await;
+            }
+        };
+        timeout(within, open).await.unwrap_or_default();
+    }
+
+    /// `None` if the address needs no change, or cannot be reached.
+    fn locate(&self, host: &str, port: u16) -> Option<(String, u16)> {
+        let localhost = || String::from("localhost");
+        if self.host_aliases.iter().any(|own| own == host) {
+            return Some((localhost(), port));
+        }
+        let neighbor = self
+            .neighbors
+            .iter()
+            .find(|container| self.has_name(container, host))?;
+        if self.can_reach_container_ips {
+            Some((self.address_of(neighbor)?.clone(), port))
+        } else {
+            Some((localhost(), neighbor.published(port)?))
+        }
+    }
+
+    fn has_name(&self, container: &Container, host: &str) -> bool {
+        let mut aliases = self
+            .endpoints(container)
+            .flat_map(|endpoint| endpoint.aliases.iter().flatten());
+        container.short_name() == host
+            || container.config.hostname == host
+            || aliases.any(|alias| alias == host)
+    }
+
+    fn address_of<'a>(&'a self, container: &'a Container) -> Option<&'a String> {
+        self.endpoints(container)
+            .map(|endpoint| &endpoint.address)
+            .find(|address| !address.is_empty())
+    }
+
+    fn endpoints<'a>(&'a self, container: &'a Container) -> impl Iterator<Item = &'a Endpoint> {
+        let all = container.network_settings.networks.iter().flatten();
+        all.filter(|(network, _)| self.networks.contains(network))
+            .map(|(_, endpoint)| endpoint)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn view() -> HostView {
+        let database = json!({
+            "Id": "1", "Name": "/shop-db-1",
+            "State": {"Running": true, "Pid": 1, "ExitCode": 0, "Error": ""},
+            "Config": {"Hostname": "1"},
+            "NetworkSettings": {
+                "Networks": {
+                    "admin": {"IPAddress": "10.0.0.2", "Aliases": ["hidden"]},
+                    "shop_default": {"IPAddress": "172.18.0.2", "Aliases": ["db"]},
+                },
+                "Ports": {"5432/tcp": [{"HostPort": "15432"}], "80/tcp": null},
+            },
+        });
+        let environment = [
+            ("URL", "postgres://db:db@db/db"),
+            ("DB_HOST", "shop-db-1"),
+            ("DB_PORT", "5432"),
+            ("API", "http://host.docker.internal:81"),
+            ("OTHER", "hidden:5432"),
+        ];
+        HostView {
+            environment: environment
+                .map(|(name, value)| (name.into(), value.into()))
+                .into(),
+            neighbors: vec![serde_json::from_value(database).unwrap()],
+            networks: vec!["shop_default".into()],
+            host_aliases: vec!["host.docker.internal".into()],
+            can_reach_container_ips: true,
+            is_internal: false,
+        }
+    }
+
+    fn values(view: &HostView) -> [String; 5] {
+        ["URL", "DB_HOST", "DB_PORT", "API", "OTHER"].map(|name| view.variable(name).unwrap())
+    }
+
+    #[test]
+    fn the_name_of_a_neighbor_becomes_its_address() {
+        let expected = [
+            "postgres://db:db@172.18.0.2:5432/db",
+            "172.18.0.2",
+            "5432",
+            "http://localhost:81",
+            "hidden:5432",
+        ];
+        assert_eq!(values(&view()), expected);
+    }
+
+    #[test]
+    fn without_a_route_the_name_of_a_neighbor_becomes_its_published_port() {
+        let view = HostView {
+            can_reach_container_ips: false,
+            ..view()
+        };
+        let expected = [
+            "postgres://db:db@localhost:15432/db",
+            "localhost",
+            "15432",
+            "http://localhost:81",
+            "hidden:5432",
+        ];
+        assert_eq!(values(&view), expected);
+    }
+}

@@ -1,0 +1,268 @@
+//! A service that runs in a container.
+//!
+//! The user's command is not run as it is, because a signal would hit only Docker's client. The test derives a command for
+//! each instance from it, and labels the containers. It touches no other container, except that it starts and stops the
+//! compose services that the tested one needs.
+//!
+//! ```text
+//! command ──▶ ContainerService ─┬▶ compose     starts the forwarder and the database
+//!                               ├▶ host_view   finds the database from this machine
+//!                               └▶ launcher    starts and signals the instances
+//! ```
+
+mod command;
+mod compose;
+mod compose_config;
+mod docker;
+mod host_view;
+mod launcher;
+mod options;
+mod processes;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chronik_model::{ClientListener, ClusterSpec, DOCKER_HOST, without_passwords};
+use chronik_supervisor::ExitWatcher;
+
+pub use self::command::ContainerCommand;
+use self::compose::ComposeProject;
+use self::compose_config::{NetworkConfig, TestedService};
+use self::docker::{IMAGE_TIMEOUT, quoted};
+pub use self::host_view::HostView;
+pub(super) use self::launcher::ContainerLauncher;
+
+/// The containers of a test have this label, with the name of its cluster.
+const TEST_LABEL: &str = "dev.chronik.crash-test";
+/// Docker gives each container 10 s to stop, unless its service asks for more.
+const CLEANUP_TIMEOUT: Duration = Duration::from_mins(5);
+
+#[derive(Debug, thiserror::Error)]
+pub enum ContainerError {
+    #[error("the command must name exactly one service of the compose file")]
+    NotOneService,
+    #[error(
+        "the compose files lack the override, so the service would not reach the cluster of the test"
+    )]
+    NoOverride,
+    /// These are the names of the containers.
+    #[error("these containers run the service, a broker or another Kafka client, which would disturb the test: {}", .0.join(", "))]
+    ConflictingContainers(Vec<String>),
+    #[error(
+        "the container {0} is a broker from before the import, and the test would have to replace it"
+    )]
+    OldBroker(String),
+    #[error("the forwarders of the compose network do not lead to the cluster of the test")]
+    NotForwarded,
+    #[error("the compose service {service} {reason}")]
+    NotReady {
+        service: String,
+        reason: NotReadyReason,
+    },
+    #[error("another program has removed the container of the service during the test")]
+    Removed,
+    /// This is the message of the engine.
+    #[error("cannot start the container: {0}")]
+    NotStarted(String),
+    #[error(
+        "the service is only in internal networks, so it cannot reach the relay of a dependency"
+    )]
+    InternalNetwork,
+    #[error("{0} holds only a port, so the test cannot point the container at its relay")]
+    NoHost(String),
+    #[error("`{command}` has failed: {reason}")]
+    Command { command: String, reason: String },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum NotReadyReason {
+    #[error("has exited with code {0}")]
+    Exited(i32),
+    #[error("is unhealthy")]
+    Unhealthy,
+    #[error("has no health check")]
+    NoHealthCheck,
+    #[error("is not ready after {} s", .0.as_secs())]
+    TimedOut(Duration),
+}
+
+impl ContainerError {
+    fn command(words: &[String], reason: impl Display) -> Self {
+        Self::Command {
+            command: without_passwords(&quoted(words)),
+            reason: reason.to_string(),
+        }
+    }
+}
+
+/// What the test needs to know about a project whose brokers were replaced by forwarders.
+#[derive(Debug)]
+pub struct ProjectForwarder {
+    pub override_file: PathBuf,
+    /// The files that Compose reads without `-f`.
+    pub default_files: Vec<PathBuf>,
+    /// Each is a `HOST:PORT` that leads to the cluster.
+    pub addresses: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct ContainerService {
+    command: ContainerCommand,
+    /// `None` for `docker run`.
+    project: Option<ComposeProject>,
+    /// The variables that the compose file and the options set. Those of the image are not known.
+    environment: BTreeMap<String, String>,
+}
+
+impl ContainerService {
+    /// Reads the compose files, if the command has any, and changes no container. `lookup` returns a variable of this process.
+    /// Fails if Docker does not answer, or if a container would disturb the test.
+    pub async fn inspect(
+        command: ContainerCommand,
+        forwarder: Option<&ProjectForwarder>,
+        lookup: fn(&str) -> Option<String>,
+    ) -> Result<Self, ContainerError> {
+        command.docker.run(["version"]).await?;
+        let mut project = None;
+        let mut environment = BTreeMap::new();
+        if let Some(compose) = &command.compose {
+            let tested = TestedService {
+                name: &command.operands[0],
+                starts_dependencies: !command.options.has(&["--no-deps"]),
+                kafka_addresses: forwarder.map_or(&[], |forwarder| &forwarder.addresses),
+            };
+            let loaded = ComposeProject::load(compose, &command.docker, &tested, forwarder).await?;
+            environment = loaded.config.environment_of(tested.name);
+            project = Some(loaded);
+        }
+        let options = command.clone();
+        let of_options =
+            tokio::task::spawn_blocking(move || options.read_environment(lookup)).await;
+        environment.extend(of_options.unwrap_or_default());
+        Ok(Self {
+            command,
+            project,
+            environment,
+        })
+    }
+
+    /// Whether this is a service of an imported compose file.
+    pub fn has_forwarder(&self) -> bool {
+        self.project
+            .as_ref()
+            .is_some_and(|project| project.config.forwarders().next().is_some())
+    }
+
+    /// The compose services that [`Self::start_dependencies`] starts.
+    pub fn services_to_start(&self) -> Vec<&str> {
+        self.project
+            .iter()
+            .flat_map(ComposeProject::services_to_start)
+            .collect()
+    }
+
+    /// Starts a watchdog that removes the containers of the test on `cluster`, and stops the services that the test has
+    /// started. It also does so if this process is killed. Fails if its shell cannot start.
+    pub fn start_watchdog(&self, cluster: &str) -> io::Result<ExitWatcher> {
+        let docker = &self.command.docker;
+        let mut pass = docker.script_line(&[test_filter(cluster)], &["rm", "--force", "--volumes"]);
+        if let Some(project) = &self.project {
+            for service in self.services_to_start().into_iter().rev() {
+                pass += &docker.script_line(&project.service_filters(service), &["stop"]);
+            }
+        }
+        // The second pass finds a container that the engine was still creating during the first.
+        ExitWatcher::with_cleanup(&pass.repeat(2), CLEANUP_TIMEOUT)
+    }
+
+    /// The names of the containers of the test on `cluster`. Fails if Docker does not answer.
+    pub async fn test_containers(&self, cluster: &str) -> Result<Vec<String>, ContainerError> {
+        let containers = self
+            .command
+            .docker
+            .containers(&[test_filter(cluster)])
+            .await?;
+        Ok(containers
+            .iter()
+            .map(|container| container.short_name().to_owned())
+            .collect())
+    }
+
+    /// Builds the image if the command says so, and starts what the service depends on. Fails if the container could not
+    /// reach the cluster, or a service does not become ready.
+    pub async fn start_dependencies(&self, spec: &ClusterSpec) -> Result<HostView, ContainerError> {
+        let interface = self.listener(spec)?.interface();
+        let docker = &self.command.docker;
+        if let Some(project) = &self.project {
+            if self.command.options.has(&["--build"]) {
+                project
+                    .compose
+                    .run(["build", &self.command.operands[0]], IMAGE_TIMEOUT)
+                    .await?;
+            }
+            project.start_dependencies(docker).await?;
+        }
+        let networks = match self.compose_networks() {
+            Some(networks) => networks
+                .iter()
+                .map(|network| network.name.clone())
+                .collect(),
+            None => self.command.networks(),
+        };
+        let mut neighbors = Vec::new();
+        for network in &networks {
+            let filters = [format!("network={network}"), "status=running".into()];
+            neighbors.extend(docker.containers(&filters).await?);
+        }
+        let mut host_aliases = self.command.hosts_of_this_machine();
+        host_aliases.push(DOCKER_HOST.into());
+        Ok(HostView {
+            environment: self.environment.clone(),
+            neighbors,
+            networks,
+            host_aliases,
+            can_reach_container_ips: !interface.is_loopback(),
+            is_internal: self.compose_networks().is_some_and(|networks| {
+                !networks.is_empty() && networks.iter().all(|network| network.internal)
+            }),
+        })
+    }
+
+    /// The listener through which the container reaches the cluster. A service of an imported compose file uses its
+    /// forwarder. Any other container gets the listener that advertises no name of the project.
+    pub(super) fn listener<'a>(
+        &self,
+        spec: &'a ClusterSpec,
+    ) -> Result<&'a ClientListener, ContainerError> {
+        spec.containers
+            .iter()
+            .filter(|listener| listener.forwarder.is_some() == self.has_forwarder())
+            .min_by_key(|listener| listener.dialed.kafka.len())
+            .ok_or(ContainerError::NotForwarded)
+    }
+
+    /// The command that creates the container of an instance. See [`ContainerCommand::run_arguments`].
+    fn run_command(&self, number: u32, added: Vec<String>) -> Vec<String> {
+        let prefix = self
+            .project
+            .as_ref()
+            .map_or(&self.command.docker.0, |project| &project.compose);
+        prefix.words(self.command.run_arguments(number, added))
+    }
+
+    fn compose_networks(&self) -> Option<Vec<&NetworkConfig>> {
+        Some(
+            self.project
+                .as_ref()?
+                .config
+                .networks_of(&self.command.operands[0]),
+        )
+    }
+}
+
+fn test_filter(cluster: &str) -> String {
+    format!("label={TEST_LABEL}={cluster}")
+}

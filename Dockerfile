@@ -1,4 +1,4 @@
-# A cluster in one container. docs/install.md shows how to use it as a service container.
+# A cluster in one container, in place of a Kafka container. docs/image.md shows how to use it.
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -8,9 +8,11 @@ FROM debian:bookworm-slim
 # `run` finds the children of its command with pgrep.
 RUN apt-get update && apt-get install -y --no-install-recommends procps && rm -rf /var/lib/apt/lists/*
 COPY --from=build /source/target/release/chronik-dev /usr/local/bin/
+COPY packaging/entrypoint.sh /usr/local/bin/
 USER 1000
-# These ports are open only with CHRONIK_LISTEN_CONTAINERS=0.0.0.0, and have no authentication.
-EXPOSE 19092 19192 19292 19392
-HEALTHCHECK --interval=1s --retries=60 CMD ["chronik-dev", "status", "--exit-code"]
-ENTRYPOINT ["chronik-dev"]
+# Kafka, the browser page, and the Kafka ports of three nodes.
+EXPOSE 9092 9095 9192 9292 9392
+# This also requests Metadata on each port of CHRONIK_ADVERTISE.
+HEALTHCHECK --interval=2s --retries=30 CMD ["chronik-dev", "status", "--exit-code"]
+ENTRYPOINT ["entrypoint.sh"]
 CMD ["up", "--ephemeral"]

@@ -72,7 +72,8 @@ def rust():
     folder = INSTALLED / "library-rust"
     flags = ["--locked", "--target-dir", folder]
     run("cargo", "build", "--examples", *flags, cwd=LIBRARIES / "rust")
-    return Commands(["cargo", "test", *flags], ["--", "--ignored"], [folder / "debug/examples/holder"])
+    under_run = ["--", "--ignored", "cluster_of_run"]
+    return Commands(["cargo", "test", *flags], under_run, [folder / "debug/examples/holder"])
 
 
 def test(binary, library):

@@ -49,6 +49,18 @@ def once(folder, install):
             unfinished.rename(folder)
 
 
+def conda(program):
+    """Returns the path of a program, and installs conda-forge's package of that name if it is absent."""
+    if found := shutil.which(program):
+        return Path(found)
+    assert shutil.which("micromamba"), f"install {program}, or micromamba"
+    installed = INSTALLED / program / "bin" / program
+    with INSTALLING:
+        if not installed.exists():
+            run("micromamba", "create", "-y", "-p", installed.parent.parent, "-c", "conda-forge", program)
+    return installed
+
+
 def debian(program, package):
     def install(_folder, _version):
         need(program, package)

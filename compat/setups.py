@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import statistics
 import subprocess
 import tempfile
@@ -9,7 +10,7 @@ import time
 from functools import partial
 from pathlib import Path
 
-from registries import HERE, INSTALLED, PROGRAMS, need, once, run
+from registries import HERE, INSTALLED, PROGRAMS, conda, need, once, run
 
 QUICK = "flink|spring"
 ROUNDS = 15
@@ -38,7 +39,17 @@ def spring(binary):
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
         library = (HERE.parent / "libraries/java/src/main").rglob("*.java")
         Path(folder, "application.properties").write_text("spring.kafka.bootstrap-servers=127.0.0.1:1")
-        run("env", f"CHRONIK_BIN={binary}", *java("Spring", folder, *library), cwd=folder)
+        tests = java("Spring", folder, PROGRAMS / "SharedCluster.java", *library)
+        run("env", f"CHRONIK_BIN={binary}", *tests, cwd=folder)
+
+
+def workflow(_binary):
+    """Lints the recipe for GitHub Actions. Nothing here can run it."""
+    guide = (HERE.parent / "docs/test-setups.md").read_text()
+    with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
+        file.write(re.search(r"```yaml\n(name: .*?)```", guide, re.DOTALL)[1])
+        file.flush()
+        run(conda("actionlint"), file.name)
 
 
 def benchmark(binary):
@@ -70,5 +81,5 @@ def benchmark(binary):
 
 
 def cases(binary):
-    for case in flink, spring, benchmark:
+    for case in flink, spring, workflow, benchmark:
         yield case.__name__, partial(case, os.path.abspath(binary))

@@ -32,6 +32,10 @@ public class Spring {
     }
 
     public static void main(String[] arguments) {
-        ConsoleLauncher.main("execute", "--fail-if-no-tests", "--select-class", Spring.class.getName());
+        ConsoleLauncher.main(
+                "execute", "--fail-if-no-tests",
+                "--select-class", Spring.class.getName(),
+                "--select-class", SharedCluster.Orders.class.getName(),
+                "--select-class", SharedCluster.Invoices.class.getName());
     }
 }

@@ -60,6 +60,11 @@ func (c *Cluster) BootstrapServers() []string {
 	return strings.Split(c.env["BOOTSTRAP_SERVERS"], ",")
 }
 
+// ContainerBootstrapServers returns the address for a client in a container. It is empty without Options.Containers.
+func (c *Cluster) ContainerBootstrapServers() string {
+	return c.env["CONTAINER_BOOTSTRAP_SERVERS"]
+}
+
 // SchemaRegistryURL is empty without a registry.
 func (c *Cluster) SchemaRegistryURL() string {
 	return c.env["SCHEMA_REGISTRY_URL"]

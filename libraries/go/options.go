@@ -12,6 +12,7 @@ type Options struct {
 	SchemaRegistry bool
 	SASL           bool
 	TLS            bool
+	Containers     bool // the test's containers can connect, at ContainerBootstrapServers
 }
 
 func (o Options) flags() (flags []string) {
@@ -32,6 +33,9 @@ func (o Options) flags() (flags []string) {
 	}
 	if o.TLS {
 		flags = append(flags, "--tls")
+	}
+	if o.Containers {
+		flags = append(flags, "--listen-containers")
 	}
 	for key, value := range o.Settings {
 		flags = append(flags, "--set="+key+"="+value)

@@ -14,6 +14,8 @@ export interface Options {
   schemaRegistry?: boolean;
   sasl?: boolean;
   tls?: boolean;
+  /** Lets the test's containers connect, at `containerBootstrapServers`. */
+  containers?: boolean;
 }
 
 /** Values that are not set come from the cluster's settings. */
@@ -31,6 +33,8 @@ export interface Cluster {
   readonly name: string;
   /** The address for a Kafka client. It works while any node runs. */
   readonly bootstrapServers: string;
+  /** The address for a client in a container. It needs the option `containers`. */
+  readonly containerBootstrapServers: string | undefined;
   readonly schemaRegistryUrl: string | undefined;
   /** The addresses and security settings for a client, with the names of librdkafka. */
   readonly clientConfig: Record<string, string>;

@@ -11,12 +11,14 @@ const STOP_MS = 30_000;
 // It locates the cluster of an enclosing `run`, even after a test has changed HOME.
 const INITIAL_ENVIRONMENT = { ...process.env };
 
-async function start({ nodes, like, engine, settings, topics = [], schemaRegistry, sasl, tls, ...unknown } = {}) {
+async function start(given = {}) {
+  const { nodes, like, engine, settings, topics = [], schemaRegistry, sasl, tls, containers, ...unknown } = given;
   rejectUnknown(unknown);
   const options = [...flags({ nodes, like, engine }), ...flags(settings, "--set=")];
   if (schemaRegistry) options.push("--schema-registry");
   if (sasl) options.push("--sasl");
   if (tls) options.push("--tls");
+  if (containers) options.push("--listen-containers");
   const run = INITIAL_ENVIRONMENT.CHRONIK_RUN_CLUSTERS?.split(" ").at(-1);
   return run ? attach(run, options, topics) : launch(options, topics);
 }
@@ -60,6 +62,7 @@ class Cluster {
     this.attached = supervisor === null;
     this.env = Object.fromEntries(variables.map(({ name, value }) => [name, value]));
     this.bootstrapServers = this.env.BOOTSTRAP_SERVERS;
+    this.containerBootstrapServers = this.env.CONTAINER_BOOTSTRAP_SERVERS;
     this.schemaRegistryUrl = this.env.SCHEMA_REGISTRY_URL;
   }
 

@@ -106,3 +106,13 @@ test("clients reach a secure cluster and its registry", async (t) => {
   assert.ok((await admin.listTopics()).includes("orders"));
   assert.deepEqual(await (await fetch(`${cluster.schemaRegistryUrl}/subjects`)).json(), []);
 });
+
+const { KCAT_IMAGE } = process.env;
+const skip = !KCAT_IMAGE && "compat/containers.py runs this test with Docker";
+
+test("a container reaches the cluster", { skip }, async (t) => {
+  const cluster = await start({ topics: ["orders"], containers: true });
+  t.after(() => cluster.close());
+  const address = cluster.containerBootstrapServers;
+  execFileSync("docker", ["run", "--rm", KCAT_IMAGE, "kcat", "-b", address, "-Ce", "-t", "orders"]);
+});

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -66,6 +67,16 @@ func TestClientsReachASecureClusterAndItsRegistry(t *testing.T) {
 	if response.StatusCode != http.StatusOK {
 		t.Fatal(response.Status)
 	}
+}
+
+func TestAContainerReachesTheCluster(t *testing.T) {
+	image := os.Getenv("KCAT_IMAGE")
+	if image == "" {
+		t.Skip("compat/containers.py runs this test with Docker")
+	}
+	cluster := start(t, chronik.Options{Topics: []chronik.Topic{{Name: "orders"}}, Containers: true})
+	address := cluster.ContainerBootstrapServers()
+	check(t, exec.Command("docker", "run", "--rm", image, "kcat", "-b", address, "-Ce", "-t", "orders").Run())
 }
 
 func TestUnderRun(t *testing.T) {

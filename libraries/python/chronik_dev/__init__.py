@@ -19,19 +19,29 @@ _supervisors = set()
 
 
 def start(
-    nodes=None, like=None, *, engine=None, settings=None, topics=(), schema_registry=False, sasl=False, tls=False
+    nodes=None,
+    like=None,
+    *,
+    engine=None,
+    settings=None,
+    topics=(),
+    schema_registry=False,
+    sasl=False,
+    tls=False,
+    containers=False,
 ):
     """Returns a ready cluster, or attaches to that of an enclosing `chronik-dev run`.
 
     With like="kafka", failovers take as long as in Apache Kafka. `settings` maps Kafka's names of broker settings to
-    values. `topics` is a list of names and `Topic`s.
+    values. `topics` is a list of names and `Topic`s. With `containers`, the test's containers can connect, at
+    `container_bootstrap_servers`.
     """
     if isinstance(topics, (str, dict)):
         raise TypeError('topics must be a list, such as ["orders", Topic("prices", partitions=6)]')
     topics = [Topic(topic) if isinstance(topic, str) else topic for topic in topics]
     options = flags({"nodes": nodes, "like": like, "engine": engine})
     options += [f"--set={key}={config_text(value)}" for key, value in (settings or {}).items()]
-    features = {"--schema-registry": schema_registry, "--sasl": sasl, "--tls": tls}
+    features = {"--schema-registry": schema_registry, "--sasl": sasl, "--tls": tls, "--listen-containers": containers}
     options += [flag for flag, is_wanted in features.items() if is_wanted]
     if runs := _INITIAL_ENVIRONMENT.get("CHRONIK_RUN_CLUSTERS", "").split():
         return _attach(runs[-1], options, topics)
@@ -77,6 +87,7 @@ class Cluster:
         self.attached = supervisor is None
         self.env = {variable["name"]: variable["value"] for variable in cli.command("env")}
         self.bootstrap_servers = self.env["BOOTSTRAP_SERVERS"]
+        self.container_bootstrap_servers = self.env.get("CONTAINER_BOOTSTRAP_SERVERS")
         self.schema_registry_url = self.env.get("SCHEMA_REGISTRY_URL")
         self._set_up_topics()
 

@@ -1,4 +1,5 @@
 import multiprocessing
+import os
 import subprocess
 import sys
 import time
@@ -157,3 +158,10 @@ def test_clients_reach_a_secure_cluster_and_its_registry(chronik):
 def test_a_wrong_option_is_named(options):
     with pytest.raises(ChronikError, match="typo"):
         start(nodes=1, **options)
+
+
+@pytest.mark.skipif("KCAT_IMAGE" not in os.environ, reason="compat/containers.py runs this test with Docker")
+@pytest.mark.chronik(topics=["orders"], containers=True)
+def test_a_container_reaches_the_cluster(chronik):
+    kcat = ["kcat", "-b", chronik.container_bootstrap_servers, "-Ce", "-t", "orders"]
+    subprocess.run(["docker", "run", "--rm", os.environ["KCAT_IMAGE"], *kcat], check=True)

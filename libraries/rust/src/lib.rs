@@ -35,6 +35,8 @@ pub struct Options<'a> {
     pub schema_registry: bool,
     pub sasl: bool,
     pub tls: bool,
+    /// Lets the test's containers connect, at [`Cluster::container_bootstrap_servers`].
+    pub containers: bool,
 }
 
 impl Options<'_> {
@@ -46,6 +48,7 @@ impl Options<'_> {
             self.schema_registry.then(|| "--schema-registry".into()),
             self.sasl.then(|| "--sasl".into()),
             self.tls.then(|| "--tls".into()),
+            self.containers.then(|| "--listen-containers".into()),
         ];
         let settings = self
             .settings
@@ -86,6 +89,12 @@ impl Cluster {
     /// The address for a Kafka client. It works while any node runs.
     pub fn bootstrap_servers(&self) -> &str {
         &self.env["BOOTSTRAP_SERVERS"]
+    }
+
+    /// The address for a client in a container. `None` without [`Options::containers`].
+    pub fn container_bootstrap_servers(&self) -> Option<&str> {
+        let address = self.env.get("CONTAINER_BOOTSTRAP_SERVERS");
+        address.map(String::as_str)
     }
 
     pub fn schema_registry_url(&self) -> Option<&str> {

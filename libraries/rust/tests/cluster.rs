@@ -1,5 +1,6 @@
 use std::net::TcpStream;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use chronik_test::{Cluster, Error, Options, Requests, Topic};
@@ -177,5 +178,22 @@ fn tests_share_the_cluster_of_run() -> Result<(), Error> {
     let topics = &[Topic::new("orders").partitions(5)];
     let error = Cluster::start(Options { topics, ..options }).unwrap_err();
     assert_eq!(error.message, "topic orders exists without --partitions=5");
+    Ok(())
+}
+
+#[test]
+#[ignore = "compat/containers.py runs this test with Docker"]
+fn a_container_reaches_the_cluster() -> Result<(), Error> {
+    let cluster = Cluster::start(Options {
+        topics: &[Topic::new("orders")],
+        containers: true,
+        ..Options::default()
+    })?;
+    let address = cluster.container_bootstrap_servers().unwrap();
+    let status = Command::new("docker")
+        .args(["run", "--rm", &std::env::var("KCAT_IMAGE").unwrap()])
+        .args(["kcat", "-b", address, "-Ce", "-t", "orders"])
+        .status();
+    assert!(status.unwrap().success());
     Ok(())
 }

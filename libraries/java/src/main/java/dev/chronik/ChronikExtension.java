@@ -1,7 +1,9 @@
 package dev.chronik;
 
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import org.junit.jupiter.api.TestInstance.Lifecycle;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
@@ -14,26 +16,35 @@ import org.junit.jupiter.api.extension.TestInstancePreConstructCallback;
 import org.junit.jupiter.api.extension.support.TypeBasedParameterResolver;
 
 /**
- * Starts a {@link Cluster}, passes it to parameters of that type, and sets the system property
- * {@code spring.kafka.bootstrap-servers} while it runs. The rest of {@link Cluster#clientConfig} goes to
- * {@code spring.kafka.properties.*}.
+ * Starts a {@link Cluster}, and passes it to parameters of that type. While it runs, the system properties
+ * {@code spring.kafka.bootstrap-servers} and {@code spring.embedded.kafka.brokers} have its address. The rest of
+ * {@link Cluster#clientConfig} goes to {@code spring.kafka.properties.*}.
  *
  * <p>On a class or in a static field, the tests of the class share one cluster. On a method or in an
- * instance field, each test gets a fresh one. Under {@code chronik-dev run}, all share its cluster.
+ * instance field, each test gets a fresh one. With {@link #shared}, all classes share one. Under
+ * {@code chronik-dev run}, all tests share its cluster.
  */
 public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
         implements TestInstancePreConstructCallback, BeforeAllCallback, BeforeEachCallback,
                 AfterEachCallback, AfterAllCallback {
-    private record RunningCluster(Cluster cluster, Map<String, String> previousProperties)
+    private record RunningCluster(Cluster cluster, Map<String, String> previousProperties, Scope scope)
             implements ExtensionContext.Store.CloseableResource {
         /** JUnit calls this if the test instance cannot be created, because it then skips {@code afterAll}. */
         @Override
         public void close() {
+            if (scope == Scope.WHOLE_RUN) return;
             previousProperties.forEach((name, old) -> System.getProperties().compute(name, (key, value) -> old));
             cluster.close();
         }
     }
 
+    private enum Scope { CLASS_OR_METHOD, WHOLE_RUN }
+
+    // It ends with the JVM, because Spring closes its cached contexts, and their clients, only then.
+    private static Cluster sharedCluster;
+    private static Set<String> sharedFlags;
+
+    private final Scope scope;
     private final Options options;
 
     public ChronikExtension() {
@@ -46,7 +57,22 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
     }
 
     public ChronikExtension(Options options) {
+        this(options, Scope.CLASS_OR_METHOD);
+    }
+
+    private ChronikExtension(Options options, Scope scope) {
         this.options = options;
+        this.scope = scope;
+    }
+
+    /** Uses one cluster for all test classes of this JVM, so that Spring can reuse its context. */
+    public static ChronikExtension shared() {
+        return shared(new Options());
+    }
+
+    /** Like {@link #shared()}. Each class may add topics, but all classes must have the same other options. */
+    public static ChronikExtension shared(Options options) {
+        return new ChronikExtension(options, Scope.WHOLE_RUN);
     }
 
     /** With one instance for all tests, Spring creates its context before {@code beforeAll}. */
@@ -87,17 +113,33 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
     }
 
     private RunningCluster start() {
-        Cluster cluster = Cluster.start(options);
+        Cluster cluster = scope == Scope.WHOLE_RUN ? startOrJoinShared(options) : Cluster.start(options);
         var previous = new HashMap<String, String>();
-        cluster.clientConfig().forEach((key, value) -> {
-            String name = springProperty(key.toString());
-            previous.put(name, System.setProperty(name, value.toString()));
-        });
-        return new RunningCluster(cluster, previous);
+        springProperties(cluster).forEach((name, value) -> previous.put(name, System.setProperty(name, value)));
+        return new RunningCluster(cluster, previous, scope);
     }
 
-    private static String springProperty(String key) {
-        return key.equals("bootstrap.servers") ? "spring.kafka.bootstrap-servers" : "spring.kafka.properties." + key;
+    private static synchronized Cluster startOrJoinShared(Options options) {
+        Set<String> flags = Set.copyOf(options.flags);
+        if (sharedCluster == null) {
+            sharedCluster = Cluster.start(options);
+            sharedFlags = flags;
+        } else if (flags.equals(sharedFlags)) {
+            sharedCluster.addTopics(options.topics);
+        } else {
+            String message = "the shared cluster has the options " + sharedFlags + ", but this class asks for " + flags;
+            throw new ChronikException("USAGE", message, List.of("give all classes the same options, or put them into chronik.toml"));
+        }
+        return sharedCluster;
+    }
+
+    private static Map<String, String> springProperties(Cluster cluster) {
+        var properties = new HashMap<String, String>();
+        cluster.clientConfig().forEach((key, value) -> properties.put("spring.kafka.properties." + key, value.toString()));
+        properties.remove("spring.kafka.properties.bootstrap.servers");
+        properties.put("spring.kafka.bootstrap-servers", cluster.bootstrapServers());
+        properties.put("spring.embedded.kafka.brokers", cluster.bootstrapServers());
+        return properties;
     }
 
     private void stop(ExtensionContext context) {

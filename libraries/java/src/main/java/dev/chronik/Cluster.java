@@ -20,6 +20,7 @@ import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 
 /** A chronik-dev cluster. It runs until {@link #close}, or the end of this process. */
@@ -40,7 +41,7 @@ public final class Cluster implements AutoCloseable {
     private final Process supervisor;
 
     private Cluster(Options options) {
-        topics = options.topics;
+        topics = new CopyOnWriteArrayList<>(options.topics);
         String[] flags = options.flags.toArray(String[]::new);
         String runs = environmentAtStart.getOrDefault("CHRONIK_RUN_CLUSTERS", "");
         if (runs.isEmpty()) {
@@ -76,6 +77,11 @@ public final class Cluster implements AutoCloseable {
     /** The address for a Kafka client. It works while any node runs. */
     public String bootstrapServers() {
         return env.get("BOOTSTRAP_SERVERS");
+    }
+
+    /** The address for a client in a container. It needs {@link Options#containers}. */
+    public Optional<String> containerBootstrapServers() {
+        return Optional.ofNullable(env.get("CONTAINER_BOOTSTRAP_SERVERS"));
     }
 
     public Optional<String> schemaRegistryUrl() {
@@ -243,6 +249,12 @@ public final class Cluster implements AutoCloseable {
         result.path("fault_ids").forEach(id -> ownFaults.push(id.asLong()));
         if (result.has("fault")) ownFaults.push(result.path("id").asLong());
         return result;
+    }
+
+    /** Creates the topics, and does so again after each reset. */
+    void addTopics(List<Topic> added) {
+        added.forEach(topic -> topic.setUp(this));
+        topics.addAll(added);
     }
 
     private void prepare() {

@@ -48,6 +48,11 @@ public final class Options {
         return flags("--tls");
     }
 
+    /** Lets the test's containers connect, at {@link Cluster#containerBootstrapServers}. */
+    public Options containers() {
+        return flags("--listen-containers");
+    }
+
     public Options topics(Topic... added) {
         return new Options(flags, Stream.concat(topics.stream(), Stream.of(added)).toList());
     }

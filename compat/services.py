@@ -63,14 +63,19 @@ def postgres():
             control("stop", "-m", "immediate")
 
 
+def packages():
+    """Installs what the sinks import, and returns the folder."""
+    folder = INSTALLED / "examples-postgres"
+    install = [sys.executable, "-m", "pip", "install", "-r", SINKS / "requirements.txt", "--target"]
+    once(folder, partial(run, *install))
+    return folder
+
+
 def crash_test(binary, url, sink, *options, **variables):
     """Returns the exit code and the verdict."""
-    packages = INSTALLED / "examples-postgres"
-    install = [sys.executable, "-m", "pip", "install", "-r", SINKS / "requirements.txt", "--target"]
-    once(packages, partial(run, *install))
     with tempfile.TemporaryDirectory(prefix="compat-") as report:
         words = [binary, "crash-test", "--json", "--report", report, *options, "--", sys.executable, f"{sink}.py"]
-        variables = os.environ | variables | {"DATABASE_URL": url, "PYTHONPATH": str(packages)}
+        variables = os.environ | variables | {"DATABASE_URL": url, "PYTHONPATH": str(packages())}
         result = subprocess.run(words, cwd=SINKS, env=variables, capture_output=True, text=True, timeout=1200)
     data = json.loads(result.stdout)["data"]
     assert data, result.stdout + result.stderr

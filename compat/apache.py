@@ -1,4 +1,4 @@
-"""Three nodes of Apache Kafka, to record what it does."""
+"""Nodes of Apache Kafka, to record or check what it does."""
 
 import subprocess
 import tempfile
@@ -14,22 +14,23 @@ log.dirs={folder}/{node}
 default.replication.factor=3
 num.partitions=3
 """
-BOOTSTRAP = "127.0.0.1:19191,127.0.0.1:19192,127.0.0.1:19193"
 
 
 class Apache:
-    """`command` runs a class of Kafka's jars."""
+    """`command` runs a class of Kafka's jars. `settings` replace those above, and must keep the PLAINTEXT listener."""
 
-    def __init__(self, command):
+    def __init__(self, command, count=3, settings=""):
         self.command = command
-        self.bootstrap = BOOTSTRAP
+        self.ids = range(1, count + 1)
+        self.settings = SETTINGS + settings
+        self.bootstrap = ",".join(f"127.0.0.1:1919{node}" for node in self.ids)
         self.folder = tempfile.TemporaryDirectory(prefix="compat-apache-")
         self.nodes = []
 
     def __enter__(self):
-        for node in (1, 2, 3):
+        for node in self.ids:
             file = Path(self.folder.name) / f"{node}.properties"
-            file.write_text(SETTINGS.format(node=node, folder=self.folder.name))
+            file.write_text(self.settings.format(node=node, folder=self.folder.name))
             # Without this feature a topic has no config that it was not given.
             words = [
                 "format",

@@ -117,6 +117,21 @@ def two_projects(binary):
         assert not re.search(r":(29092|8081) .*chronik-dev", listeners), listeners
 
 
+def plaintext_inside_sasl_outside(binary):
+    advertised = "      KAFKA_ADVERTISED_LISTENERS"
+    protocols = "      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,HOST:SASL_PLAINTEXT\n"
+    with stack(binary) as project:
+        text = with_free_ports(FILE.read_text()).replace(advertised, protocols + advertised)
+        project.import_file(text, shop={"image": kcat_image(), "command": IDLE, "init": True})
+        project.chronik("up", "-d")
+        project.compose("up", "--wait", "kafka")
+        project.compose("up", "--detach", "--no-deps", "shop")
+        assert produce(project, "shop", "kafka:29092", "inside")
+        assert project.records("orders") == ["inside"]
+        address = json.loads(project.chronik("status", "--json"))["data"]["bootstrap"]
+        assert not succeeds(binary, "topic", "list", "--bootstrap", address)
+
+
 def is_healthy(project, service):
     return "(healthy)" in project.compose("ps", service)
 
@@ -191,8 +206,8 @@ def sink_stack(binary):
         yield project
 
 
-def start_crash_test(project, sink):
-    words = [project.binary, "crash-test", "--json", "--", "docker", "compose", "up", "billing"]
+def start_crash_test(project, sink, *options):
+    words = [project.binary, "crash-test", "--json", *options, "--", "docker", "compose", "up", "billing"]
     return subprocess.Popen(
         words,
         cwd=project.folder,
@@ -234,6 +249,28 @@ def interrupted(binary, how):
             until("the watchdog has stopped the containers", lambda: project.running() == {"db"})
         assert project.running() == {"db"} and database() == started
         assert not docker("ps", "--all", "--quiet", TEST_CONTAINERS)
+
+
+def assert_no_verdict(test, reason):
+    error = json.loads(test.communicate(timeout=600)[0])["error"]
+    assert test.returncode == 5 and reason in error["message"], error
+
+
+def stopped_forwarder(binary):
+    """The service cannot reach the cluster any more, which is not its fault."""
+    with sink_stack(binary) as project, start_crash_test(project, "fixed", "--only=no-fault", "--timeout=10s") as test:
+        until("the service runs", lambda: "billing" in project.running())
+        docker("stop", f"{project.folder.name}-kafka-1")
+        assert_no_verdict(test, "a forwarder was stopped")
+
+
+def other_checkout(binary):
+    """Two directories have the same project name, and the forwarder of the first leads to its own cluster."""
+    with sink_stack(binary) as first, sink_stack(binary) as second:
+        first.compose("up", "--detach", "kafka")
+        second.variables["COMPOSE_PROJECT_NAME"] = first.folder.name
+        with start_crash_test(second, "fixed") as test:
+            assert_no_verdict(test, "belongs to another directory")
 
 
 def with_docker_run(project, image, round_name, script):
@@ -341,6 +378,8 @@ def library(binary, commands, selection):
 def cases(binary):
     binary = os.path.abspath(shutil.which(binary) or binary)
     for case in import_without_compose, readme, two_projects, serializers, connect, docker_run, shell_without_exec:
+        yield case.__name__, partial(case, binary)
+    for case in plaintext_inside_sasl_outside, stopped_forwarder, other_checkout:
         yield case.__name__, partial(case, binary)
     for name in "two_transactions", "fixed":
         yield f"sink {name}", partial(sink, binary, name)

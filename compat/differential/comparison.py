@@ -8,11 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from hypothesis import strategies as st
 
-from . import groups, server_assigned, topics, users  # noqa: F401 - these import all other operations, too.
+from . import acls, groups, server_assigned, topics, user_requests, users  # noqa: F401 - they register operations.
 from .client import OPERATIONS, Client, operation, until
 from .deliberate import DELIBERATE
 
-Brokers = namedtuple("Brokers", "ours kafka")
 # A request that waits for other members shows no sign of it. So a step with such a request lasts this long.
 QUIET_SECONDS = 0.1
 BOTH = ThreadPoolExecutor(2)
@@ -67,7 +66,7 @@ class Comparison:
     def __init__(self, brokers):
         prefix, epoch_ms = uuid.uuid4().hex[:8] + "-", int(time.time() * 1000) - 60_000
         self.brokers = brokers
-        self.clients = [Client(cluster, prefix, epoch_ms) for cluster in brokers]
+        self.clients = [Client(broker, prefix, epoch_ms) for broker in (brokers.ours, brokers.kafka)]
         self.clients[0].own_cluster = brokers.ours
         self.steps, self.skipped, self.difference = [], [], None
         list(BOTH.map(self.prepare, self.clients))
@@ -92,6 +91,10 @@ class Comparison:
         if ours != kafka:
             self.difference = Difference(self.steps, ours, kafka)
         return ours
+
+    def forget_last_step(self):
+        self.steps.pop()
+        self.difference = None
 
     def can_continue(self):
         choices = groups.have_different_leaders, server_assigned.have_different_assignments
@@ -119,6 +122,8 @@ class Comparison:
                 if member.pending:
                     member.pending.socket.close()
             client.call("DeleteTopics", 5, topic_names=[client.name(topic) for topic in "abc"], timeout_ms=10_000)
+        if self.brokers.ours.sasl_port:
+            list(BOTH.map(acls.delete_all, self.clients))
 
 
 def replay(brokers, steps):
@@ -130,8 +135,12 @@ def replay(brokers, steps):
     return comparison
 
 
+def read_steps(file):
+    return [json.loads(line) for line in file.read_text().splitlines()]
+
+
 def check_stored(brokers, file):
-    steps = [json.loads(line) for line in file.read_text().splitlines()]
+    steps = read_steps(file)
     comparison = replay(brokers, steps)
     difference = comparison.difference
     assert not comparison.skipped, f"these steps did nothing: {comparison.skipped}"

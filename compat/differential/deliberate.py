@@ -14,7 +14,8 @@ from .server_assigned import INSTANCES
 from .topics import COMPACTED
 
 # `applies` takes the step, what our node's client observed, and what Kafka's did.
-Deliberate = namedtuple("Deliberate", "name reason applies")
+# If a difference `is_lasting`, the brokers may have different states after it, so the search ends the sequence.
+Deliberate = namedtuple("Deliberate", "name reason applies is_lasting", defaults=[True])
 
 
 OUT_OF_ORDER = "OUT_OF_ORDER_SEQUENCE_NUMBER"
@@ -208,6 +209,45 @@ DELIBERATE = [
         lambda step, ours, kafka: (
             ours.get("never had a member") and errors(ours, kafka) == ("ILLEGAL_GENERATION", "UNKNOWN_MEMBER_ID")
         ),
+    ),
+    Deliberate(
+        "malformed-acl",
+        "An ACL with the value UNKNOWN, ANY or MATCH gets INVALID_REQUEST, and a filter with UNKNOWN matches nothing. "
+        "Kafka closes the connection, or returns UNKNOWN_SERVER_ERROR. Its own clients do not send these values.",
+        lambda step, ours, kafka: (
+            step["operation"] == "use_malformed_acl"
+            and ours in ({"error": "INVALID_REQUEST"}, {"error": None, "ACLs": []})
+            and kafka["error"] in ("connection closed", "UNKNOWN_SERVER_ERROR")
+        ),
+        is_lasting=False,
+    ),
+    Deliberate(
+        "quota-of-an-authorized-user",
+        "The broker has no quotas, so AlterClientQuotas gets UNSUPPORTED_VERSION if the ACLs allow it.",
+        lambda step, ours, kafka: (
+            step["operation"] == "request_alter_quotas" and errors(ours, kafka) == ("UNSUPPORTED_VERSION", None)
+        ),
+        is_lasting=False,
+    ),
+    Deliberate(
+        "configs-of-a-logger",
+        "The broker has no configs for loggers and client metrics, so a request for them gets INVALID_REQUEST if the "
+        "ACLs allow it.",
+        lambda step, ours, kafka: (
+            step["operation"] == "request_other_configs" and errors(ours, kafka) == ("INVALID_REQUEST", None)
+        ),
+        is_lasting=False,
+    ),
+    Deliberate(
+        "fetch-of-a-follower",
+        "Nodes do not replicate with Fetch, so a fetch with a replica id always gets CLUSTER_AUTHORIZATION_FAILED. "
+        "Kafka also refuses it, unless the replica exists and the user has the right ClusterAction.",
+        lambda step, ours, kafka: (
+            step["operation"] == "request_fetch_as_follower"
+            and ours["error"] == "CLUSTER_AUTHORIZATION_FAILED"
+            and kafka["error"] in ("TOPIC_AUTHORIZATION_FAILED", "NOT_LEADER_OR_FOLLOWER")
+        ),
+        is_lasting=False,
     ),
     Deliberate(
         "two-mistakes",

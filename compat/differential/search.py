@@ -2,20 +2,24 @@
 
 import os
 import random
+import re
 import tempfile
 import time
-from collections import Counter
+from collections import Counter, namedtuple
 from pathlib import Path
 
 import hypothesis
 from hypothesis import stateful
 from hypothesis import strategies as st
 
-from . import batches, deliberate
-from .client import OPERATIONS
+from . import acls, batches, deliberate, principals
+from .client import OPERATIONS, mostly
 from .comparison import Comparison, replay
 from .groups import NAMES
 from .topics import COMPACTED
+
+# `weights` has those of the operations. `arguments` replaces their strategies, and may add a `user`.
+Theme = namedtuple("Theme", "weights arguments", defaults=[{}])
 
 STEPS = 60
 SEQUENCES_PER_SEED = 12
@@ -30,8 +34,8 @@ COMPACTION = {
 }
 COMPACTION_ARGUMENTS = {"topic": st.just(COMPACTED), "partition": st.just(0), **batches.STORED_BATCH}
 # The seeds take turns with these weights of operations. With all operations at once, few sequences would get far.
-THEMES = [
-    dict.fromkeys(OPERATIONS, 1),
+WEIGHTS = [
+    {name: 1 for name in OPERATIONS if name not in acls.ONLY_WITH_AUTHORIZER},
     {
         "produce": 10,
         **dict.fromkeys(["produce_idempotently", "fetch", "list_offsets", "list_offsets_of_all_records"], 4),
@@ -57,13 +61,40 @@ THEMES = [
         **dict.fromkeys(["fetch_with_member_epoch", "describe_assigned_group", "alter_credential"], 2),
         **dict.fromkeys(["end_transaction", "create_topic_again", "create_partitions", "restart"], 1),
     },
-    COMPACTION,
 ]
+THEMES = [*map(Theme, WEIGHTS), Theme(COMPACTION, COMPACTION_ARGUMENTS)]
+
+
+def sending(apis):
+    """The weight 1 for each operation in which a user sends an API that matches this pattern."""
+    return {name: 1 for name, sent in principals.USER_APIS.items() if any(re.search(apis, api) for api in sent)}
+
+
+CHANGES_OF_ACLS = {"create_acls": 4, "allow_operations": 3, "delete_acls": 1}
+ACL_WEIGHTS = [
+    {**sending(""), "use_malformed_acl": 1, **CHANGES_OF_ACLS},
+    {**sending("Acls|Metadata|InitProducerId|Cluster|Quorum|LogDirs|Elect|Reassign|Scram|Quotas"), **CHANGES_OF_ACLS},
+    {**sending("Topic|Metadata|CreatePartitions|Config|Produce$|Records|^Fetch|ListOffsets|Epoch"), **CHANGES_OF_ACLS},
+    {
+        **sending("^(Describe|List|Delete|Leave)Group|^Heartbeat|^Offset(Commit|Fetch|Delete)|Coordinator"),
+        **{"join_group": 4, "sync_group": 3, "commit_offset": 2, **CHANGES_OF_ACLS},
+    },
+    {
+        **sending("ConsumerGroup|(List|Delete)Groups"),
+        **{"join_assigned_group": 3, "commit_with_member_epoch": 2, "fetch_with_member_epoch": 1, **CHANGES_OF_ACLS},
+    },
+    {**sending("Txn|Transactions|Producer|OffsetFetch"), "produce_in_transaction": 3, **CHANGES_OF_ACLS},
+    {**sending("Metadata|InitProducerId"), **CHANGES_OF_ACLS, "describe_acls": 5, "delete_acls": 3, "restart": 1},
+]
+# The other themes cover invalid batches and commits.
+ACL_ARGUMENTS = {**batches.STORED_BATCH, "metadata": mostly(0, 5), "user": acls.USERS}
+ACL_THEMES = [Theme(weights, ACL_ARGUMENTS) for weights in ACL_WEIGHTS]
 
 
 class Search:
-    def __init__(self, brokers, seconds):
-        self.brokers, self.began, self.seconds = brokers, time.monotonic(), seconds
+    def __init__(self, seconds):
+        self.began, self.seconds = time.monotonic(), seconds
+        self.denied = Counter()
         self.sequences, self.succeeded, self.failed = 0, Counter(), Counter()
         self.listed, self.found = Counter(), {}
         self.left_out = set()
@@ -76,7 +107,11 @@ class Search:
             began = time.monotonic()
             self.count(step, comparison.run(step))
             difference = comparison.difference
-            if difference and not difference.deliberate() and time.monotonic() - began > SLOW_SECONDS:
+            listed = difference and difference.deliberate()
+            if listed and not listed.is_lasting:
+                self.listed[listed.name] += 1
+                comparison.forget_last_step()
+            elif difference and not listed and time.monotonic() - began > SLOW_SECONDS:
                 self.left_out.add(step["operation"])
 
     def count(self, step, observed):
@@ -86,25 +121,28 @@ class Search:
         responses = [observed, *(observed.get(member, {}) for member in members)]
         if observed.get("error") != "skipped":
             (self.failed if any(response.get("error") for response in responses) else self.succeeded)[name] += 1
+            self.denied[name] += "AUTHORIZATION_FAILED" in str(observed)
 
-    def conclude(self, difference):
+    def conclude(self, brokers, difference):
         self.sequences += 1
         if difference and (listed := difference.deliberate()):
             self.listed[listed.name] += 1
         elif difference and difference.kind() not in self.found:
-            print(f"  a difference after {time.monotonic() - self.began:.0f} s:", flush=True)
-            short = shrink(self.brokers, difference)
+            print(f"  a difference after {time.monotonic() - self.began:.0f} s, {brokers}:", flush=True)
+            short = shrink(brokers, difference)
             file = Path(tempfile.mkstemp(prefix="difference-", suffix=".jsonl")[1])
             file.write_text(short.sequence())
             self.found[difference.kind()] = file
             print(f"{short}\n  to repeat it: SEQUENCE={file} compat/run differential\n", flush=True)
 
-    def report(self):
-        print(f"  {self.sequences} sequences\n  {'operation':30} succeeded  failed")
+    def report(self, themes):
+        print(f"  {self.sequences} sequences, {self.succeeded.total() + self.failed.total()} operations")
+        print(f"  {'operation':40} succeeded  failed  with a denial")
         for name in OPERATIONS:
-            print(f"  {name:30} {self.succeeded[name]:9} {self.failed[name]:7}")
+            if any(name in theme.weights for theme in themes):
+                print(f"  {name:40} {self.succeeded[name]:9} {self.failed[name]:7} {self.denied[name]:14}")
         for name, count in self.listed.most_common():
-            print(f"  {count} ended at the deliberate difference {name}")
+            print(f"  {count} showed the deliberate difference {name}")
 
 
 def shrink(brokers, difference):
@@ -125,16 +163,16 @@ def shrink(brokers, difference):
     return difference
 
 
-def state_machine(search, weights):
+def state_machine(search, brokers, theme):
     class Machine(stateful.RuleBasedStateMachine):
         def __init__(self):
             super().__init__()
-            self.comparison = None if search.is_over() else Comparison(search.brokers)
+            self.comparison = None if search.is_over() else Comparison(brokers)
 
         def teardown(self):
             if self.comparison:
                 self.comparison.close()
-                search.conclude(self.comparison.difference)
+                search.conclude(brokers, self.comparison.difference)
 
     def rule(name, strategies):
         def run(self, **arguments):
@@ -146,20 +184,21 @@ def state_machine(search, weights):
         return stateful.rule(**strategies)(run)
 
     rules = {}
-    for name, weight in weights.items():
+    for name, weight in theme.weights.items():
         _, strategies = OPERATIONS[name]
-        if weights is COMPACTION:
-            strategies = {key: COMPACTION_ARGUMENTS.get(key, strategy) for key, strategy in strategies.items()}
+        keys = [*strategies, "user"] if name in principals.REUSED else strategies
+        strategies = strategies | {key: theme.arguments[key] for key in keys if key in theme.arguments}
         for copy in range(weight):
             rules[f"{name}_{copy}"] = rule(name, strategies)
             rules[f"{name}_{copy}"].__name__ = f"{name}_{copy}"
     return type("Machine", (Machine,), rules)
 
 
-def search(brokers, seconds):
+def search(pairs, themes, seconds):
+    """The seed chooses the theme, and one of the pairs of brokers."""
     seed = int(os.environ.get("SEED", random.getrandbits(32)))
     print(f"  SEED={seed}", flush=True)
-    state = Search(brokers, seconds)
+    state = Search(seconds)
     settings = hypothesis.settings(
         max_examples=SEQUENCES_PER_SEED,
         stateful_step_count=STEPS,
@@ -169,9 +208,9 @@ def search(brokers, seconds):
         suppress_health_check=list(hypothesis.HealthCheck),
     )
     while not state.is_over():
-        machine = state_machine(state, THEMES[seed % len(THEMES)])
+        machine = state_machine(state, pairs[seed // len(themes) % len(pairs)], themes[seed % len(themes)])
         stateful.run_state_machine_as_test(hypothesis.seed(seed)(machine), settings=settings)
         seed += 1
-    state.report()
+    state.report(themes)
     deliberate.write_page()
     assert not state.found, f"{len(state.found)} kinds of differences are not listed"

@@ -4,7 +4,6 @@ The numbers of the epochs are the broker's own, so a step names an epoch by its 
 any partitions, so a sequence with it ends when the brokers have chosen differently.
 """
 
-import socket
 from dataclasses import dataclass, field
 from datetime import timedelta
 from io import BytesIO
@@ -14,7 +13,7 @@ from kio.schema.consumer_group_describe import v1 as describe
 from kio.schema.consumer_group_heartbeat.v1 import request, response
 from kio.serial import entity_reader, entity_writer
 
-from .client import TIMEOUT_SECONDS, TRANSIENT, error, mostly, operation, until, versions
+from .client import TRANSIENT, error, mostly, operation, until, versions
 from .groups import commit_result, send_offsets
 from .producers import TRANSACTIONAL
 from .topics import COMPACTED
@@ -91,7 +90,7 @@ def call(client, message, response_kind):
     fields = {"request_api_key": kind.__api_key__, "request_api_version": kind.__version__}
     for part in kind.__header_schema__(**fields, correlation_id=0, client_id="differential"), message:
         entity_writer(type(part))(frame, part)
-    with socket.create_connection(client.address, TIMEOUT_SECONDS) as connection, connection.makefile("rb") as stream:
+    with client.connect(kind.__name__.removesuffix("Request")) as connection, connection.makefile("rb") as stream:
         connection.sendall(frame.tell().to_bytes(4, "big") + frame.getvalue())
         received = stream.read(int.from_bytes(stream.read(4), "big"))
     _, header_bytes = entity_reader(response_kind.__header_schema__)(received, 0)

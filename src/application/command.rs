@@ -10,7 +10,7 @@ pub struct CommandSpec {
     /// The program and its arguments.
     pub words: Vec<OsString>,
     /// Additional environment variables. They must include `CHRONIK_CLUSTER`.
-    pub variables: Vec<(&'static str, String)>,
+    pub variables: Vec<(String, String)>,
     pub stdout: StdoutTarget,
     pub group: ProcessGroup,
 }
@@ -43,7 +43,8 @@ impl CommandSpec {
         words: &[OsString],
         more_variables: &[(&str, String)],
     ) -> Result<UserCommand, RunnerError> {
-        let variables = [&self.variables[..], more_variables].concat();
+        let mut variables = borrow_names(&self.variables);
+        variables.extend_from_slice(more_variables);
         UserCommand::spawn(words, &variables, &self.stdout, self.group)
             .await
             .map_err(|source| RunnerError::Spawn {
@@ -60,4 +61,12 @@ impl CommandSpec {
             drop(log.write_all(format!("{line}\n").as_bytes()));
         }
     }
+}
+
+/// The variables in the form that starting a process needs.
+pub(crate) fn borrow_names(variables: &[(String, String)]) -> Vec<(&str, String)> {
+    variables
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.clone()))
+        .collect()
 }

@@ -70,7 +70,8 @@ impl FindingKind {
     /// Without `--strict` and `--allow`.
     fn severity(self) -> Severity {
         match self {
-            Self::Unacked
+            Self::Denied
+            | Self::Unacked
             | Self::Lost
             | Self::TornTransaction
             | Self::CommandFailed
@@ -114,6 +115,7 @@ impl Severity {
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum FindingKind {
+    Denied,
     Unacked,
     #[value(skip)]
     Lost,

@@ -60,7 +60,7 @@ pub(crate) struct TopicReader {
     pub timeout: Duration,
     pub max_transaction_timeout: Duration,
     /// For the commands of rules and feeds.
-    pub variables: Vec<(&'static str, String)>,
+    pub variables: Vec<(String, String)>,
     pub postgres: PostgresSettings,
 }
 
@@ -93,15 +93,15 @@ impl TopicReader {
             .map(|ports| profile.on_loopback(ports.kafka));
 
         let servers = ["BOOTSTRAP_SERVERS", "KAFKA_BOOTSTRAP_SERVERS"]
-            .map(|name| (name, spec.ports.node_addresses()));
+            .map(|name| (name.to_owned(), spec.ports.node_addresses()));
         Self {
             brokers: brokers.collect(),
             postgres: PostgresSettings::default(),
-            registry: RegistryClient::of(&spec.ports.nodes),
+            registry: RegistryClient::of(&spec.ports.nodes, &spec.security),
             max_transaction_timeout: spec.settings.max_transaction_timeout(),
             variables: [
                 &servers[..],
-                &[("CHRONIK_CLUSTER", spec.name.clone())],
+                &[("CHRONIK_CLUSTER".to_owned(), spec.name.clone())],
                 &spec.feature_variables(),
             ]
             .concat(),
@@ -294,7 +294,7 @@ impl TopicReader {
             log.removed_below = start;
             log.is_complete = false;
         }
-        let mut decoder = Decoder::new(self.registry);
+        let mut decoder = Decoder::new(self.registry.clone());
         while log.end < end {
             let offset = log.end;
             for batch in fetch_batches(leader, partition, offset).await? {
@@ -330,7 +330,7 @@ impl TopicReader {
         for batch in fetch_batches(&leader, partition, start).await? {
             found.extend(records(&batch.map_err(Unmet::observed)?).map_err(Unmet::observed)?);
         }
-        let mut decoder = Decoder::new(self.registry);
+        let mut decoder = Decoder::new(self.registry.clone());
         decoder.prepare(&found).await.map_err(Unmet::observed)?;
         Ok(found.iter().map(|record| decoder.decode(record)).collect())
     }
@@ -461,8 +461,9 @@ pub fn last_error<'a>(mut lines: impl DoubleEndedIterator<Item = &'a str>) -> Op
 /// exits with an error, or takes more than a minute.
 pub(crate) async fn run_command(
     command: &str,
-    variables: &[(&str, String)],
+    variables: &[(String, String)],
 ) -> Result<String, CheckError> {
+    let variables = &crate::command::borrow_names(variables);
     let failed = |why: String| CheckError::Command {
         command: without_passwords(command),
         why: without_passwords(&why),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use chronik_client::admin::{ClusterAdmin, NewTopic};
 use chronik_client::{CallError, ErrorCode};
 use chronik_protocol::topic::SCHEMAS_TOPIC;
@@ -39,7 +39,7 @@ enum ResetTarget {
 }
 
 /// `POST /_ui/chores`.
-pub(super) async fn run(State(browser): State<Browser>, request: Request) -> Result<Json<()>> {
+pub(super) async fn run(browser: Browser, request: Request) -> Result<Json<()>> {
     let chore = serde_json::from_slice(&json_body(request).await?)?;
     let admin = browser.connect().await?;
     match chore {

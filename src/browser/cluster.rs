@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use chronik_client::admin::{ClusterView, PartitionView, TopicView, metadata};
 use chronik_model::NodeId;
 use chronik_protocol::topic::SCHEMAS_TOPIC;
@@ -55,7 +54,7 @@ struct Partition {
     isr: Vec<NodeId>,
 }
 
-pub(super) async fn describe(State(browser): State<Browser>) -> Json<ClusterState> {
+pub(super) async fn describe(browser: Browser) -> Json<ClusterState> {
     let brokers = browser.brokers.all().iter();
     let views =
         join_all(brokers.map(async |broker| metadata(broker, None, METADATA_TIMEOUT).await.ok()))

@@ -13,20 +13,23 @@ mod rows;
 mod schemas;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::extract::{Query, Request, State};
+use axum::extract::{FromRequestParts, Query, Request};
+use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use bytes::Bytes;
-use chronik_client::CallError;
 use chronik_client::admin::{
     BrokerAddresses, ClusterAdmin, ConfigEntry, ConfigSource, GroupDescription, OffsetRanges,
     TopicSize, topic_sizes,
 };
-use chronik_ports::http::{BodyError, WorkerError, WorkerThreads, read_body};
+use chronik_client::{CallError, ErrorCode};
+use chronik_model::acl::Principal;
+use chronik_ports::http::{BodyError, Login, WorkerError, WorkerThreads, read_body};
 use chronik_registry::client::{EncodeError, RegistryCallError, RegistryClient};
 use chronik_registry::schema::STACK_BYTES;
 use serde::{Deserialize, Serialize};
@@ -98,7 +101,11 @@ enum BrowseError {
     #[error("the record was not acknowledged, but may have been written: {0}")]
     NotAcked(CallError),
     #[error(transparent)]
-    Broker(#[from] CallError),
+    Broker(CallError),
+    #[error(
+        "no ACL gives the user of this page that right on the topic; log in as another user at /_login"
+    )]
+    Denied,
     #[error(transparent)]
     Registry(#[from] RegistryCallError),
     #[error("the cluster did not answer in time")]
@@ -113,9 +120,19 @@ enum BrowseError {
 
 type Result<T> = std::result::Result<T, BrowseError>;
 
+impl From<CallError> for BrowseError {
+    fn from(error: CallError) -> Self {
+        match error.code() {
+            Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => Self::Denied,
+            _ => Self::Broker(error),
+        }
+    }
+}
+
 impl IntoResponse for BrowseError {
     fn into_response(self) -> Response {
         let status = match &self {
+            Self::Denied => StatusCode::FORBIDDEN,
             Self::NotJson => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Body(error) => error.status(),
             Self::InternalTopic | Self::CompactedTopic | Self::ActiveGroup => StatusCode::CONFLICT,
@@ -164,10 +181,7 @@ impl From<ConfigEntry> for Setting {
     }
 }
 
-async fn settings(
-    State(browser): State<Browser>,
-    Query(query): Query<TopicQuery>,
-) -> Result<Json<Vec<Setting>>> {
+async fn settings(browser: Browser, Query(query): Query<TopicQuery>) -> Result<Json<Vec<Setting>>> {
     let admin = browser.connect().await?;
     partition_count(&admin, &query.topic)?;
     let configs = admin
@@ -179,10 +193,7 @@ async fn settings(
 }
 
 /// Omits the partitions that are offline.
-async fn offsets(
-    State(browser): State<Browser>,
-    Query(query): Query<TopicQuery>,
-) -> Result<Json<OffsetRanges>> {
+async fn offsets(browser: Browser, Query(query): Query<TopicQuery>) -> Result<Json<OffsetRanges>> {
     let admin = browser.connect().await?;
     let mut ranges = OffsetRanges::new();
     for partition in 0..partition_count(&admin, &query.topic)? {
@@ -192,7 +203,7 @@ async fn offsets(
     Ok(Json(ranges))
 }
 
-async fn sizes(State(browser): State<Browser>) -> Result<Json<BTreeMap<String, TopicSize>>> {
+async fn sizes(browser: Browser) -> Result<Json<BTreeMap<String, TopicSize>>> {
     let admin = browser.connect().await?;
     Ok(Json(topic_sizes(&admin.view).await))
 }
@@ -207,9 +218,29 @@ async fn json_body(request: Request) -> Result<Bytes> {
     Ok(read_body(request.into_body()).await?)
 }
 
-async fn groups(State(browser): State<Browser>) -> Result<Json<Vec<GroupDescription>>> {
+async fn groups(browser: Browser) -> Result<Json<Vec<GroupDescription>>> {
     let admin = browser.connect().await?;
     Ok(Json(timeout(READ_TIMEOUT, admin.groups()).await??))
+}
+
+/// A handler gets the state with brokers that apply the ACLs of the request's user.
+impl FromRequestParts<Self> for Browser {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        state: &Self,
+    ) -> std::result::Result<Self, Infallible> {
+        let mut browser = state.clone();
+        match parts.extensions.get() {
+            Some(Login::SuperUser) => {}
+            Some(Login::User(principal)) => browser.brokers = browser.brokers.acting_as(principal),
+            None => {
+                browser.brokers = browser.brokers.acting_as(&Principal::anonymous());
+            }
+        }
+        Ok(browser)
+    }
 }
 
 impl Browser {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Query, Request, State};
+use axum::extract::{Query, Request};
 use bytes::Bytes;
 use chronik_client::admin::Admin;
 use chronik_client::json_record::InputRecord;
@@ -34,7 +34,7 @@ pub(super) struct AckedRecord {
 
 /// Sends the record once, because a retry could write it twice.
 pub(super) async fn produce(
-    State(browser): State<Browser>,
+    browser: Browser,
     Query(query): Query<ProduceQuery>,
     request: Request,
 ) -> Result<Json<AckedRecord>> {
@@ -47,7 +47,7 @@ pub(super) async fn produce(
 }
 
 async fn send(browser: Browser, query: ProduceQuery, record: InputRecord) -> Result<AckedRecord> {
-    let registry = browser.registry.filter(|_| !query.raw);
+    let registry = browser.registry.as_ref().filter(|_| !query.raw);
     let encoder = timeout(READ_TIMEOUT, Encoder::of_topic(registry, &query.topic)).await??;
     let record = encoder.encode(record)?;
 

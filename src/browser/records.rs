@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use axum::Json;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use chronik_client::admin::{ClusterAdmin, OffsetRanges, OffsetSpec};
 use chronik_client::scan::{PartitionScan, ScanOrder};
 use chronik_model::TopicId;
@@ -71,7 +71,7 @@ pub(super) struct RecordsPage {
 }
 
 pub(super) async fn read(
-    State(browser): State<Browser>,
+    browser: Browser,
     Query(query): Query<RecordsQuery>,
 ) -> Result<Json<RecordsPage>> {
     let workers = browser.workers.clone();
@@ -80,7 +80,7 @@ pub(super) async fn read(
 
 async fn read_page(browser: Browser, query: RecordsQuery) -> Result<RecordsPage> {
     let reader = PageReader {
-        filter: RowFilter::new(&query.filter, browser.registry)?,
+        filter: RowFilter::new(&query.filter, browser.registry.clone())?,
         admin: browser.connect().await?,
         query,
     };

@@ -1,7 +1,7 @@
 //! `GET /_ui/schemas`: the subjects of the Schema Registry, with their versions.
 
 use axum::Json;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use chronik_registry::client::escaped;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -22,10 +22,10 @@ pub(super) struct SchemaList {
 }
 
 pub(super) async fn list(
-    State(browser): State<Browser>,
+    browser: Browser,
     Query(query): Query<SchemasQuery>,
 ) -> Result<Json<SchemaList>> {
-    let registry = browser.registry.ok_or(BrowseError::NoRegistry)?;
+    let registry = browser.registry.as_ref().ok_or(BrowseError::NoRegistry)?;
     let config_path = match query.subject {
         Some(subject) => format!("/config/{}?defaultToGlobal=true", escaped(&subject)),
         None => String::from("/config"),

@@ -73,6 +73,7 @@ impl ErrorCode {
     pub const OFFSET_OUT_OF_RANGE: Self = Self(1);
     /// The topic or partition does not exist, or this broker does not know it yet.
     pub const UNKNOWN_TOPIC: Self = Self(3);
+    pub const TOPIC_AUTHORIZATION_FAILED: Self = Self(29);
     pub(crate) const INVALID_CONFIG: Self = Self(40);
     pub const POLICY_VIOLATION: Self = Self(44);
     pub(crate) const CONCURRENT_TRANSACTIONS: Self = Self(51);

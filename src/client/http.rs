@@ -55,19 +55,16 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// A loopback port that serves `_search`, with the credentials of its cluster.
-    pub fn search(port: u16, security: &Security) -> Self {
+    /// A loopback port of a cluster, such as that of `_search`, with the credentials of the built-in super user.
+    pub fn of_cluster(port: u16, security: &Security) -> Self {
         Self {
             addr: (Ipv4Addr::LOCALHOST, port).into(),
-            token: security
-                .options
-                .has_authentication()
-                .then(|| security.token.clone()),
+            token: (!security.is_off()).then(|| security.token.clone()),
         }
     }
 }
 
-/// For the ports that never ask for credentials: metrics and the Schema Registry.
+/// For the ports that never ask for credentials, such as that of the metrics.
 impl From<SocketAddr> for HttpServer {
     fn from(addr: SocketAddr) -> Self {
         Self { addr, token: None }

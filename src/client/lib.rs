@@ -22,6 +22,7 @@ pub mod json_record;
 pub mod partitioner;
 pub mod producer;
 pub mod profiles;
+pub mod relay_header;
 pub mod scan;
 pub mod status;
 pub mod tls;

@@ -8,12 +8,14 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use chronik_model::ClusterSpec;
-use chronik_model::security::{Secret, Security};
+use chronik_model::acl::Principal;
+use chronik_model::security::{ListenerSecurity, Secret, Security};
+use chronik_model::{BrokerIds, ClusterSpec, Settings};
 use futures::future::BoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 
 use super::ClientError;
+use super::admin::resolve;
 use super::tls::Transport;
 
 /// Gets the address of a broker and the cluster id that it reports, and says whether it is the expected broker.
@@ -29,6 +31,11 @@ pub struct BrokerProfile {
     pub(crate) transport: Transport,
     /// Our clients send this token by SASL.
     pub(crate) token: Option<Secret>,
+    /// The principal whose ACLs apply. `None` for the built-in super user.
+    pub(crate) acts_as: Option<Principal>,
+    pub broker_ids: BrokerIds,
+    /// The host that the brokers advertise. It stands for 127.0.0.1, even if this machine cannot resolve it.
+    pub(crate) loopback_host: Option<String>,
 }
 
 impl BrokerProfile {
@@ -36,15 +43,17 @@ impl BrokerProfile {
     pub fn of(spec: &ClusterSpec) -> Self {
         Self {
             max_versions: spec.engine.max_versions(),
-            ..Self::secured_by(&spec.security)
+            ..Self::of_node(&spec.security, &spec.node_settings())
         }
     }
 
-    /// For a node, which has only this part of the cluster's description.
-    pub fn secured_by(security: &Security) -> Self {
+    /// For a node, which has only these parts of the cluster's description.
+    pub fn of_node(security: &Security, settings: &Settings) -> Self {
         Self {
-            transport: Transport::of(security),
-            token: security.options.has_sasl().then(|| security.token.clone()),
+            transport: Transport::of(security, &security.options.main),
+            token: security.own_token(),
+            broker_ids: settings.broker_ids(),
+            loopback_host: Some(settings.advertised_host().to_owned()),
             ..Self::anonymous()
         }
     }
@@ -57,7 +66,34 @@ impl BrokerProfile {
             observer: None,
             transport: Transport::Plain,
             token: None,
+            acts_as: None,
+            broker_ids: BrokerIds::default(),
+            loopback_host: None,
         }
+    }
+
+    /// The profile for another listener of the cluster with this `security`.
+    #[must_use]
+    pub fn for_listener(self, security: &Security, listener: &ListenerSecurity) -> Self {
+        Self {
+            transport: Transport::of(security, listener),
+            token: (listener.has_sasl() || security.has_authorizer).then(|| security.token.clone()),
+            ..self
+        }
+    }
+
+    /// What our clients send with their own SASL mechanism: the token, a NUL, and the principal that they act as, if any.
+    pub(crate) fn own_message(&self, token: &Secret) -> String {
+        let principal = self.acts_as.as_ref().map_or("", |principal| &principal.0);
+        format!("{}\0{principal}", token.0)
+    }
+
+    /// Resolves an address that a broker has advertised. `None` if the lookup fails.
+    pub(crate) async fn resolve(&self, host: &str, port: u16) -> Option<BrokerAddress> {
+        if self.loopback_host.as_deref() == Some(host) {
+            return Some(self.on_loopback(port));
+        }
+        Some(self.at(resolve(host, port).await?))
     }
 
     pub fn at(&self, socket: SocketAddr) -> BrokerAddress {
@@ -90,6 +126,14 @@ pub struct BrokerAddress {
 impl BrokerAddress {
     pub fn profile(&self) -> &BrokerProfile {
         &self.profile
+    }
+
+    /// The same broker, for requests to which the ACLs of `principal` apply.
+    #[must_use]
+    pub fn acting_as(&self, principal: &Principal) -> Self {
+        let mut profile = self.profile().clone();
+        profile.acts_as = Some(principal.clone());
+        profile.at(self.socket)
     }
 }
 

@@ -1,10 +1,12 @@
-//! Both ends of a TLS connection. Nodes accept, our clients connect, and the relays between them do both.
+//! Both ends of a TLS connection. Nodes and relays accept, and our clients connect.
 
 use std::sync::Arc;
 use std::{fmt, io};
 
+use chronik_model::acl::Principal;
 use chronik_model::security::{
-    GeneratedCertificates, OWN_SERVER_NAME, Security, SecurityOptions, TlsIdentity,
+    GeneratedCertificates, ListenerSecurity, OWN_SERVER_NAME, Security, SecurityOptions,
+    TlsIdentity,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::rustls::crypto::CryptoProvider;
@@ -16,6 +18,8 @@ use tokio_rustls::rustls::server::{
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
 
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
@@ -23,6 +27,13 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
 /// A connection with or without TLS. It must be flushed, because TLS buffers what the socket does not take.
 pub type Stream<'a> = Box<dyn Duplex + 'a>;
+
+/// A connection whose handshake is complete.
+pub struct Accepted<'a> {
+    pub stream: Stream<'a>,
+    /// The subject of the client's certificate, as in `User:CN=dev`. Without a certificate, it is `User:ANONYMOUS`.
+    pub principal: Principal,
+}
 
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
@@ -36,7 +47,7 @@ pub enum CertificateError {
     NoAuthority(#[from] VerifierBuilderError),
 }
 
-/// How the connections to the Kafka ports of a cluster begin.
+/// How the connections to a listener begin.
 #[derive(Clone, Default)]
 pub enum Transport {
     #[default]
@@ -54,25 +65,28 @@ impl fmt::Debug for Transport {
 }
 
 impl Transport {
-    /// The transport of a cluster. Its certificates were checked before they were stored.
-    pub fn of(security: &Security) -> Self {
+    /// The transport of one listener of a cluster. The certificates were checked before they were stored.
+    pub fn of(security: &Security, listener: &ListenerSecurity) -> Self {
         security
             .certificates
             .as_ref()
+            .filter(|_| listener.tls)
             .map_or(Self::Plain, |generated| {
-                Self::with_tls(&security.options, generated).expect("stored certificates are valid")
+                Self::with_tls(&security.options, listener, generated)
+                    .expect("stored certificates are valid")
             })
     }
 
     fn with_tls(
         options: &SecurityOptions,
+        listener: &ListenerSecurity,
         generated: &GeneratedCertificates,
     ) -> Result<Self, CertificateError> {
         let roots = Arc::new(read_authorities(&format!(
             "{}{}",
             generated.authority, options.authorities
         ))?);
-        let verifier = if options.client_certificates {
+        let verifier = if listener.client_certificates {
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider()).build()?
         } else {
             WebPkiClientVerifier::no_client_auth()
@@ -96,11 +110,23 @@ impl Transport {
     }
 
     /// Completes the server's side of the handshake. Fails if the client sends no TLS, or a certificate is rejected.
-    pub async fn accept<'a>(&self, socket: impl Duplex + 'a) -> io::Result<Stream<'a>> {
+    pub async fn accept<'a>(&self, socket: impl Duplex + 'a) -> io::Result<Accepted<'a>> {
         let Self::Tls(acceptor, _) = self else {
-            return Ok(Box::new(socket));
+            return Ok(Accepted {
+                stream: Box::new(socket),
+                principal: Principal::anonymous(),
+            });
         };
-        Ok(Box::new(Box::pin(acceptor.accept(socket)).await?))
+        let stream = Box::pin(acceptor.accept(socket)).await?;
+        let (_, session) = stream.get_ref();
+        let principal = match session.peer_certificates() {
+            Some([certificate, ..]) => subject_of(certificate)?,
+            _ => Principal::anonymous(),
+        };
+        Ok(Accepted {
+            stream: Box::new(stream),
+            principal,
+        })
     }
 
     /// Completes the client's side of the handshake. Fails if the server does not belong to the cluster.
@@ -111,6 +137,13 @@ impl Transport {
         let name = ServerName::try_from(OWN_SERVER_NAME).expect("the name is valid");
         Ok(Box::new(Box::pin(connector.connect(name, socket)).await?))
     }
+}
+
+/// Like Java, this writes the subject as RFC 4514 does: its last part first, and without spaces after the commas.
+fn subject_of(certificate: &CertificateDer<'_>) -> io::Result<Principal> {
+    let parsed = Certificate::from_der(certificate)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
+    Ok(Principal::user(&parsed.tbs_certificate.subject.to_string()))
 }
 
 #[derive(Debug)]

@@ -130,6 +130,8 @@ pub enum Bug {
     DeposedLeaderListsOffsets,
     /// The heartbeat of a static member succeeds after another one has taken its place.
     FencedMemberAccepted,
+    /// A node applies the ACLs that it knows, without checking that they are current.
+    OldAclsApplied,
 }
 
 impl Bug {

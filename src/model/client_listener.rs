@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::security::ListenerSecurity;
 use super::{ContainerAddresses, NodeId};
 
 /// The name under which Docker Desktop leads containers to the loopback address of the host.
@@ -29,6 +30,9 @@ pub struct ClientListener {
     /// With a forwarder, the addresses in `dialed` exist only in a compose network, and the relays are on loopback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forwarder: Option<Forwarder>,
+    /// The supervisor sets it when it reserves the ports.
+    #[serde(default)]
+    pub security: ListenerSecurity,
 }
 
 /// The containers that stand for the brokers in a compose network, and pass each connection on to the supervisor.
@@ -62,6 +66,7 @@ impl ClientListener {
             can_be_bypassed: false,
             dialed: ContainerAddresses::default(),
             forwarder: None,
+            security: ListenerSecurity::default(),
         }
     }
 
@@ -70,8 +75,16 @@ impl ClientListener {
         if let Some(address) = self.dialed.kafka.first() {
             return address.to_string();
         }
-        let port = self.bootstrap_port.unwrap_or_else(|| self.ports[0]);
-        format!("{}:{port}", self.host)
+        format!("{}:{}", self.host, self.first_port())
+    }
+
+    /// Like [`Self::bootstrap`] for a listener on loopback. It works even if the advertised host does not resolve.
+    pub fn loopback_bootstrap(&self) -> String {
+        format!("127.0.0.1:{}", self.first_port())
+    }
+
+    fn first_port(&self) -> u16 {
+        self.bootstrap_port.unwrap_or_else(|| self.ports[0])
     }
 
     /// The ports on [`Self::address`] that any running node serves.
@@ -92,7 +105,7 @@ impl ClientListener {
             .forwarder
             .as_ref()
             .map_or(&self.ports, |forwarder| &forwarder.node_ports);
-        ports.get(node.position()).copied()
+        ports.get((node.0 as usize).checked_sub(1)?).copied()
     }
 
     /// The address of this machine at which the connections of containers arrive.

@@ -1,6 +1,6 @@
 //! The description of a cluster that is stored in its directory: identity, ports and settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -213,6 +213,9 @@ pub struct ClusterSpec {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub containers: Vec<ClientListener>,
+    /// The relays of the further listeners on this machine, by the name of the listener.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listeners: BTreeMap<String, ClientListener>,
     #[serde(default, skip_serializing_if = "Security::is_off")]
     pub security: Security,
 }
@@ -260,21 +263,63 @@ impl ClusterSpec {
             .collect()
     }
 
-    /// The environment variables for SASL, TLS and the Schema Registry, as far as these are on.
-    pub fn feature_variables(&self) -> Vec<(&'static str, String)> {
-        self.ports.nodes[0]
+    /// The environment variables for SASL, TLS, further listeners and the Schema Registry, as far as these are on.
+    pub fn feature_variables(&self) -> Vec<(String, String)> {
+        let url = self.ports.nodes[0]
             .registry_address()
-            .map(|address| ("SCHEMA_REGISTRY_URL", format!("http://{address}")))
+            .map(|address| format!("http://{address}"));
+        let registry = [
+            ("SCHEMA_REGISTRY_URL", url),
+            ("SCHEMA_REGISTRY_USER_INFO", self.registry_user_info()),
+        ];
+        let mut variables: Vec<_> = registry
             .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?)))
             .chain(self.security.variables())
-            .collect()
+            .collect();
+        for (name, listener) in &self.listeners {
+            let prefix = format!("LISTENER_{}", name.to_uppercase());
+            variables.push((
+                format!("{prefix}_BOOTSTRAP_SERVERS"),
+                listener.loopback_bootstrap(),
+            ));
+            variables.extend(
+                self.security
+                    .listener_variables(&listener.security, &prefix),
+            );
+        }
+        variables
+    }
+
+    /// The value of a client's `basic.auth.user.info`; `None` unless the Schema Registry needs a password.
+    pub fn registry_user_info(&self) -> Option<String> {
+        let (name, password) = self.security.options.registry_users.first()?;
+        self.ports.nodes[0]
+            .registry
+            .map(|_| format!("{name}:{}", password.0))
+    }
+
+    /// The settings with which the nodes run. Another engine has none of ours.
+    pub fn node_settings(&self) -> Settings {
+        if !self.engine.is_built_in() {
+            return Settings::default();
+        }
+        let mut settings = self.settings.clone();
+        if self.security.has_authorizer && !settings.has_authorizer() {
+            let set = settings.set(Settings::AUTHORIZER, Settings::STANDARD_AUTHORIZER);
+            set.expect("the standard authorizer is valid");
+        }
+        settings
     }
 
     /// Returns the `bootstrap.servers` value for clients. It leads through the fault-injecting relays if the cluster
     /// has them.
     pub fn bootstrap(&self) -> String {
         let relays = self.client_links.as_ref();
-        relays.map_or_else(|| self.ports.bootstrap_address(), ClientListener::bootstrap)
+        relays.map_or_else(
+            || self.ports.bootstrap_address(),
+            ClientListener::loopback_bootstrap,
+        )
     }
 
     /// The port on 127.0.0.1 at which clients reach a node.

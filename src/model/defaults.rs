@@ -110,6 +110,8 @@ pub const METADATA_SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 1 << 10..=64 <
 pub const GROUP_RESUME_WAIT: Duration = Duration::from_secs(1);
 /// `status` and `doctor` show a limit for this long after it has refused something.
 pub const LIMIT_SHOWN_FOR: Duration = Duration::from_mins(10);
+/// The most refused requests that a status or a verdict lists. A client may ask for thousands of denied topics.
+pub const MAX_SHOWN_REFUSALS: usize = 100;
 /// In a stored cluster, a node's log of this size becomes `node.log.1`. That is about 15,000 lines.
 pub const MAX_LOG_BYTES: u64 = 2 << 20;
 /// The broker closes a connection if its first frame is not complete this long after its first byte.

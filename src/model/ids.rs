@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// A node's number, from 1; also its Kafka broker id and its Raft id in every group.
+/// A node's number, from 1; also its Raft id in every group. [`BrokerIds`](crate::BrokerIds) has its id for clients.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -14,15 +14,6 @@ use uuid::Uuid;
 pub struct NodeId(pub u64);
 
 impl NodeId {
-    pub fn broker_id(self) -> i32 {
-        self.0 as i32
-    }
-
-    /// The node with this Kafka broker id. `None` for 0 and negative ids, such as Kafka's -1 for "no leader".
-    pub fn from_broker_id(id: i32) -> Option<Self> {
-        u64::try_from(id).ok().filter(|id| *id > 0).map(Self)
-    }
-
     /// The node's index in per-node lists, from 0.
     pub fn position(self) -> usize {
         self.0 as usize - 1
@@ -195,6 +186,5 @@ mod tests {
         assert_eq!("2".parse(), Ok(NodeId(2)));
         assert_eq!("node-2".parse(), Ok(NodeId(2)));
         assert!("node-x".parse::<NodeId>().is_err());
-        assert_eq!(NodeId::from_broker_id(-1), None);
     }
 }

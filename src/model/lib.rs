@@ -5,6 +5,8 @@
 //!
 //! No I/O, no clock, no async. All data that the supervisor and its nodes exchange is defined here.
 
+pub mod acl;
+mod broker_ids;
 mod bug;
 mod client_listener;
 mod cluster;
@@ -20,6 +22,7 @@ mod metadata_outcome;
 mod micros;
 mod node;
 mod passwords;
+mod refusal;
 mod report;
 pub mod rule;
 mod seal;
@@ -30,6 +33,7 @@ mod status;
 pub mod template;
 mod voters;
 
+pub use broker_ids::BrokerIds;
 pub use bug::Bug;
 pub use client_listener::{ClientListener, DOCKER_HOST, Forwarder, host_for_containers};
 pub use cluster::{ClusterSpec, NodePorts, PlannedPort, PortPlan, Service};
@@ -43,6 +47,7 @@ pub use metadata_outcome::MetadataOutcome;
 pub use micros::{Micros, millis};
 pub use node::{NodeSpec, Peer};
 pub use passwords::without_passwords;
+pub use refusal::{MissingFeature, Refusal};
 pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal, unseal_any_version};
 pub use settings::{InternalTopicSettings, SettingError, Settings, SyncMode};

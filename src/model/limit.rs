@@ -23,6 +23,8 @@ pub enum Limit {
     CoordinatorWrites(usize),
     /// For each partition of `__transaction_state`.
     TransactionalIds(usize),
+    /// In the whole cluster.
+    Acls(usize),
     /// For each node.
     Connections(usize),
     /// For each HTTP port.
@@ -62,6 +64,7 @@ impl Limit {
             Self::Connections(_) => {
                 "close unused clients, or start the cluster with --set max.connections=N"
             }
+            Self::Acls(_) => "delete ACLs, or replace some by one with a prefix",
             Self::HttpConnections(_) => "send fewer HTTP requests at the same time",
             Self::OpenFiles(_) => {
                 "close unused clients, or raise the hard limit (ulimit -Hn) and start the cluster again"
@@ -109,6 +112,7 @@ impl fmt::Display for Limit {
                 "{count} transactional ids in a partition of __transaction_state"
             ),
             Self::Connections(count) => write!(f, "{count} connections (max.connections)"),
+            Self::Acls(count) => write!(f, "{count} ACLs"),
             Self::HttpConnections(count) => write!(f, "{count} connections to an HTTP port"),
             Self::OpenFiles(count) => write!(f, "{count} open files"),
             Self::ConnectionBytes(bytes) => write!(

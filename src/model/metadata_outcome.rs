@@ -11,6 +11,7 @@ pub enum MetadataOutcome {
     NoSuchTopic,
     /// No replica of the partition is moving.
     NoMove,
+    /// Configs, credentials or ACLs were changed.
     ConfigsAltered {
         /// The command's index in the metadata log.
         index: u64,

@@ -60,6 +60,23 @@ impl NodeSpec {
         self.node_ids().len() / 2 + 1
     }
 
+    /// The node of this cluster that has this broker id.
+    pub fn node_of_broker(&self, broker_id: i32) -> Option<NodeId> {
+        let node = self.settings.broker_ids().node(broker_id)?;
+        self.node_ids().contains(&node).then_some(node)
+    }
+
+    /// The broker ids of all nodes for an error message, such as `1, 2, 3`.
+    pub fn broker_id_list(&self) -> String {
+        let ids = self.settings.broker_ids();
+        let all: Vec<_> = self
+            .node_ids()
+            .into_iter()
+            .map(|node| ids.of(node).to_string())
+            .collect();
+        all.join(", ")
+    }
+
     /// The advertised Kafka port of a node; `None` if the node is not in this cluster.
     pub fn kafka_port(&self, node: NodeId) -> Option<u16> {
         if node == self.node {

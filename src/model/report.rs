@@ -46,6 +46,10 @@ pub enum NodeReport {
     LimitReached {
         limit: crate::Limit,
     },
+    /// The node has refused a request of a client.
+    Refused {
+        refusal: crate::Refusal,
+    },
     /// The node was asked to stop. After SIGTERM or SIGINT it first transfers its leaderships.
     Leaving,
     /// The node cannot continue and exits with an error.

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 /// Raise it with each change to the format of any file of a stored cluster. `up` then refuses the older clusters.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 #[derive(serde::Serialize, serde::Deserialize)]
 struct StateFile {

@@ -1,5 +1,6 @@
-//! How clients authenticate (SASL), and how their connections are encrypted (TLS).
+//! The listeners of a cluster: how their clients authenticate (SASL), and how their connections are encrypted (TLS).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -61,28 +62,116 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// The default is a cluster without SASL and TLS.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum SecurityProtocol {
+    #[default]
+    Plaintext,
+    Ssl,
+    SaslPlaintext,
+    SaslSsl,
+}
+
+impl SecurityProtocol {
+    /// Ignores the case, as Kafka does.
+    pub fn named(name: &str) -> Option<Self> {
+        [
+            Self::Plaintext,
+            Self::Ssl,
+            Self::SaslPlaintext,
+            Self::SaslSsl,
+        ]
+        .into_iter()
+        .find(|known| known.to_string().eq_ignore_ascii_case(name))
+    }
+
+    pub fn has_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
+
+    pub fn has_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+}
+
+impl fmt::Display for SecurityProtocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// What one listener requires of its clients. The default is PLAINTEXT.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ListenerSecurity {
+    /// Empty without SASL. `env` names the first.
+    pub mechanisms: Vec<Mechanism>,
+    pub tls: bool,
+    pub client_certificates: bool,
+}
+
+impl ListenerSecurity {
+    pub fn has_sasl(&self) -> bool {
+        !self.mechanisms.is_empty()
+    }
+
+    /// Whether clients must show a password or a certificate.
+    pub fn has_authentication(&self) -> bool {
+        self.has_sasl() || self.client_certificates
+    }
+
+    /// The value of a client's `security.protocol`.
+    pub fn protocol(&self) -> SecurityProtocol {
+        match (self.has_sasl(), self.tls) {
+            (false, false) => SecurityProtocol::Plaintext,
+            (false, true) => SecurityProtocol::Ssl,
+            (true, false) => SecurityProtocol::SaslPlaintext,
+            (true, true) => SecurityProtocol::SaslSsl,
+        }
+    }
+}
+
+/// A listener for clients on this machine, in addition to the main one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedListener {
+    /// Node 1 first; in a list that is shorter than the cluster, the bootstrap port first. The kernel chooses the others.
+    pub ports: Vec<u16>,
+    pub security: ListenerSecurity,
+}
+
+/// The default is a cluster without SASL, TLS and ACLs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Security {
     pub options: SecurityOptions,
     pub token: Secret,
     /// The password of the user `dev`, who exists if the options name no user.
     pub generated_password: Secret,
-    /// `None` without TLS.
+    /// Whether the brokers apply ACLs, because of the options or of the setting `authorizer.class.name`.
+    pub has_authorizer: bool,
+    /// The names of those [`Self::users`] that `super.users` lists.
+    pub super_users: Vec<String>,
+    /// `None` if no listener has TLS.
     pub certificates: Option<GeneratedCertificates>,
     /// Where the certificates and the properties files for clients are.
     pub directory: PathBuf,
 }
 
-/// The SASL and TLS settings from the command line and the project file.
+/// The listeners and their security, from the command line and the project file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecurityOptions {
-    /// Empty without SASL. `env` names the first.
-    pub mechanisms: Vec<Mechanism>,
+    /// The listener of the nodes' own ports, which `env` and our commands use.
+    pub main: ListenerSecurity,
+    /// By name.
+    pub listeners: BTreeMap<String, NamedListener>,
+    /// By the port that containers dial. Any other port for containers is like the main listener.
+    pub container_ports: BTreeMap<u16, ListenerSecurity>,
     /// Names and passwords. `env` names the first.
     pub users: Vec<(String, Secret)>,
-    pub tls: bool,
-    pub client_certificates: bool,
+    /// The names and passwords for the Schema Registry. Without any, it needs none.
+    pub registry_users: Vec<(String, Secret)>,
+    /// Whether the project file has the key `acls`.
+    pub has_acls: bool,
     /// Replaces the generated certificate of the brokers.
     pub server: Option<TlsIdentity>,
     /// In PEM: authorities that clients and brokers trust beside the generated one.
@@ -107,27 +196,21 @@ pub struct GeneratedCertificates {
 }
 
 impl SecurityOptions {
-    pub fn has_sasl(&self) -> bool {
-        !self.mechanisms.is_empty()
+    /// The security of each listener, the main one first.
+    pub fn all_listeners(&self) -> impl Iterator<Item = &ListenerSecurity> {
+        let named = self.listeners.values().map(|listener| &listener.security);
+        std::iter::once(&self.main)
+            .chain(named)
+            .chain(self.container_ports.values())
     }
 
-    /// Whether clients must show a password or a certificate.
-    pub fn has_authentication(&self) -> bool {
-        self.has_sasl() || self.client_certificates
-    }
-
-    pub fn is_plaintext(&self) -> bool {
-        !self.has_sasl() && !self.tls
-    }
-
-    /// The value of a client's `security.protocol`.
-    pub fn protocol(&self) -> &'static str {
-        match (self.has_sasl(), self.tls) {
-            (false, false) => "PLAINTEXT",
-            (false, true) => "SSL",
-            (true, false) => "SASL_PLAINTEXT",
-            (true, true) => "SASL_SSL",
-        }
+    /// Whether the cluster has one listener, which is PLAINTEXT, and protects nothing.
+    pub fn is_off(&self) -> bool {
+        self.all_listeners()
+            .all(|listener| listener.protocol() == SecurityProtocol::Plaintext)
+            && self.listeners.is_empty()
+            && self.registry_users.is_empty()
+            && !self.has_acls
     }
 }
 
@@ -141,10 +224,15 @@ impl Security {
     pub const JAVA_FILE: &str = "java.properties";
 
     pub fn is_off(&self) -> bool {
-        self.options.is_plaintext()
+        self.options.is_off() && !self.has_authorizer
     }
 
-    /// The names and passwords that the cluster starts with; none without authentication.
+    /// What our own clients send with [`OWN_MECHANISM`]; `None` if the main listener lets them do everything without it.
+    pub fn own_token(&self) -> Option<Secret> {
+        (self.options.main.has_sasl() || self.has_authorizer).then(|| self.token.clone())
+    }
+
+    /// The names and passwords that the cluster starts with; none if nothing asks for a password.
     pub fn users(&self) -> impl Iterator<Item = (&str, &Secret)> {
         let named = self
             .options
@@ -156,9 +244,20 @@ impl Security {
             .users
             .is_empty()
             .then_some(("dev", &self.generated_password));
+        let has_login = self
+            .options
+            .all_listeners()
+            .any(ListenerSecurity::has_authentication);
+        // With ACLs, a user can also log in to search and to the page.
         named
-            .chain(generated)
-            .filter(|_| self.options.has_authentication())
+            .filter(move |_| has_login || self.has_authorizer)
+            .chain(generated.filter(|_| has_login))
+    }
+
+    /// The user whose password applications get: the first to whom ACLs apply, because a super user would hide each denial.
+    fn application_user(&self) -> Option<(&str, &Secret)> {
+        self.users()
+            .min_by_key(|(name, _)| self.super_users.iter().any(|listed| listed == name))
     }
 
     /// `None` unless `user` is one of [`Self::users`].
@@ -171,98 +270,84 @@ impl Security {
         self.directory.join(file).display().to_string()
     }
 
-    /// The environment variables for clients; none without SASL and TLS.
-    pub fn variables(&self) -> Vec<(&'static str, String)> {
-        if self.is_off() {
+    /// The environment variables for the clients of the main listener; none if it is PLAINTEXT.
+    pub fn variables(&self) -> Vec<(String, String)> {
+        if self.options.main.protocol() == SecurityProtocol::Plaintext {
             return Vec::new();
         }
-        let mut all: Vec<_> = self
-            .librdkafka_settings()
-            .into_iter()
-            .map(|setting| (setting.variable, setting.value))
-            .collect();
-        all.extend(
-            self.jaas_config()
-                .map(|config| ("KAFKA_SASL_JAAS_CONFIG", config)),
-        );
+        let mut all = self.listener_variables(&self.options.main, "KAFKA");
         let files = [
             ("KAFKA_JAVA_CONFIG", Self::JAVA_FILE),
             ("KAFKA_LIBRDKAFKA_CONFIG", Self::LIBRDKAFKA_FILE),
             ("KCAT_CONFIG", Self::LIBRDKAFKA_FILE),
         ];
-        all.extend(files.map(|(variable, file)| (variable, self.path(file))));
+        all.extend(files.map(|(variable, file)| (variable.to_owned(), self.path(file))));
         all
     }
 
-    /// What librdkafka needs to connect.
-    pub fn librdkafka_settings(&self) -> Vec<ClientSetting> {
-        let options = &self.options;
-        let user = self.users().next();
-        let identity = |file| options.client_certificates.then(|| self.path(file));
+    /// The settings of a listener's clients as environment variables, such as `PREFIX_SASL_USERNAME`.
+    pub fn listener_variables(
+        &self,
+        listener: &ListenerSecurity,
+        prefix: &str,
+    ) -> Vec<(String, String)> {
+        let jaas = self
+            .jaas_config(listener)
+            .map(|config| ("sasl.jaas.config", config));
+        let variable = |name: &str| format!("{prefix}_{}", name.to_uppercase().replace('.', "_"));
+        self.librdkafka_settings(listener)
+            .into_iter()
+            .chain(jaas)
+            .map(|(name, value)| (variable(name), value))
+            .collect()
+    }
+
+    /// The names and values that librdkafka needs to connect to a listener.
+    pub fn librdkafka_settings(&self, listener: &ListenerSecurity) -> Vec<(&'static str, String)> {
+        let user = self
+            .application_user()
+            .filter(|_| listener.has_authentication());
+        let identity = |file| listener.client_certificates.then(|| self.path(file));
         let all = [
-            (
-                "security.protocol",
-                "KAFKA_SECURITY_PROTOCOL",
-                Some(options.protocol().to_owned()),
-            ),
+            ("security.protocol", Some(listener.protocol().to_string())),
             (
                 "sasl.mechanism",
-                "KAFKA_SASL_MECHANISM",
-                options.mechanisms.first().map(Mechanism::to_string),
+                listener.mechanisms.first().map(Mechanism::to_string),
             ),
-            (
-                "sasl.username",
-                "KAFKA_SASL_USERNAME",
-                user.map(|(name, _)| name.to_owned()),
-            ),
+            ("sasl.username", user.map(|(name, _)| name.to_owned())),
             (
                 "sasl.password",
-                "KAFKA_SASL_PASSWORD",
                 user.map(|(_, password)| password.0.clone()),
             ),
             (
                 "ssl.ca.location",
-                "KAFKA_SSL_CA_LOCATION",
-                options.tls.then(|| self.path(Self::AUTHORITY_FILE)),
+                listener.tls.then(|| self.path(Self::AUTHORITY_FILE)),
             ),
-            (
-                "ssl.certificate.location",
-                "KAFKA_SSL_CERTIFICATE_LOCATION",
-                identity(Self::CERTIFICATE_FILE),
-            ),
-            (
-                "ssl.key.location",
-                "KAFKA_SSL_KEY_LOCATION",
-                identity(Self::KEY_FILE),
-            ),
+            ("ssl.certificate.location", identity(Self::CERTIFICATE_FILE)),
+            ("ssl.key.location", identity(Self::KEY_FILE)),
         ];
         all.into_iter()
-            .filter_map(|(name, variable, value)| {
-                Some(ClientSetting {
-                    name,
-                    variable,
-                    value: value?,
-                })
-            })
+            .filter_map(|(name, value)| Some((name, value?)))
             .collect()
     }
 
     /// The names and values that Java's client needs to connect. It reads PEM since 2.7 (KIP-651).
     pub fn java_settings(&self) -> Vec<(&'static str, String)> {
-        let mut all = vec![("security.protocol", self.options.protocol().to_owned())];
-        if let Some(config) = self.jaas_config() {
+        let main = &self.options.main;
+        let mut all = vec![("security.protocol", main.protocol().to_string())];
+        if let Some(config) = self.jaas_config(main) {
             all.extend([
-                ("sasl.mechanism", self.options.mechanisms[0].to_string()),
+                ("sasl.mechanism", main.mechanisms[0].to_string()),
                 ("sasl.jaas.config", config),
             ]);
         }
-        if self.options.tls {
+        if main.tls {
             all.extend([
                 ("ssl.truststore.type", "PEM".to_owned()),
                 ("ssl.truststore.location", self.path(Self::AUTHORITY_FILE)),
             ]);
         }
-        if self.options.client_certificates {
+        if main.client_certificates {
             all.extend([
                 ("ssl.keystore.type", "PEM".to_owned()),
                 ("ssl.keystore.location", self.path(Self::KEYSTORE_FILE)),
@@ -271,23 +356,16 @@ impl Security {
         all
     }
 
-    fn jaas_config(&self) -> Option<String> {
-        let module = match self.options.mechanisms.first()? {
+    fn jaas_config(&self, listener: &ListenerSecurity) -> Option<String> {
+        let module = match listener.mechanisms.first()? {
             Mechanism::Plain => "plain.PlainLoginModule",
             _ => "scram.ScramLoginModule",
         };
-        let (name, password) = self.users().next()?;
+        let (name, password) = self.application_user()?;
         // JAAS quotes as JSON does.
         let [name, password] = [name, &password.0].map(serde_json::Value::from);
         Some(format!(
             "org.apache.kafka.common.security.{module} required username={name} password={password};"
         ))
     }
-}
-
-/// A setting of librdkafka, and the environment variable that also has its value.
-pub struct ClientSetting {
-    pub name: &'static str,
-    variable: &'static str,
-    pub value: String,
 }

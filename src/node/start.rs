@@ -317,6 +317,7 @@ async fn connect(
         producer_ids: Arc::default(),
         stuck: Arc::default(),
         initializer_queue: Arc::default(),
+        acl_lease_end: Arc::default(),
         fence_timer: Arc::new(FenceTimer::new(std::time::Instant::now()).into()),
         spec: Arc::new(spec),
     };

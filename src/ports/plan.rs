@@ -94,7 +94,8 @@ pub struct PortLayout {
     pub engine: Engine,
     /// The ports of stopped clusters. A plan has none of them, unless the user chose its base.
     pub avoided: HashSet<u16>,
-    /// The Kafka ports that the user has chosen one by one: the bootstrap port, and then those of node 2, node 3 and so on.
+    /// The Kafka ports that the user has chosen one by one, node 1 first. If the list is shorter than the cluster, its first
+    /// port is the bootstrap port instead, because clients may know no other.
     pub kafka: Vec<u16>,
     /// The port of the browser page, if it does not move with the base port.
     pub page: Option<u16>,
@@ -175,12 +176,14 @@ impl PortLayout {
     }
 
     fn plan(&self, base: u16, node_count: u16) -> PortPlan {
-        let bootstrap = self.kafka.first().copied().unwrap_or(base);
+        let mut bootstrap = self.kafka.first().copied().unwrap_or(base);
         let mut nodes: Vec<_> = (1..=node_count)
             .map(|id| self.node_ports(base, id))
             .collect();
         if let [single] = &mut nodes[..] {
             single.kafka = bootstrap;
+        } else if self.kafka.len() >= nodes.len() {
+            std::mem::swap(&mut nodes[0].kafka, &mut bootstrap);
         }
         PortPlan {
             bootstrap,
@@ -271,6 +274,17 @@ mod tests {
             plan.node_addresses(),
             "127.0.0.1:9192,127.0.0.1:29092,127.0.0.1:9392"
         );
+    }
+
+    #[test]
+    fn with_a_chosen_port_for_each_node_the_bootstrap_port_is_another_one() {
+        let layout = PortLayout {
+            kafka: vec![9092, 9093],
+            ..SearchPortUse::On.into()
+        };
+        let plan = plan(2, PORT_BASE, &layout).unwrap();
+        assert_eq!(plan.node_addresses(), "127.0.0.1:9092,127.0.0.1:9093");
+        assert_eq!(plan.bootstrap, 9192);
     }
 
     #[test]

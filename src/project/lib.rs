@@ -9,13 +9,14 @@ mod mistake;
 mod seed;
 mod setup;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chronik_client::admin::NewTopic;
+use chronik_model::acl::Acl;
 use chronik_model::rule::Rule;
 use chronik_model::{Settings, defaults};
 use chronik_ports::RegistryPort;
@@ -62,12 +63,13 @@ pub struct Project {
     pub engine: Option<String>,
     pub engine_home: Option<PathBuf>,
     pub port_base: Option<NonZeroU16>,
-    /// The bootstrap port, and then the Kafka ports of node 2, node 3 and so on.
+    /// The Kafka ports, node 1 first. In a list that is shorter than the cluster, the bootstrap port is first.
     pub ports: Vec<u16>,
     pub containers: Option<ProjectContainers>,
     /// Each is `KEY=VALUE`.
     pub settings: Vec<String>,
     pub features: Features,
+    pub acls: BTreeSet<Acl>,
     /// The subjects to register, each after those that it refers to.
     pub schemas: Vec<ProjectSchema>,
     pub topics: BTreeMap<String, NewTopic>,
@@ -116,6 +118,14 @@ impl Project {
         if let Some(port @ RegistryPort::Fixed(_)) = &mut self.features.registry {
             *port = RegistryPort::Planned;
             is_changed = true;
+        }
+        for listener in self
+            .features
+            .security
+            .iter_mut()
+            .flat_map(|security| security.listeners.values_mut())
+        {
+            is_changed |= !std::mem::take(&mut listener.ports).is_empty();
         }
         if let Some(containers) = &mut self.containers {
             is_changed |= std::mem::take(&mut containers.direct)

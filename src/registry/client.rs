@@ -1,13 +1,14 @@
 //! A client of our Schema Registry, and the conversion of records between JSON and their schemas.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::http::HttpServer;
 use chronik_client::http::{self, HttpError};
 use chronik_client::json_record::InputRecord;
 use chronik_model::NodePorts;
+use chronik_model::security::Security;
 use chronik_protocol::records::Record;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -40,8 +41,8 @@ struct SchemaIdResponse {
     id: i32,
 }
 
-#[derive(Debug, Clone, Copy)]
-pub struct RegistryClient(SocketAddr);
+#[derive(Debug, Clone)]
+pub struct RegistryClient(HttpServer);
 
 /// A subject as one segment of a URL's path.
 pub fn escaped(subject: &str) -> impl std::fmt::Display {
@@ -51,13 +52,14 @@ pub fn escaped(subject: &str) -> impl std::fmt::Display {
 /// Each request fails if the registry does not answer or refuses it.
 impl RegistryClient {
     /// `None` if the cluster with these nodes has no registry.
-    pub fn of(nodes: &[NodePorts]) -> Option<Self> {
-        nodes.first()?.registry_address().map(Self)
+    pub fn of(nodes: &[NodePorts], security: &Security) -> Option<Self> {
+        let port = nodes.first()?.registry?;
+        Some(Self(HttpServer::of_cluster(port, security)))
     }
 
-    async fn call<T: DeserializeOwned>(self, method: &str, path: &str, body: Value) -> Result<T> {
+    async fn call<T: DeserializeOwned>(&self, method: &str, path: &str, body: Value) -> Result<T> {
         let (status, body) = http::send(
-            self.0,
+            self.0.clone(),
             (method, path),
             body.to_string().into(),
             CALL_TIMEOUT,
@@ -74,7 +76,7 @@ impl RegistryClient {
     }
 
     /// `None` if there is nothing at the path.
-    pub async fn get<T: DeserializeOwned>(self, path: &str) -> Result<Option<T>> {
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>> {
         match self.call("GET", path, Value::Null).await {
             Err(RegistryCallError::Refused { status: 404, .. }) => Ok(None),
             result => result,
@@ -82,7 +84,7 @@ impl RegistryClient {
     }
 
     /// Returns the id of the schema, which is new unless the registry knows the schema.
-    pub async fn register(self, subject: &str, source: &SchemaSource) -> Result<i32> {
+    pub async fn register(&self, subject: &str, source: &SchemaSource) -> Result<i32> {
         Ok(self
             .call::<SchemaIdResponse>(
                 "POST",
@@ -93,7 +95,7 @@ impl RegistryClient {
             .id)
     }
 
-    pub async fn set_compatibility(self, subject: &str, level: Compatibility) -> Result<()> {
+    pub async fn set_compatibility(&self, subject: &str, level: Compatibility) -> Result<()> {
         self.call::<IgnoredAny>(
             "PUT",
             &format!("/config/{}", escaped(subject)),
@@ -104,13 +106,13 @@ impl RegistryClient {
     }
 
     /// Removes all subjects, configs and modes. The ids keep their schemas.
-    pub async fn reset(self) -> Result<()> {
+    pub async fn reset(&self) -> Result<()> {
         self.call::<IgnoredAny>("POST", "/_chronik/subjects/reset", Value::Null)
             .await
             .map(drop)
     }
 
-    async fn schema(self, id: i32) -> Result<Option<Schema>> {
+    async fn schema(&self, id: i32) -> Result<Option<Schema>> {
         let Some(bundle) = self
             .get::<Bundle>(&format!("/schemas/ids/{id}/_bundle"))
             .await?
@@ -124,7 +126,7 @@ impl RegistryClient {
         ))
     }
 
-    async fn latest(self, subject: String) -> Result<Option<SubjectSchema>> {
+    async fn latest(&self, subject: String) -> Result<Option<SubjectSchema>> {
         let Some(SchemaIdResponse { id }) = self
             .get(&format!("/subjects/{}/versions/latest", escaped(&subject)))
             .await?
@@ -162,7 +164,7 @@ pub struct Encoder {
 
 impl Encoder {
     /// Uses the latest versions of the subjects `TOPIC-key` and `TOPIC-value`. Fails if the registry does not answer.
-    pub async fn of_topic(registry: Option<RegistryClient>, topic: &str) -> Result<Self> {
+    pub async fn of_topic(registry: Option<&RegistryClient>, topic: &str) -> Result<Self> {
         let Some(registry) = registry else {
             return Ok(Self::default());
         };
@@ -219,7 +221,7 @@ impl Decoder {
 
     /// Fetches the schemas that these records name. Fails if the registry does not answer.
     pub async fn prepare(&mut self, records: &[Record]) -> Result<()> {
-        let Some(registry) = self.registry else {
+        let Some(registry) = &self.registry else {
             return Ok(());
         };
         if self.schemas.len() > MAX_CACHED_IDS {

@@ -50,6 +50,12 @@ impl ErrorResponse {
         }
     }
 
+    /// A 403 `security_exception`: the user lacks the ACL to read the topic.
+    pub(crate) fn forbidden(topic: &str) -> Self {
+        let reason = format!("this user is not allowed to read the topic [{topic}]");
+        Self::new(StatusCode::FORBIDDEN, "security_exception", reason)
+    }
+
     /// A 503 error: the brokers or the leaders of the partitions do not answer.
     pub(crate) fn unavailable(reason: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, NO_SHARD, reason)

@@ -31,13 +31,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use chronik_client::admin::{BrokerAddresses, ClusterAdmin};
 use chronik_model::Settings;
-use chronik_ports::http::WorkerThreads;
+use chronik_ports::http::{Login, WorkerThreads};
 use chronik_registry::client::RegistryClient;
 use chronik_registry::schema::STACK_BYTES;
 use serde_json::json;
@@ -132,7 +132,10 @@ where
 {
     on(
         methods,
-        async move |State(api): State<SearchApi>, request: ApiRequest| {
+        async move |State(mut api): State<SearchApi>, Extension(login), request: ApiRequest| {
+            if let Login::User(principal) = login {
+                api.brokers = api.brokers.acting_as(&principal);
+            }
             let reply = handler(api, request.clone()).await;
             reply.unwrap_or_else(|error| request.error_response(&error))
         },

@@ -4,10 +4,10 @@
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
-use chronik_client::CallError;
 use chronik_client::admin::{BrokerAddresses, ClusterAdmin, OffsetSpec};
 use chronik_client::consumer::Isolation;
 use chronik_client::scan::{PartitionScan, ScanOrder};
+use chronik_client::{CallError, ErrorCode};
 use chronik_protocol::records::Record;
 use chronik_registry::client::{Decoder, RegistryCallError};
 use tokio::time::error::Elapsed;
@@ -28,6 +28,13 @@ pub(crate) enum ReadError {
     Registry(#[from] RegistryCallError),
     #[error("the cluster did not answer in time")]
     Timeout(#[from] Elapsed),
+}
+
+impl ReadError {
+    /// Whether the ACLs forbid the user to read the topic. A retry would not help.
+    pub(crate) fn is_denial(&self) -> bool {
+        matches!(self, Self::Broker(error) if error.code() == Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+    }
 }
 
 /// One partition of a search. Elasticsearch's responses call it a shard.
@@ -147,6 +154,9 @@ impl ShardReader {
                     return;
                 };
                 let Some((mut scan, records)) = result else {
+                    if shard.error.as_ref().is_some_and(ReadError::is_denial) {
+                        return;
+                    }
                     continue;
                 };
                 let step = ReadStep {

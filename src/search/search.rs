@@ -23,7 +23,7 @@ use crate::matcher::Matcher;
 use crate::order::{Hit, TopHits};
 use crate::parse::{SearchRequest, count_params, count_request, search_params, search_request};
 use crate::query::enclosing;
-use crate::reader::{Shard, ShardReader};
+use crate::reader::{ReadError, Shard, ShardReader};
 use crate::topics::select_topics;
 use crate::{Reply, SearchApi};
 
@@ -71,6 +71,7 @@ pub(crate) async fn search(api: SearchApi, request: ApiRequest) -> Reply {
     let mut shards = shards_of(&topics, &search);
 
     let found = find(&mut reader, &mut shards, &search, deadline).await;
+    check_allowed(&shards)?;
     let mut coverage = Coverage::of(&shards);
     let matches = found.total;
     let page: Vec<Hit> = found.into_sorted().into_iter().skip(search.from).collect();
@@ -110,6 +111,7 @@ pub(crate) async fn count(api: SearchApi, request: ApiRequest) -> Reply {
     let mut shards = shards_of(&topics, &search);
 
     let found = find(&mut reader, &mut shards, &search, deadline).await;
+    check_allowed(&shards)?;
     check_same_topics(&api, &topics).await?;
     let coverage = Coverage::of(&shards);
     coverage.check(&search)?;
@@ -123,8 +125,16 @@ async fn open_reader(api: &SearchApi) -> Result<ShardReader, ErrorResponse> {
     Ok(ShardReader {
         brokers: api.brokers.clone(),
         admin: api.connect().await?,
-        decoder: Decoder::new(api.registry),
+        decoder: Decoder::new(api.registry.clone()),
         skipped_offsets: api.skipped_offsets,
+    })
+}
+
+/// Fails if the ACLs forbid the user to read one of the topics.
+fn check_allowed(shards: &[Shard]) -> Result<(), ErrorResponse> {
+    let is_denied = |shard: &&Shard| shard.error.as_ref().is_some_and(ReadError::is_denial);
+    shards.iter().find(is_denied).map_or(Ok(()), |shard| {
+        Err(ErrorResponse::forbidden(&shard.scan.topic))
     })
 }
 

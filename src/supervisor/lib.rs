@@ -36,8 +36,8 @@ pub use api::{
     ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
     DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope,
     InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats,
-    NodeState, NodeView, Problem, ProcessExit, ProcessFault, ReachedLimit, RequestFilter, Selector,
-    ServiceFault, StartPhase, escape, is_error, last_line, traffic,
+    NodeState, NodeView, Problem, ProcessExit, ProcessFault, ReachedLimit, RecentRefusal,
+    RequestFilter, Selector, ServiceFault, StartPhase, escape, is_error, last_line, traffic,
 };
 pub use control::election::leader_for;
 pub use engine::installation;

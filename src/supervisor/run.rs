@@ -171,6 +171,7 @@ fn start_http_servers(
         listeners.push(chronik_ports::bind_address(
             (listener.address, spec.ports.page).into(),
         )?);
+        access = Access::for_records_beside(&listener.security, &spec.security);
         access.container_hosts = Some(spec.container_hosts());
     }
     servers.spawn(http::serve(listeners, (setup.page_routes)(spec), access));

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
 
 mod acked_batches;
+mod acls;
 mod advice;
 mod alter_topics;
 mod application;
@@ -34,6 +35,7 @@ mod imports;
 mod leader_epochs;
 mod lifecycle;
 mod limits;
+mod listeners;
 mod metadata_purge;
 mod metrics;
 mod offsets;

@@ -24,7 +24,7 @@ struct Row(&'static str, &'static str, Invariant, u64);
 
 /// Each bug and each scenario has a row.
 #[rustfmt::skip]
-const TABLE: [Row; 67] = [
+const TABLE: [Row; 68] = [
     Row("ack-at-append", "network-partition", Invariant::AckedIsDurable, 1),
     Row("ack-at-append", "chaos", Invariant::AckedIsDurable, 6),
     Row("ack-before-sync", "metadata-persistence", Invariant::AckedIsDurable, 1),
@@ -73,6 +73,7 @@ const TABLE: [Row; 67] = [
     Row("replica-diverges", "topic-replication", Invariant::ReplicasConverge, 1),
     Row("group-offset-rewinds", "metadata-persistence", Invariant::CommittedOffsets, 1),
     Row("coordinator-with-old-metadata", "chaos", Invariant::Expectations, 1),
+    Row("old-acls-applied", "chaos", Invariant::Expectations, 1),
     Row("topic-lost-on-restart", "metadata-persistence", Invariant::MetadataAgrees, 1),
     Row("epoch-stays", "leader-failover", Invariant::OneLeaderPerEpoch, 1),
     Row("metadata-disagrees", "clean-startup", Invariant::MetadataAgrees, 1),

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use chronik_client::{BrokerProfile, Connection, http};
 use chronik_model::NodePorts;
+use chronik_model::security::Security;
 use chronik_registry::client::RegistryClient;
 use chronik_registry::schema::{Format, SchemaSource};
 use kafka_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -62,7 +63,7 @@ fn commands_encode_and_decode_records_through_sasl_tls_and_relays() {
 #[tokio::test]
 async fn acked_schema_ids_survive_a_write_without_a_majority_and_a_restart() {
     let (user, ports) = start("", "");
-    let registry = RegistryClient::of(&[ports]).unwrap();
+    let registry = RegistryClient::of(&[ports], &Security::default()).unwrap();
     let source = |name| SchemaSource {
         schema_type: Format::Avro,
         schema: format!("\"{name}\""),
@@ -179,7 +180,7 @@ fn an_error_in_the_security_table_does_not_quote_a_password() {
 #[tokio::test]
 async fn a_schema_that_exhausts_its_parser_is_refused_and_the_registry_goes_on() {
     let (_user, ports) = start("", "");
-    let registry = RegistryClient::of(&[ports]).unwrap();
+    let registry = RegistryClient::of(&[ports], &Security::default()).unwrap();
     let with_patterns = |count| {
         let patterns: Vec<_> = (0..count)
             .map(|number| serde_json::json!({ "pattern": format!("(a{{300}}){{300}}{number}") }))
@@ -209,7 +210,11 @@ async fn the_registry_skips_the_trial_of_a_schema_only_if_the_executable_is_gone
         base()
     ));
     let ports = user.data(&["status"])["nodes"][0]["ports"].take();
-    let registry = RegistryClient::of(&[serde_json::from_value(ports).unwrap()]).unwrap();
+    let registry = RegistryClient::of(
+        &[serde_json::from_value(ports).unwrap()],
+        &Security::default(),
+    )
+    .unwrap();
     let schema = SchemaSource {
         schema_type: Format::Json,
         schema: "{}".to_owned(),
@@ -224,7 +229,7 @@ async fn the_registry_skips_the_trial_of_a_schema_only_if_the_executable_is_gone
 #[tokio::test]
 async fn the_schema_command_lists_and_shows_schemas_of_a_cluster_with_sasl_and_tls() {
     let (user, ports) = start("", "--sasl --tls");
-    let registry = RegistryClient::of(&[ports]).unwrap();
+    let registry = RegistryClient::of(&[ports], &Security::default()).unwrap();
     for name in ["int", "long"] {
         let source = SchemaSource {
             schema_type: Format::Avro,

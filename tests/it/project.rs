@@ -134,22 +134,23 @@ fn a_mistake_in_a_seed_is_reported_before_anything_starts() {
 }
 
 #[test]
-fn the_ports_of_the_file_are_the_bootstrap_port_and_those_of_the_later_nodes() {
+fn the_first_port_of_the_file_is_the_bootstrap_port_unless_each_node_has_one() {
     let user = User::new();
     let port = base().parse::<u16>().unwrap();
-    user.file(
-        "chronik.toml",
-        &format!("ports = {:?}", [port, port + 1, port + 2]),
-    );
-    user.expect(
-        "chronik-dev run -- printenv BOOTSTRAP_SERVERS",
-        0,
-        &format!("127.0.0.1:{port}\n"),
-    );
-    let output = user.script("chronik-dev run -- chronik-dev status --json");
-    let status: serde_json::Value = serde_json::from_str(&output).unwrap();
-    assert_eq!(status["data"]["nodes"][1]["ports"]["kafka"], port + 1);
-    assert_eq!(status["data"]["nodes"][2]["ports"]["kafka"], port + 2);
+    let status_with = |ports: &[u16]| {
+        user.file("chronik.toml", &format!("nodes = 3\nports = {ports:?}"));
+        let output = user.script("chronik-dev run -- chronik-dev status --json");
+        serde_json::from_str::<serde_json::Value>(&output).unwrap()["data"].take()
+    };
+    let status = status_with(&[port, port + 1]);
+    assert_eq!(status["bootstrap"], format!("127.0.0.1:{port}"));
+    assert_eq!(status["nodes"][1]["ports"]["kafka"], port + 1);
+
+    let ports = [port, port + 1, port + 2];
+    let status = status_with(&ports);
+    for (position, port) in ports.into_iter().enumerate() {
+        assert_eq!(status["nodes"][position]["ports"]["kafka"], port);
+    }
 }
 
 #[test]

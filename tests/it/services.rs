@@ -209,7 +209,7 @@ fn a_failed_start_names_the_request_that_the_broker_has_refused() {
     );
     let (code, error) = crash_test(&User::new(), &["--feed=a", SINK_RULE], &script);
     assert!(
-        code == 5 && error.to_string().contains("refused CreateTopics v1"),
+        code == 5 && error.to_string().contains("old version 1 of CreateTopics"),
         "{error}"
     );
 }

@@ -47,8 +47,10 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
             traffic
                 .refused_requests
                 .iter()
+                .filter(|_| traffic.refusals.is_empty())
                 .map(|name| RunProblem::RefusedRequest(name)),
         )
+        .chain(traffic.refusals.iter().map(RunProblem::Refused))
         .chain(missed.map(|requested| RunProblem::NoHit(requested.fault)))
         .collect()
 }

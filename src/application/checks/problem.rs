@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use chronik_model::Refusal;
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch};
 
 use super::amount::Totals;
@@ -145,13 +146,19 @@ pub(crate) struct Stall<'a> {
 
 #[derive(Clone, Copy)]
 pub(crate) enum RunProblem<'a> {
+    Refused(&'a Refusal),
+    /// Another engine has closed the connection after a request with this API and version.
     RefusedRequest(&'a str),
     UnreadConnections(u64),
     RecordingFull(Duration),
     NoTraffic,
     NoHit(RunFault),
-    CommandFailed { code: i32 },
-    CommandInterrupted { code: i32 },
+    CommandFailed {
+        code: i32,
+    },
+    CommandInterrupted {
+        code: i32,
+    },
 }
 
 impl<'a> BatchPart<'a> {

@@ -1,12 +1,13 @@
 //! The words for the problems of a client, and of the run as a whole.
 
 use chronik_client::ErrorCode;
+use chronik_model::Refusal;
 use chronik_supervisor::traffic::{BatchResult, FetchedRange, Traffic};
 
 use super::STUCK_ADVICE;
 use super::format::{describe_time, format_count, format_seconds};
 use crate::checks::problem::{BatchPart, ClientProblem, Gap, RunProblem, Stall, StoredTwice};
-use crate::finding::{Finding, FindingKind};
+use crate::finding::{Finding, FindingKind, Severity};
 
 const TORN_CAUSE: &str =
     "an EndTxn request that arrives after its retry ends the next transaction (KAFKA-17754)";
@@ -223,6 +224,7 @@ pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
             )
             .detail("set security.protocol=PLAINTEXT")
         }
+        RunProblem::Refused(refusal) => describe_refusal(refusal),
         RunProblem::RefusedRequest(name) => finding(
             FindingKind::RefusedRequest,
             &format!("the broker refused {name}, and closed the connection"),
@@ -256,5 +258,24 @@ pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
         .detail(
             "let it run to its end; for a service that never exits, use `chronik-dev crash-test`",
         ),
+    }
+}
+
+fn describe_refusal(refusal: &Refusal) -> Finding {
+    let kind = match refusal {
+        Refusal::Denied(_) => FindingKind::Denied,
+        Refusal::Unsupported(_) => FindingKind::RefusedRequest,
+    };
+    let mut finding = Finding::new(kind, super::THIS_RUN, refusal.to_string());
+    finding.details = refusal.remedies();
+    match refusal {
+        Refusal::Denied(denial) if denial.is_administrative => Finding {
+            severity: Severity::Warning,
+            ..finding
+        },
+        Refusal::Denied(_) => {
+            finding.detail("--allow denied accepts a denial that the test expects")
+        }
+        Refusal::Unsupported(_) => finding,
     }
 }

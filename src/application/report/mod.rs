@@ -294,7 +294,8 @@ impl ApplicationReport {
             severe.retain(|finding| finding.kind != FindingKind::Pending);
         }
         others.retain(|finding| finding.kind != FindingKind::ConsumedAgain);
-        others.dedup_by_key(|finding| finding.kind);
+        others
+            .dedup_by(|later, first| later.kind == first.kind && first.kind != FindingKind::Denied);
         let mut sections = Vec::new();
         if let Some(worst) = test.worst() {
             let mut facts = Vec::from_iter(

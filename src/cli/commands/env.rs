@@ -85,7 +85,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 /// Returns the names and values of the environment variables that point clients to this cluster, such as
 /// `BOOTSTRAP_SERVERS`. `CHRONIK_CLUSTER` is for chronik-dev's own commands; the rest are for the user's programs.
-pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(String, String)> {
     let first = spec.ports.nodes[0];
     let bootstrap = spec.bootstrap();
     let url = |port: u16| format!("http://127.0.0.1:{port}");
@@ -106,12 +106,15 @@ pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         spec.has_search
             .then(|| ("CHRONIK_SEARCH_URL", url(spec.ports.page))),
     );
-    variables.extend(spec.feature_variables());
     variables
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value))
+        .chain(spec.feature_variables())
+        .collect()
 }
 
 /// The inherited variables of another cluster that those of `spec` do not replace, such as the URL of its registry.
-pub(crate) fn stale_names(spec: &ClusterSpec) -> Vec<&'static str> {
+pub(crate) fn stale_names(spec: &ClusterSpec) -> Vec<String> {
     let own = variables(spec);
     // The user may have unset CHRONIK_CLUSTER alone, so the addresses identify the cluster.
     let Some(exported) = environment::variable("BOOTSTRAP_SERVERS") else {
@@ -135,7 +138,7 @@ pub(crate) fn stale_names(spec: &ClusterSpec) -> Vec<&'static str> {
 }
 
 /// Name and value of an environment variable. Without a value, the variable is unset.
-type Variable = (&'static str, Option<String>);
+type Variable = (String, Option<String>);
 
 fn script(shell: Shell, variables: &[Variable]) -> String {
     let line = |(name, value): &Variable| match (shell, value) {
@@ -171,8 +174,8 @@ mod tests {
 
     #[test]
     fn each_shell_gets_its_own_export_syntax() {
-        let set = |shell| script(shell, &[("A", Some(String::from("b:1")))]);
-        let unset = |shell| script(shell, &[("A", None)]);
+        let set = |shell| script(shell, &[("A".into(), Some(String::from("b:1")))]);
+        let unset = |shell| script(shell, &[("A".into(), None)]);
         assert_eq!(set(Shell::Bash), "export A='b:1'");
         assert_eq!(set(Shell::Fish), "set -gx A 'b:1'");
         assert_eq!(set(Shell::Dotenv), "A=\"b:1\"");

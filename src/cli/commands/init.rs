@@ -67,7 +67,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     paths.extend(default_override(&paths));
     let mut setup = block_on(import(&paths))?;
     write_files(&mut setup)?;
-    if !setup.in_containers.is_empty()
+    if setup.has_forwarder
         && let Err(error) = ForwarderDir::new(Path::new(ForwarderDir::NAME)).install()
     {
         setup.warnings.insert(format!(
@@ -79,7 +79,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     let result = InitResult {
         file: PROJECT_FILE,
         compose_override: setup.compose_override.as_ref().map(|_| OVERRIDE_FILE),
-        compose_command: (!setup.in_containers.is_empty())
+        compose_command: setup
+            .has_forwarder
             .then(|| format!("docker compose {} up", compose_options(&paths))),
         taken_over: setup.summary_lines(),
         in_containers: setup.in_containers.lines(),
@@ -148,10 +149,12 @@ async fn import(paths: &[PathBuf]) -> Result<ImportedSetup, Failure> {
 }
 
 fn write_files(setup: &mut ImportedSetup) -> Result<(), Failure> {
-    let has_passwords =
-        setup.security.protocol.starts_with("SASL") && !setup.security.users.is_empty();
+    let has_passwords = setup.security.has_passwords();
     setup.warnings.extend(has_passwords.then(|| {
         format!("{PROJECT_FILE} has the passwords of the users; check them before you commit it")
+    }));
+    setup.warnings.extend(setup.security.lacks_users().then(|| {
+        format!("a listener has SASL, but no password was found; add `users.NAME = \"PASSWORD\"` to [security] in {PROJECT_FILE}")
     }));
     write_new(
         PROJECT_FILE,

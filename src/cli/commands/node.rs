@@ -59,10 +59,12 @@ pub(crate) fn run(_: &Printer, args: &Args) -> CommandResult {
 /// Search and the browser page are Kafka clients. The node only lends them its search port.
 fn run_with_search_and_page(spec: &NodeSpec) -> NodeExit {
     let name = &spec.cluster_name;
-    let brokers =
-        BrokerAddresses::direct(&spec.all_ports, &BrokerProfile::secured_by(&spec.security));
-    let registry = RegistryClient::of(&spec.all_ports);
-    let page = chronik_browser::router(name, brokers.clone(), registry);
+    let brokers = BrokerAddresses::direct(
+        &spec.all_ports,
+        &BrokerProfile::of_node(&spec.security, &spec.settings),
+    );
+    let registry = RegistryClient::of(&spec.all_ports, &spec.security);
+    let page = chronik_browser::router(name, brokers.clone(), registry.clone());
     let search = chronik_search::router(name, brokers, registry, &spec.settings);
     chronik_node::run(spec, search.merge(page))
 }

@@ -6,12 +6,12 @@ use std::ffi::OsString;
 use chronik_application::fault::RunFault;
 use chronik_application::run::{CommandRun, FinishedRun, INTERRUPTED_EXIT_CODES};
 use chronik_application::{CommandSpec, RunnerError, VerdictOptions};
-use chronik_model::{Capability, ClusterSpec, Engine, defaults};
+use chronik_model::{Capability, ClusterSpec, Engine, Refusal, defaults};
 use chronik_project::Project;
 use chronik_report::Conclusion;
 use chronik_supervisor::{
-    ClusterDir, ClusterEvent, LaunchRequest, ProcessGroup, StdoutTarget, SupervisorProcess,
-    UserCommand, find, has_terminal, remove_abandoned,
+    ClusterDir, ClusterEvent, ClusterHandle, LaunchRequest, ProcessGroup, StdoutTarget,
+    SupervisorProcess, UserCommand, find, has_terminal, remove_abandoned,
 };
 use serde_json::json;
 
@@ -27,7 +27,7 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, termination_signals};
 use crate::cli::output::printer::{Format, Printer};
-use crate::cli::output::render::progress::describe;
+use crate::cli::output::render::progress::{describe, refusal_text};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -235,10 +235,14 @@ async fn within_cluster(
             run.seed
         ));
     }
+    let mut shown = Vec::new();
     let FinishedRun { exit, faults } = tokio::select! {
         finished = run.execute() => finished?,
-        never = show_events(printer, args, launched) => match never {},
+        never = show_events(printer, args, launched, &mut shown) => match never {},
     };
+    if !args.has_verdict() {
+        warn_of_last_refusals(printer, run.handle, &shown).await;
+    }
     let judged = async {
         options.faults = faults?;
         if exit.was_interrupted {
@@ -302,7 +306,7 @@ async fn end_rule_commands(cluster: &Cluster) -> Result<(), Failure> {
 }
 
 /// The environment variables that the user's command gets. An empty value removes a variable.
-pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(String, String)> {
     let mut variables = env::variables(spec);
     variables.extend(
         env::stale_names(spec)
@@ -313,15 +317,30 @@ pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     variables
 }
 
-/// Reports faults and node failures.
+/// A command often exits at once after a refusal, before its event has arrived.
+async fn warn_of_last_refusals(printer: &Printer, handle: &ClusterHandle, shown: &[Refusal]) {
+    // The command may have stopped the cluster.
+    for recent in handle.quick_status().await.unwrap_or_default().refusals {
+        if !shown.contains(&recent.refusal) {
+            printer.warn(refusal_text(&recent.refusal, printer.stderr));
+        }
+    }
+}
+
+/// Reports faults, node failures and refused requests. Adds the latter to `shown`.
 async fn show_events(
     printer: &Printer,
     args: &Args,
     launched: &mut SupervisorProcess,
+    shown: &mut Vec<Refusal>,
 ) -> Infallible {
     while let Some(event) = launched.next().await {
         let text = || describe(&event, printer.stderr).unwrap_or_default();
-        match event {
+        match &event {
+            ClusterEvent::Refused { refusal } => {
+                printer.warn(text());
+                shown.push(refusal.clone());
+            }
             ClusterEvent::NodeExited { unasked: true, .. } => printer.warn(text()),
             ClusterEvent::NodeExited { .. }
             | ClusterEvent::NodeSpawned { .. }

@@ -114,8 +114,8 @@ async fn list(printer: &Printer, cluster: &Cluster) -> CommandResult {
 async fn show(printer: &Printer, args: &ShowArgs) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let registry = registry_of(&cluster).await?;
-    let subject = find_subject(registry, &cluster, &args.subject).await?;
-    let found = find_version(registry, &subject, args.number).await?;
+    let subject = find_subject(&registry, &cluster, &args.subject).await?;
+    let found = find_version(&registry, &subject, args.number).await?;
     printer.print_progress(format!(
         "{}: version {}, id {}, {}",
         escape(&subject),
@@ -134,7 +134,7 @@ async fn show(printer: &Printer, args: &ShowArgs) -> CommandResult {
 }
 
 async fn find_subject(
-    registry: RegistryClient,
+    registry: &RegistryClient,
     cluster: &Cluster,
     name: &str,
 ) -> Result<String, Failure> {
@@ -153,7 +153,7 @@ async fn find_subject(
 }
 
 async fn find_version(
-    registry: RegistryClient,
+    registry: &RegistryClient,
     subject: &str,
     number: i32,
 ) -> Result<SubjectVersion, Failure> {

@@ -112,7 +112,10 @@ async fn find_server(cluster: &Cluster) -> Result<http::HttpServer, Failure> {
     if !status.nodes.iter().any(|node| node.state.can_answer()) {
         return Err(no_running_node(cluster, &status));
     }
-    Ok(http::HttpServer::search(status.page_port, &spec.security))
+    Ok(http::HttpServer::of_cluster(
+        status.page_port,
+        &spec.security,
+    ))
 }
 
 fn path(args: &Args) -> String {

@@ -96,7 +96,9 @@ async fn check_container_listeners(spec: &ClusterSpec) -> Option<String> {
         let ip = Some(listener.address)
             .filter(|ip| !ip.is_unspecified())
             .unwrap_or(Ipv4Addr::LOCALHOST);
-        let broker = BrokerProfile::of(spec).at((ip, port).into());
+        let broker = BrokerProfile::of(spec)
+            .for_listener(&spec.security, &listener.security)
+            .at((ip, port).into());
         if let Err(error) = request_metadata(&broker, within).await {
             return Some(format!(
                 "{} does not answer a Metadata request: {error}",

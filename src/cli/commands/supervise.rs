@@ -53,9 +53,14 @@ pub(crate) fn setup() -> Result<SupervisorSetup, Failure> {
 
 fn page_routes(spec: &ClusterSpec) -> Router {
     let brokers = BrokerAddresses::direct(&spec.ports.nodes, &BrokerProfile::of(spec));
-    let registry = RegistryClient::of(&spec.ports.nodes);
+    let registry = RegistryClient::of(&spec.ports.nodes, &spec.security);
     let search = if spec.has_search {
-        chronik_search::router(&spec.name, brokers.clone(), registry, &spec.settings)
+        chronik_search::router(
+            &spec.name,
+            brokers.clone(),
+            registry.clone(),
+            &spec.settings,
+        )
     } else {
         chronik_search::disabled_router()
     };

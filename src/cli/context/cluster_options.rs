@@ -156,22 +156,20 @@ impl ClusterOptions {
             registry,
         } = self.file_features.clone();
         if self.sasl || self.tls {
-            let options = security.get_or_insert_default();
+            let options = &mut security.get_or_insert_default().main;
             options.tls |= self.tls;
             if self.sasl && !options.has_sasl() {
                 options.mechanisms = Mechanism::ALL.into();
             }
         }
-        if security
-            .as_ref()
-            .is_some_and(|options| !options.is_plaintext())
+        if security.as_ref().is_some_and(|options| !options.is_off())
             && !engine.has(Capability::Security)
         {
             return Err(Failure::usage(format!(
-                "engine {} cannot be started with SASL or TLS",
+                "engine {} cannot be started with SASL, TLS, ACLs or further listeners",
                 engine.name()
             ))
-            .hint("leave out --engine, or --sasl, --tls and [security]"));
+            .hint("leave out --engine, or --sasl, --tls, [security] and [listeners]"));
         }
         Ok(Features {
             security,

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::path::Path;
 
+use chronik_model::security::{ListenerSecurity, SecurityOptions};
 use chronik_model::{ClientListener, ContainerAddresses, Forwarder, HostPort, host_for_containers};
 use chronik_project::{ContainerInterface, Project, ProjectContainers};
+use indexmap::IndexMap;
 
 use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::Printer;
@@ -84,7 +87,8 @@ impl ContainerArgs {
         if file.is_none() && self.listen_containers.is_none() {
             return Ok(stored.to_vec());
         }
-        self.listeners_on(address, &file.cloned().unwrap_or_default())
+        let security = project.features.security.clone().unwrap_or_default();
+        self.listeners_on(address, &file.cloned().unwrap_or_default(), &security)
     }
 
     /// Fails if two listeners would have the same port.
@@ -92,6 +96,7 @@ impl ContainerArgs {
         &self,
         address: Ipv4Addr,
         file: &ProjectContainers,
+        security: &SecurityOptions,
     ) -> Result<Vec<ClientListener>, Failure> {
         let mut file = file.clone();
         if address.is_unspecified() {
@@ -111,9 +116,16 @@ impl ContainerArgs {
         let ports = distinct_ports(&listeners)?;
         let direct = file.direct.filter(|dialed| !ports.contains(&dialed.port));
         if direct.all().next().is_some() {
-            listeners.push(direct_listener(address, direct));
+            listeners.extend(
+                by_protocol(&direct, security)
+                    .into_iter()
+                    .map(|dialed| direct_listener(address, dialed)),
+            );
         }
-        let forwarded = forwarded_listener(address, &file);
+        let forwarded: Vec<_> = by_protocol(&file.forwarded, security)
+            .into_iter()
+            .filter_map(|dialed| forwarded_listener(address, dialed, &file.forwarder_directory))
+            .collect();
         if self.needs_plain_listener(listeners.iter().chain(&forwarded)) {
             listeners.push(direct_listener(address, ContainerAddresses::default()));
         }
@@ -185,12 +197,42 @@ fn direct_listener(address: Ipv4Addr, dialed: ContainerAddresses) -> ClientListe
     }
 }
 
-fn forwarded_listener(address: Ipv4Addr, file: &ProjectContainers) -> Option<ClientListener> {
+/// Divides addresses among listeners, one for each security protocol. Each listener gets all addresses of the registry.
+fn by_protocol(dialed: &ContainerAddresses, security: &SecurityOptions) -> Vec<ContainerAddresses> {
+    let mut groups = IndexMap::<_, Vec<HostPort>>::new();
+    for address in &dialed.kafka {
+        groups
+            .entry(
+                security
+                    .container_ports
+                    .get(&address.port)
+                    .map(ListenerSecurity::protocol),
+            )
+            .or_default()
+            .push(address.clone());
+    }
+    if groups.is_empty() {
+        return vec![dialed.clone()];
+    }
+    groups
+        .into_values()
+        .map(|kafka| ContainerAddresses {
+            kafka,
+            ..dialed.clone()
+        })
+        .collect()
+}
+
+fn forwarded_listener(
+    address: Ipv4Addr,
+    dialed: ContainerAddresses,
+    directory: &Path,
+) -> Option<ClientListener> {
     Some(ClientListener {
-        host: file.forwarded.kafka.first()?.host.clone(),
-        dialed: file.forwarded.clone(),
+        host: dialed.kafka.first()?.host.clone(),
+        dialed,
         forwarder: Some(Forwarder {
-            directory: file.forwarder_directory.clone(),
+            directory: directory.to_owned(),
             gateway: SocketAddrV4::new(address, 0),
             node_ports: Vec::new(),
         }),

@@ -107,18 +107,20 @@ impl ReadyCluster {
         project: &Project,
     ) -> Result<Self, Failure> {
         let mut warnings = Vec::new();
-        if let Some(registry) =
-            RegistryClient::of(&[status.nodes[0].ports]).filter(|_| has_majority(&status))
+        let name = status.cluster.parse();
+        let cluster = Cluster {
+            name: name.expect("a running cluster has a valid name"),
+        };
+        let first = [status.nodes[0].ports];
+        if first[0].registry.is_some()
+            && has_majority(&status)
+            && let Some(registry) = RegistryClient::of(&first, &cluster.spec()?.security)
         {
             // The first request creates or reads the topic of the schemas.
             registry.get::<serde_json::Value>("/").await?;
         }
         if project.path.is_some() && has_majority(&status) {
             let began = Instant::now();
-            let name = status.cluster.parse();
-            let cluster = Cluster {
-                name: name.expect("a running cluster has a valid name"),
-            };
             let applied = project::set_up(project, &cluster, async |setup| setup.apply().await);
             // With the code NOT_RUNNING, `up` would start a cluster again that the user has stopped meanwhile.
             warnings = applied.await.map_err(|failure| Failure {

@@ -119,7 +119,7 @@ impl Target {
                 .unwrap_or_else(environment::temp_dir),
             has_ready_topics: spec.engine.has(Capability::ReadyTopics),
             has_own_settings: spec.engine.has(Capability::OwnSettings),
-            registry: RegistryClient::of(&spec.ports.nodes),
+            registry: RegistryClient::of(&spec.ports.nodes, &spec.security),
             cluster: Some(cluster),
         })
     }

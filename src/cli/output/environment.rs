@@ -87,9 +87,9 @@ pub(crate) fn is_cluster_of_run(cluster: &ClusterName) -> bool {
 /// Returns the name and value of the environment variable that tells a child process which clusters `chronik-dev run`
 /// has created. The value lists `cluster` and the clusters of any enclosing `run` commands. [`is_cluster_of_run`] reads
 /// it.
-pub(crate) fn run_clusters_variable(cluster: &str) -> (&'static str, String) {
+pub(crate) fn run_clusters_variable(cluster: &str) -> (String, String) {
     let outer = variable(RUN_CLUSTERS).map(|names| names + " ");
-    (RUN_CLUSTERS, outer.unwrap_or_default() + cluster)
+    (RUN_CLUSTERS.to_owned(), outer.unwrap_or_default() + cluster)
 }
 
 /// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`. `None` if it is not set.

@@ -13,7 +13,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, DeleteRecordsRequest,
+    AlterPartitionReassignmentsRequest, CreatePartitionsRequest, DeleteRecordsRequest,
     DeleteTopicsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -133,15 +133,9 @@ impl Admin {
         partition: u32,
         replicas: Option<&[NodeId]>,
     ) -> Result<(), CallError> {
-        let ids = |nodes: &[NodeId]| {
-            nodes
-                .iter()
-                .map(|node| BrokerId(node.broker_id()))
-                .collect()
-        };
         let partition = ReassignablePartition::default()
             .with_partition_index(partition.cast_signed())
-            .with_replicas(replicas.map(ids));
+            .with_replicas(replicas.map(|nodes| self.broker_ids(nodes)));
         let topic = ReassignableTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);

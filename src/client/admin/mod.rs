@@ -4,6 +4,7 @@
 //! caller chooses the broker: these calls do not look for a partition's leader or a group's
 //! coordinator. [`ClusterAdmin`] does.
 
+mod acls;
 mod alter;
 mod cluster;
 mod configs;
@@ -131,7 +132,12 @@ impl Admin {
             .await?;
         self.check(answer.error_code, None)?;
         let quorum = self.only(self.only(answer.topics)?.partitions)?;
-        let leader = NodeId::from_broker_id(quorum.leader_id.0).filter(|_| quorum.error_code == 0);
+        let leader = self
+            .broker()
+            .profile()
+            .broker_ids
+            .node(quorum.leader_id.0)
+            .filter(|_| quorum.error_code == 0);
         Ok(leader.zip(u64::try_from(quorum.leader_epoch).ok()))
     }
 
@@ -164,8 +170,8 @@ impl Admin {
         topic: NewTopic,
         replicas: &[NodeId],
     ) -> Result<Option<TopicId>, CallError> {
-        let brokers = replicas.iter().map(|node| BrokerId(node.broker_id()));
-        let assignment = CreatableReplicaAssignment::default().with_broker_ids(brokers.collect());
+        let assignment =
+            CreatableReplicaAssignment::default().with_broker_ids(self.broker_ids(replicas));
         self.create(topic.into_request().with_assignments(vec![assignment]))
             .await
     }
@@ -226,6 +232,11 @@ impl Admin {
                 "expected exactly one result",
             )),
         }
+    }
+
+    fn broker_ids(&self, nodes: &[NodeId]) -> Vec<BrokerId> {
+        let ids = &self.broker().profile().broker_ids;
+        nodes.iter().map(|node| BrokerId(ids.of(*node))).collect()
     }
 
     fn timeout_ms(&self) -> i32 {

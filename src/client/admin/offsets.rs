@@ -5,7 +5,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, ListOffsetsRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::{Admin, topic_name, view};
+use super::{Admin, topic_name};
 use crate::BrokerAddress;
 use crate::consumer::Isolation;
 use crate::error::{CallError, ClientError};
@@ -59,19 +59,17 @@ impl Admin {
             .with_key(StrBytes::from_string(key.to_owned()));
         let answer = self.call(request).await?;
         self.check(answer.error_code, answer.error_message.as_ref())?;
-        let node = u64::try_from(answer.node_id.0).ok().map(NodeId);
+        let profile = self.broker().profile();
+        let node = profile.broker_ids.node(answer.node_id.0);
         let addr = match u16::try_from(answer.port) {
-            Ok(port) => view::resolve(&answer.host, port).await,
+            Ok(port) => profile.resolve(&answer.host, port).await,
             Err(_no_port) => None,
         };
         let (Some(node), Some(addr)) = (node, addr) else {
             let why = "the coordinator has no address";
             return Err(ClientError::malformed(self.addr(), why).into());
         };
-        Ok(Coordinator {
-            node,
-            addr: self.broker().profile().at(addr),
-        })
+        Ok(Coordinator { node, addr })
     }
 
     /// Looks up the offset of a partition that `spec` selects. Fails if no valid response arrives or the broker

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use chronik_model::{NodeId, TopicId};
+use chronik_model::{BrokerIds, NodeId, TopicId};
 use futures::future::join_all;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -118,11 +118,16 @@ impl ClusterView {
             brokers.extend(broker_endpoint(broker, profile).await);
         }
         brokers.sort_by_key(|broker: &BrokerEndpoint| broker.id);
-        let mut topics: Vec<TopicView> = response.topics.into_iter().map(topic_view).collect();
+        let ids = &profile.broker_ids;
+        let mut topics: Vec<TopicView> = response
+            .topics
+            .into_iter()
+            .map(|topic| topic_view(topic, ids))
+            .collect();
         topics.sort_by(|one, other| one.name.cmp(&other.name));
         Self {
             cluster_id: response.cluster_id.map(|id| id.to_string()),
-            controller: node(response.controller_id),
+            controller: ids.node(response.controller_id.0),
             brokers,
             topics,
         }
@@ -139,19 +144,14 @@ impl TopicView {
     }
 }
 
-/// Converts a broker id; `None` if it is negative ("no broker").
-fn node(id: BrokerId) -> Option<NodeId> {
-    u64::try_from(id.0).ok().map(NodeId)
-}
-
 async fn broker_endpoint(
     broker: MetadataResponseBroker,
     profile: &BrokerProfile,
 ) -> Option<BrokerEndpoint> {
-    let id = node(broker.node_id)?;
+    let id = profile.broker_ids.node(broker.node_id.0)?;
     let port = u16::try_from(broker.port).ok()?;
     let host = broker.host.to_string();
-    let addr = resolve(&host, port).await.map(|socket| profile.at(socket));
+    let addr = profile.resolve(&host, port).await;
     Some(BrokerEndpoint {
         id,
         host,
@@ -170,11 +170,11 @@ pub async fn resolve(host: &str, port: u16) -> Option<SocketAddr> {
     first_v4.or_else(|| found.first()).copied()
 }
 
-fn topic_view(topic: MetadataResponseTopic) -> TopicView {
+fn topic_view(topic: MetadataResponseTopic, ids: &BrokerIds) -> TopicView {
     let mut partitions: Vec<PartitionView> = topic
         .partitions
         .into_iter()
-        .filter_map(partition_view)
+        .filter_map(|partition| partition_view(partition, ids))
         .collect();
     partitions.sort_by_key(|partition| partition.index);
     TopicView {
@@ -186,11 +186,11 @@ fn topic_view(topic: MetadataResponseTopic) -> TopicView {
     }
 }
 
-fn partition_view(partition: MetadataResponsePartition) -> Option<PartitionView> {
-    let nodes = |ids: Vec<BrokerId>| ids.into_iter().filter_map(node).collect();
+fn partition_view(partition: MetadataResponsePartition, ids: &BrokerIds) -> Option<PartitionView> {
+    let nodes = |brokers: Vec<BrokerId>| brokers.iter().filter_map(|id| ids.node(id.0)).collect();
     Some(PartitionView {
         index: u32::try_from(partition.partition_index).ok()?,
-        leader: node(partition.leader_id),
+        leader: ids.node(partition.leader_id.0),
         epoch: partition.leader_epoch,
         replicas: nodes(partition.replica_nodes),
         isr: nodes(partition.isr_nodes),

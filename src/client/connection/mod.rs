@@ -100,7 +100,8 @@ impl Connection {
 
     async fn authenticate(&self, token: Secret, timeout: Duration) -> Result<(), ClientError> {
         let handshake = SaslHandshakeRequest::default().with_mechanism(OWN_MECHANISM.into());
-        let proof = SaslAuthenticateRequest::default().with_auth_bytes(token.0.into());
+        let message = self.broker.profile().own_message(&token);
+        let proof = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
         if self.call(handshake, timeout).await?.error_code == 0
             && self.call(proof, timeout).await?.error_code == 0
         {

@@ -3,9 +3,16 @@
 use super::ConfigType::{Boolean, Int, Long, String};
 use super::DefaultValue::{Computed, Text};
 use super::{AllowedValues, ConfigKey, FETCH_MAX_BYTES};
-use crate::{SyncMode, defaults};
+use crate::{Settings, SyncMode, defaults};
 
 const INT_MAX: i64 = i32::MAX as i64;
+/// The authorizers of KRaft and of ZooKeeper. They all apply ACLs in the same way.
+const AUTHORIZERS: &[&str] = &[
+    Settings::STANDARD_AUTHORIZER,
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+    "",
+];
 
 /// The size of one of Kafka's thread pools, which tools change while a broker runs.
 const fn thread_pool(name: &'static str, default: &'static str) -> ConfigKey {
@@ -19,15 +26,47 @@ const fn thread_pool(name: &'static str, default: &'static str) -> ConfigKey {
 ///
 /// `DescribeConfigs` adds those that differ between nodes (`broker.id`, `listeners`, ...).
 pub const BROKER: &[ConfigKey] = &[
+    ConfigKey::new(
+        Settings::ADVERTISED_HOST,
+        (String, AllowedValues::Host),
+        Text("127.0.0.1"),
+        "The host of the brokers for clients on this machine. It must resolve to 127.0.0.1.",
+    ),
+    boolean(
+        "allow.everyone.if.no.acl.found",
+        Text("false"),
+        "Whether everyone may use a resource that has no ACL.",
+    ),
+    ConfigKey::new(
+        Settings::AUTHORIZER,
+        (String, AllowedValues::OneOf(AUTHORIZERS)),
+        Text(""),
+        "The class name of Kafka's authorizer turns ACLs on. The key acls in chronik.toml also does.",
+    ),
     boolean(
         "auto.create.topics.enable",
         Computed(|scope| scope.settings.auto_create_topics().to_string()),
         "Whether Metadata requests create missing topics.",
     ),
+    ConfigKey::new(
+        Settings::AUTO_CREATE_ERROR,
+        (
+            String,
+            AllowedValues::OneOf(&["UNKNOWN_TOPIC_OR_PARTITION", "LEADER_NOT_AVAILABLE"]),
+        ),
+        Text("UNKNOWN_TOPIC_OR_PARTITION"),
+        "The error in the Metadata response that creates a topic. Brokers with ZooKeeper send LEADER_NOT_AVAILABLE.",
+    ),
     boolean(
         "auto.leader.rebalance.enable",
         Computed(|scope| scope.settings.auto_leader_rebalance().to_string()),
         "Whether partitions return to their preferred leaders after a failure.",
+    ),
+    ConfigKey::new(
+        Settings::BROKER_IDS,
+        (String, AllowedValues::BrokerIds),
+        Text(""),
+        "The broker ids of node 1, node 2 and so on, such as 101,102. Further nodes count up. The default is 1,2,3.",
     ),
     #[cfg(feature = "planted-bugs")]
     ConfigKey::new(
@@ -35,6 +74,12 @@ pub const BROKER: &[ConfigKey] = &[
         (String, AllowedValues::PlantedBug),
         Text(""),
         "The planted bug.",
+    ),
+    ConfigKey::new(
+        Settings::CLUSTER_ID,
+        (String, AllowedValues::Anything),
+        Text(""),
+        "The cluster id in responses. The default is a random one.",
     ),
     long(
         "connections.max.idle.ms",
@@ -260,6 +305,12 @@ pub const BROKER: &[ConfigKey] = &[
         "Size of a write-ahead log file in bytes.",
     )
     .between(4 << 20, 1 << 40),
+    ConfigKey::new(
+        "super.users",
+        (String, AllowedValues::Principals),
+        Text(""),
+        "The principals to which no ACL applies, as in User:admin;User:ANONYMOUS.",
+    ),
     int(
         "transactional.id.expiration.ms",
         Computed(|scope| {

@@ -21,7 +21,8 @@ pub use group_table::{GROUP, GroupConfigs, check_group_config};
 pub use topic_configs::TopicConfigs;
 pub use topic_table::TOPIC;
 
-use super::Settings;
+use super::broker_ids::InvalidBrokerIds;
+use super::{BrokerIds, HostPort, Settings};
 
 /// Maximum bytes of records in a Fetch response; only its first batch may exceed this. Smaller than
 /// Kafka's 55 MiB, because all consumers on a laptop share the memory for responses.
@@ -80,6 +81,10 @@ pub enum AllowedValues {
     PlantedBug,
     /// Listeners or protocols without SASL and TLS.
     Plaintext,
+    BrokerIds,
+    Host,
+    /// Principals, separated by semicolons.
+    Principals,
     Anything,
 }
 
@@ -103,6 +108,11 @@ impl AllowedValues {
             #[cfg(feature = "planted-bugs")]
             Self::PlantedBug => super::Bug::from_name(value).is_some(),
             Self::Plaintext => !(value.contains("SASL") || value.contains("SSL")),
+            Self::BrokerIds => value.parse::<BrokerIds>().is_ok(),
+            Self::Host => HostPort::is_host(value),
+            Self::Principals => value
+                .split(';')
+                .all(|user| user.trim().is_empty() || user.contains(':')),
             Self::Anything => true,
         }
     }
@@ -120,6 +130,9 @@ impl AllowedValues {
             #[cfg(feature = "planted-bugs")]
             Self::PlantedBug => format!("a planted bug: {}", super::Bug::names().join(", ")),
             Self::Plaintext => "without SASL and SSL".to_owned(),
+            Self::BrokerIds => InvalidBrokerIds.to_string(),
+            Self::Host => "a host name or an IPv4 address".to_owned(),
+            Self::Principals => "principals, as in User:admin;User:ANONYMOUS".to_owned(),
             Self::Anything => "any text".to_owned(),
         }
     }

@@ -29,14 +29,13 @@ pub(super) const SECURITY_TABLE: &str =
 /// The first row that contains a name applies.
 pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
     UnappliedConfigs {
-        names: "authorizer.class.name",
-        accepted: OneOf(&[""]),
-        reason: "ACLs are not supported",
-    },
-    UnappliedConfigs {
-        names: "allow.everyone.if.no.acl.found principal.builder.class super.users",
-        accepted: Anything,
-        reason: "there is no authorizer",
+        names: "principal.builder.class sasl.kerberos.principal.to.local.rules ssl.principal.mapping.rules",
+        accepted: OneOf(&[
+            "",
+            "DEFAULT",
+            "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+        ]),
+        reason: "a principal is the SASL user, or the whole subject of the client's certificate",
     },
     UnappliedConfigs {
         names: "ssl.client.auth ssl.endpoint.identification.algorithm",
@@ -134,15 +133,20 @@ pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
     UnappliedConfigs {
         names: "advertised.listeners listeners security.inter.broker.protocol",
         accepted: AllowedValues::Plaintext,
-        reason: "chronik-dev assigns ids, addresses and directories",
+        reason: "chronik-dev assigns addresses and directories",
     },
     UnappliedConfigs {
-        names: "advertised.host.name advertised.port broker.id broker.id.generation.enable \
+        names: "broker.id node.id",
+        accepted: Anything,
+        reason: "broker.ids sets the ids of all nodes",
+    },
+    UnappliedConfigs {
+        names: "advertised.port broker.id.generation.enable \
             control.plane.listener.name controller.listener.names cordoned.log.dirs early.start.listeners host.name \
             inter.broker.listener.name listener.security.protocol.map log.dir log.dirs metadata.log.dir \
-            node.id port process.roles reserved.broker.max.id",
+            port process.roles reserved.broker.max.id",
         accepted: Anything,
-        reason: "chronik-dev assigns ids, addresses and directories",
+        reason: "chronik-dev assigns addresses and directories",
     },
     UnappliedConfigs {
         names: "password.encoder.* zookeeper.*",

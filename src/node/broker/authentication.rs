@@ -1,26 +1,34 @@
-//! The SASL exchange at the start of a connection (KIP-43, KIP-84, KIP-152).
+//! The start of a connection: TLS or the header of a relay, and then the SASL exchange (KIP-43, KIP-84, KIP-152).
 //!
 //! ```text
 //! ApiVersions, if the client wants ──▶ SaslHandshake ──▶ tokens until success ──▶ all other requests
 //! ```
 //! Any other request closes the connection, as in Kafka.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
-use chronik_client::tls::Stream;
+use chronik_client::relay_header::RelayHeader;
+use chronik_client::tls::{Stream, Transport};
+use chronik_model::acl::Principal;
 use chronik_model::security::{Mechanism, OWN_MECHANISM, Security};
+use chronik_model::{MissingFeature, Refusal};
 use chronik_protocol::frame::{self, FrameError, RequestHead};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    ApiKey, RequestKind, ResponseKind, SaslAuthenticateResponse, SaslHandshakeResponse,
+    ApiKey, RequestKind, ResponseKind, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
 use rsasl::mechanisms::scram::properties::ScramStoredPassword;
 use rsasl::prelude::{Mechname, SASLConfig, SASLServer, SessionError};
 use rsasl::validate::NoValidation;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::connection::CloseReason;
-use super::handlers::api_versions;
+use super::handlers::{HandlerContext, api_versions};
+use super::session::Session;
 use crate::cluster::Cluster;
 use crate::metadata::scram::ScramCredential;
 
@@ -38,65 +46,138 @@ enum ChosenMechanism {
 
 struct SaslExchange<'a, 'b> {
     stream: &'a mut Stream<'b>,
-    cluster: &'a Cluster,
+    cx: &'a HandlerContext,
+    /// The SASL mechanisms of the client's listener.
+    mechanisms: &'a [Mechanism],
     /// The request to answer next. `None` after version 0 of SaslHandshake, whose tokens come without a header.
     head: Option<RequestHead>,
 }
 
-/// Authenticates the client, if the cluster has SASL. Fails if the connection must be closed.
-pub(super) async fn authenticate(
-    stream: &mut Stream<'_>,
-    cluster: &Cluster,
-) -> Result<(), CloseReason> {
-    let security = &cluster.spec().security;
-    if !security.options.has_sasl() {
-        return Ok(());
+/// Completes the handshakes of a new connection. `transport` is that of the main listener. Fails if the connection must be
+/// closed.
+pub(super) async fn admit<'a>(
+    socket: &'a mut TcpStream,
+    client: SocketAddr,
+    transport: &Transport,
+    cx: &HandlerContext,
+) -> Result<(Stream<'a>, Session), CloseReason> {
+    let security = &cx.cluster.spec().security;
+    if security.is_off() {
+        return Ok((
+            Box::new(socket),
+            Session::new(client, Principal::anonymous()),
+        ));
     }
-    let mut exchange = SaslExchange {
-        stream,
-        cluster,
-        head: None,
-    };
-    let mechanism = exchange.negotiate().await?;
-    let token = exchange.read_token().await?;
-    let last_token = match mechanism {
-        ChosenMechanism::OwnToken => security.token.matches(&token).then(Vec::new),
-        ChosenMechanism::Standard(Mechanism::Plain) => {
-            is_valid_plain(&token, security).then(Vec::new)
-        }
-        ChosenMechanism::Standard(scram) => exchange.scram(scram, &token).await?,
-    };
-    match last_token {
-        Some(token) => exchange.send_token(token).await,
-        None => exchange.refuse().await,
+    if let Some(header) = RelayHeader::read(socket, &security.token).await? {
+        let session = Session::new(header.client, header.principal);
+        return authenticate(Box::new(socket), session, &header.mechanisms, cx).await;
     }
+    let accepted = transport
+        .accept(socket)
+        .await
+        .map_err(|error| match error.kind() {
+            std::io::ErrorKind::InvalidData => {
+                rejected(&format!("the TLS handshake failed: {error}"))
+            }
+            _ => error.into(),
+        })?;
+    let session = Session::new(client, accepted.principal);
+    authenticate(
+        accepted.stream,
+        session,
+        &security.options.main.mechanisms,
+        cx,
+    )
+    .await
 }
 
-/// The response to SaslHandshake or SaslAuthenticate on a connection that needs neither.
-pub(super) fn out_of_turn(request: &RequestKind) -> ResponseKind {
-    let code = ResponseError::IllegalSaslState.code();
-    match request {
-        RequestKind::SaslHandshake(_) => SaslHandshakeResponse::default()
-            .with_error_code(code)
-            .into(),
-        _ => SaslAuthenticateResponse::default()
-            .with_error_code(code)
-            .into(),
+/// Runs SASL, if the listener has `mechanisms`.
+async fn authenticate<'a>(
+    mut stream: Stream<'a>,
+    mut session: Session,
+    mechanisms: &[Mechanism],
+    cx: &HandlerContext,
+) -> Result<(Stream<'a>, Session), CloseReason> {
+    if !mechanisms.is_empty() {
+        let exchange = SaslExchange {
+            stream: &mut stream,
+            cx,
+            mechanisms,
+            head: None,
+        };
+        exchange.run(&mut session).await?;
     }
+    Ok((stream, session))
 }
 
-/// Checks a message of RFC 4616.
-fn is_valid_plain(token: &[u8], security: &Security) -> bool {
+/// Responds to a SaslHandshake among the other requests. Only our own clients may send one there, so that they are the
+/// super user on a listener without SASL.
+pub(super) fn late_handshake(
+    cx: &HandlerContext,
+    request: &SaslHandshakeRequest,
+) -> SaslHandshakeResponse {
+    let response = SaslHandshakeResponse::default();
+    if &*request.mechanism == OWN_MECHANISM && cx.cluster.spec().security.has_authorizer {
+        return response;
+    }
+    report_missing_mechanism(cx, &request.mechanism);
+    response.with_error_code(ResponseError::IllegalSaslState.code())
+}
+
+/// Responds to the SaslAuthenticate request that follows [`late_handshake`].
+pub(super) fn late_token(
+    cx: &HandlerContext,
+    session: &Session,
+    token: &[u8],
+) -> SaslAuthenticateResponse {
+    let security = &cx.cluster.spec().security;
+    let response = SaslAuthenticateResponse::default();
+    if security.has_authorizer && session.accept_own_token(token, security) {
+        return response;
+    }
+    response.with_error_code(ResponseError::IllegalSaslState.code())
+}
+
+fn report_missing_mechanism(cx: &HandlerContext, mechanism: &str) {
+    let feature = match mechanism {
+        "OAUTHBEARER" => MissingFeature::Oauth,
+        "GSSAPI" => MissingFeature::Kerberos,
+        _ => return,
+    };
+    cx.refusals.report(Refusal::Unsupported(feature));
+}
+
+/// Checks a message of RFC 4616, and returns its user.
+fn plain_user<'a>(token: &'a [u8], security: &Security) -> Option<&'a str> {
     let [acts_as, user, password] = token.split(|byte| *byte == 0).collect::<Vec<_>>()[..] else {
-        return false;
+        return None;
     };
-    (acts_as.is_empty() || acts_as == user)
-        && security
-            .password_of(user)
-            .is_some_and(|expected| expected.matches(password))
+    let is_valid =
+        (acts_as.is_empty() || acts_as == user) && security.password_of(user)?.matches(password);
+    str::from_utf8(user).ok().filter(|_| is_valid)
 }
 
 impl SaslExchange<'_, '_> {
+    async fn run(mut self, session: &mut Session) -> Result<(), CloseReason> {
+        let security = &self.cx.cluster.spec().security;
+        let mechanism = self.negotiate().await?;
+        let token = self.read_token().await?;
+        let last_token = match mechanism {
+            ChosenMechanism::OwnToken => session.accept_own_token(&token, security).then(Vec::new),
+            ChosenMechanism::Standard(Mechanism::Plain) => {
+                plain_user(&token, security).map(|user| {
+                    session.principal = Principal::user(user);
+                    Vec::new()
+                })
+            }
+            ChosenMechanism::Standard(scram) => self.scram(scram, &token, session).await?,
+        };
+        match last_token {
+            Some(token) => self.send_token(token).await,
+            None => self.refuse().await,
+        }
+    }
+
     async fn negotiate(&mut self) -> Result<ChosenMechanism, CloseReason> {
         loop {
             match frame::decode_request(self.read_frame().await?)
@@ -134,7 +215,7 @@ impl SaslExchange<'_, '_> {
         head: RequestHead,
         name: &str,
     ) -> Result<ChosenMechanism, CloseReason> {
-        let enabled = &self.cluster.spec().security.options.mechanisms;
+        let enabled = self.mechanisms;
         let chosen = Mechanism::named(name).filter(|mechanism| enabled.contains(mechanism));
         let response = SaslHandshakeResponse::default().with_mechanisms(
             enabled
@@ -143,6 +224,7 @@ impl SaslExchange<'_, '_> {
                 .collect(),
         );
         if chosen.is_none() && name != OWN_MECHANISM {
+            report_missing_mechanism(self.cx, name);
             self.respond(
                 head,
                 response
@@ -162,21 +244,26 @@ impl SaslExchange<'_, '_> {
         &mut self,
         mechanism: Mechanism,
         first: &[u8],
+        session: &mut Session,
     ) -> Result<Option<Vec<u8>>, CloseReason> {
-        let Some(credential) = find_credential(self.cluster, mechanism, first).await else {
+        let Some(user) = scram_user(first) else {
             return Ok(None);
         };
+        let Some(credential) = find_credential(&self.cx.cluster, mechanism, &user).await else {
+            return Ok(None);
+        };
+        session.principal = Principal::user(&user);
         let config = SASLConfig::builder()
             .with_defaults()
             .with_callback(credential)
             .expect("the defaults are valid");
         let name = mechanism.to_string();
-        let mut session = SASLServer::<NoValidation>::new(config)
+        let mut server = SASLServer::<NoValidation>::new(config)
             .start_suggested(Mechname::parse(name.as_bytes()).expect("the name is valid"))
             .expect("both SCRAM mechanisms are compiled in");
         let mut step = |token: &[u8]| {
             let mut response = Vec::new();
-            session
+            server
                 .step(Some(token), &mut response)
                 .ok()
                 .map(|_| response)
@@ -263,25 +350,28 @@ impl SaslExchange<'_, '_> {
     }
 }
 
-/// The credential of the user that SCRAM's first message names, as in `n,,n=alice,r=nonce`.
-async fn find_credential(
-    cluster: &Cluster,
-    mechanism: Mechanism,
-    first: &[u8],
-) -> Option<ScramCredential> {
+/// The user that SCRAM's first message names, as in `n,,n=alice,r=nonce`.
+fn scram_user(first: &[u8]) -> Option<String> {
     let mut fields = str::from_utf8(first).ok()?.split(',').skip(1);
     let acts_as = fields.next()?;
     let user = fields.next()?.strip_prefix("n=")?;
     if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(user) {
         return None;
     }
-    let user = user.replace("=2C", ",").replace("=3D", "=");
+    Some(user.replace("=2C", ",").replace("=3D", "="))
+}
+
+async fn find_credential(
+    cluster: &Cluster,
+    mechanism: Mechanism,
+    user: &str,
+) -> Option<ScramCredential> {
     // Another node may just have changed the user. Without a majority, the local state decides.
-    cluster.confirm_metadata().await;
+    Box::pin(cluster.confirm_metadata()).await;
     if let Some(changed) = cluster
         .image()
         .scram_users
-        .get(&user)
+        .get(user)
         .and_then(|changes| changes.get(&mechanism))
     {
         return changed.clone();

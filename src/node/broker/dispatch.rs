@@ -1,4 +1,4 @@
-//! Decodes each frame, calls the handler of its API, and encodes the response.
+//! Decodes each frame, applies the ACLs, calls the handler of its API, and encodes the response.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -7,32 +7,43 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_client::tls::{Stream, Transport};
+use chronik_model::{MissingFeature, Refusal};
 use chronik_protocol::api::supported_api;
 use chronik_protocol::frame::{self, FrameError, Request, RequestHead};
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use kafka_protocol::messages::{ApiKey, ProduceRequest, RequestKind, ResponseKind};
+use futures::future::{BoxFuture, ready};
+use kafka_protocol::messages::{
+    ApiKey, FetchRequest, ProduceRequest, ProduceResponse, RequestKind, ResponseKind,
+};
 use tokio::net::TcpStream;
 
 use super::append_order::AppendOrder;
 use super::authentication;
+use super::authorization::{Amendment, Authorize, Decision, Requester, needs_acls};
 use super::connection::{CloseReason, FrameHandler, Pipelining, Reply};
 use super::handlers::produce::{self, PendingProduce};
 use super::handlers::{
     HandlerContext, acls, alter_configs, alter_partition_reassignments, api_versions,
-    create_partitions, create_topics, delete_records, delete_topics, describe_client_quotas,
-    describe_cluster, describe_configs, describe_log_dirs, describe_producers, describe_quorum,
+    create_partitions, create_topics, delete_records, delete_topics, describe_cluster,
+    describe_configs, describe_log_dirs, describe_producers, describe_quorum,
     describe_topic_partitions, elect_leaders, fetch, find_coordinator, incremental_alter_configs,
     init_producer_id, list_config_resources, list_offsets, list_partition_reassignments, metadata,
-    offset_for_leader_epoch, scram_credentials, telemetry, transactional_offsets,
+    missing_features, offset_for_leader_epoch, scram_credentials, telemetry, transactional_offsets,
     write_txn_markers,
 };
 use super::limits::MemoryPermit;
 use super::response_queue::EncodedResponse;
-use crate::consumer_groups::GroupCoordinators;
+use super::session::Session;
+use crate::consumer_groups::{GroupClient, GroupCoordinators};
 
 /// A request that closes a fetch session is far smaller.
 const MAX_PREVIEW_BYTES: usize = 64 << 10;
+/// Fetch, which has the most versions, has fewer than 20.
+const MAX_PLAUSIBLE_VERSION: i16 = 100;
+const DENIED_WITHOUT_ACKS: &str = "an append with acks=0 was denied";
+/// The reason for closing a connection. All clients then try another broker, whatever they have asked for.
+const UNCONFIRMED_ACLS_REASON: &str =
+    "the ACLs of this node may be out of date, because it reaches no metadata leader";
 
 pub(super) struct Dispatcher {
     transport: Transport,
@@ -45,8 +56,9 @@ impl Dispatcher {
     /// handlers share, and `groups` serves the consumer group requests.
     pub(super) fn new(context: HandlerContext, groups: GroupCoordinators) -> Self {
         let context = Arc::new(context);
+        let security = &context.cluster.spec().security;
         Self {
-            transport: Transport::of(&context.cluster.spec().security),
+            transport: Transport::of(security, &security.options.main),
             context,
             groups,
         }
@@ -57,21 +69,9 @@ impl FrameHandler for Dispatcher {
     fn admit<'a>(
         &'a self,
         socket: &'a mut TcpStream,
-    ) -> BoxFuture<'a, Result<Stream<'a>, CloseReason>> {
-        Box::pin(async {
-            let mut stream =
-                self.transport
-                    .accept(socket)
-                    .await
-                    .map_err(|error| match error.kind() {
-                        std::io::ErrorKind::InvalidData => {
-                            CloseReason::Rejected(format!("the TLS handshake failed: {error}"))
-                        }
-                        _ => error.into(),
-                    })?;
-            authentication::authenticate(&mut stream, &self.context.cluster).await?;
-            Ok(stream)
-        })
+        client: SocketAddr,
+    ) -> BoxFuture<'a, Result<(Stream<'a>, Session), CloseReason>> {
+        authentication::admit(socket, client, &self.transport, &self.context).boxed()
     }
 
     fn is_request(&self, [key, low, version, rest]: [u8; 4]) -> bool {
@@ -111,29 +111,52 @@ impl FrameHandler for Dispatcher {
 
     fn start(
         &self,
-        client: SocketAddr,
+        session: &Arc<Session>,
         frame: Bytes,
         order: &mut AppendOrder,
     ) -> Result<BoxFuture<'static, Reply>, CloseReason> {
         let task = RequestTask {
             context: Arc::clone(&self.context),
             groups: self.groups.clone(),
-            client,
+            session: Arc::clone(session),
+            requester: Requester::of(session, &self.context),
             since: Instant::now(),
         };
         self.context.stats.bytes_in.add(frame.len() as u64);
-        match frame::decode_request(frame) {
+        match frame::decode_request(frame.clone()) {
             Ok(request) => Ok(task.begin(request, order)),
             Err(FrameError::UnsupportedVersion(head)) if is_api_versions(head) => {
                 Ok(async move { task.unsupported_version(head) }.boxed())
             }
-            Err(error) => Err(CloseReason::Rejected(describe(&error))),
+            Err(error) => {
+                if let Some(feature) = missing_feature(&error) {
+                    self.context.refusals.report(Refusal::Unsupported(feature));
+                }
+                let response = frame::refuse_old_version(&frame)
+                    .filter(|_| matches!(error, FrameError::UnsupportedVersion(_)))
+                    .ok_or_else(|| CloseReason::Rejected(describe(&error)))?;
+                Ok(ready(Reply::Response(EncodedResponse::new(vec![response], None))).boxed())
+            }
         }
     }
 }
 
 fn is_api_versions(head: RequestHead) -> bool {
     head.api_key == ApiKey::ApiVersions as i16
+}
+
+/// `None` if the frame is no request of any Kafka client.
+fn missing_feature(error: &FrameError) -> Option<MissingFeature> {
+    let (FrameError::UnknownApi(head) | FrameError::UnsupportedVersion(head)) = error else {
+        return None;
+    };
+    let api = format!("{:?}", ApiKey::try_from(head.api_key).ok()?);
+    let version =
+        Some(head.api_version).filter(|version| (0..MAX_PLAUSIBLE_VERSION).contains(version))?;
+    Some(match supported_api(head.api_key) {
+        Some(supported) if version < supported.min => MissingFeature::OldVersion { api, version },
+        _ => MissingFeature::Request { api, version },
+    })
 }
 
 /// The error with its cause, for the log.
@@ -147,7 +170,9 @@ fn describe(error: &FrameError) -> String {
 struct RequestTask {
     context: Arc<HandlerContext>,
     groups: GroupCoordinators,
-    client: SocketAddr,
+    session: Arc<Session>,
+    /// `None` if no ACLs apply to the client.
+    requester: Option<Requester>,
     since: Instant,
 }
 
@@ -160,45 +185,106 @@ impl RequestTask {
         } = request;
         match body {
             RequestKind::Produce(body) => self.produce(head, client_id.as_deref(), body, order),
-            RequestKind::Fetch(mut body) => async move {
-                let limit = self.context.cluster.spec().settings.fetch_max_bytes();
-                body.max_bytes = body.max_bytes.min(limit as i32);
-                let (response, memory) = fetch::handle(&self.context, head.api_version, body).await;
-                self.respond(head, ResponseKind::Fetch(response), memory)
-            }
-            .boxed(),
-            body => async move {
-                let client_id = client_id.unwrap_or_default();
-                match self.handle(head.api_version, &client_id, body).await {
-                    Some(response) => self.respond(head, response, None),
-                    None => Reply::Close(format!("api key {} has no handler", head.api_key)),
-                }
-            }
-            .boxed(),
+            RequestKind::Fetch(body) => self.fetch(head, body).boxed(),
+            body => self
+                .serve(head, client_id.unwrap_or_default(), body)
+                .boxed(),
         }
     }
 
+    /// Waits until this node's ACLs are current, and applies them. `None` if they cannot be confirmed.
+    async fn authorize<R: Authorize>(
+        &self,
+        head: RequestHead,
+        request: &mut R,
+    ) -> Option<Decision<R::Response>> {
+        if self.requester.is_none() || !needs_acls(head.api_key) {
+            return Some(Decision::allow());
+        }
+        let is_current = self.context.cluster.confirm_acls().await;
+        is_current.then(|| self.apply_acls(head, request))
+    }
+
+    fn apply_acls<R: Authorize>(
+        &self,
+        head: RequestHead,
+        request: &mut R,
+    ) -> Decision<R::Response> {
+        self.requester
+            .as_ref()
+            .map_or_else(Decision::allow, |requester| {
+                request.authorize(&requester.check(&self.context, head.api_version))
+            })
+    }
+
+    async fn serve(self, head: RequestHead, client_id: String, mut request: RequestKind) -> Reply {
+        let amendment = match self.authorize(head, &mut request).await {
+            Some(Decision::Allow(amendment)) => amendment,
+            Some(Decision::Refuse(response)) => return self.respond(head, response, None),
+            None => return Reply::Close(UNCONFIRMED_ACLS_REASON.to_owned()),
+        };
+        match Box::pin(self.handle(head.api_version, &client_id, request)).await {
+            Some(response) => self.respond(head, amendment.apply(response), None),
+            None => Reply::Close(format!("api key {} has no handler", head.api_key)),
+        }
+    }
+
+    /// The ACLs also apply to the partitions that only the fetch session names.
+    async fn fetch(self, head: RequestHead, mut request: FetchRequest) -> Reply {
+        let cx = &self.context;
+        let version = head.api_version;
+        let limit = cx.cluster.spec().settings.fetch_max_bytes();
+        request.max_bytes = request.max_bytes.min(limit as i32);
+        let mut fetch = match fetch::begin(cx, version, request) {
+            Ok(fetch) => fetch,
+            Err(response) => return self.respond(head, (*response).into(), None),
+        };
+        let (response, memory) = match self.authorize(head, &mut fetch.request).await {
+            Some(Decision::Allow(amendment)) => {
+                let (response, memory) = fetch.read(cx, version).await;
+                (amendment.apply(response), memory)
+            }
+            Some(Decision::Refuse(response)) => (response, None),
+            None => return Reply::Close(UNCONFIRMED_ACLS_REASON.to_owned()),
+        };
+        self.respond(head, fetch.finish(cx, version, response).into(), memory)
+    }
+
     /// Enqueues the appends before it returns the future, unless the request has to wait: for its transaction
-    /// coordinator, for the decompression of its batches, or for an earlier request.
+    /// coordinator, for the decompression of its batches, for current ACLs, or for an earlier request.
     fn produce(
         self,
         head: RequestHead,
         client_id: Option<&str>,
-        body: ProduceRequest,
+        mut body: ProduceRequest,
         order: &mut AppendOrder,
     ) -> BoxFuture<'static, Reply> {
         let version = head.api_version;
         let needs_codec = produce::needs_codec(&self.context, &body);
-        if body.transactional_id.is_none() && !needs_codec && order.is_idle() {
+        let has_current_acls = self.requester.is_none() || self.context.cluster.has_acl_lease();
+        if body.transactional_id.is_none() && !needs_codec && has_current_acls && order.is_idle() {
+            let amendment = match self.apply_acls(head, &mut body) {
+                Decision::Allow(amendment) => amendment,
+                Decision::Refuse(response) => {
+                    return ready(self.refuse_produce(head, &body, response)).boxed();
+                }
+            };
             let checked = produce::validate(&self.context, version, body);
             let started = produce::start(&self.context, client_id, checked, HashMap::new());
-            return self.finish_produce(head, started).boxed();
+            return self.finish_produce(head, started, amendment).boxed();
         }
         let client_id = client_id.map(str::to_owned);
         let turn = order.next_turn();
         async move {
             let cx = &self.context;
             let turn = turn.await;
+            let amendment = match self.authorize(head, &mut body).await {
+                Some(Decision::Allow(amendment)) => amendment,
+                Some(Decision::Refuse(response)) => {
+                    return self.refuse_produce(head, &body, response);
+                }
+                None => return Reply::Close(UNCONFIRMED_ACLS_REASON.to_owned()),
+            };
             let checked = if needs_codec {
                 produce::validate_in_thread(cx, version, body).await
             } else {
@@ -207,18 +293,36 @@ impl RequestTask {
             let guards = produce::verify_transaction(cx, version, &checked.request).await;
             let started = produce::start(cx, client_id.as_deref(), checked, guards);
             drop(turn);
-            self.finish_produce(head, started).await
+            self.finish_produce(head, started, amendment).await
         }
         .boxed()
     }
 
-    async fn finish_produce(self, head: RequestHead, started: PendingProduce) -> Reply {
+    fn refuse_produce(
+        &self,
+        head: RequestHead,
+        request: &ProduceRequest,
+        response: ProduceResponse,
+    ) -> Reply {
+        match request.acks {
+            0 => Reply::Close(DENIED_WITHOUT_ACKS.to_owned()),
+            _ => self.respond(head, response.into(), None),
+        }
+    }
+
+    async fn finish_produce(
+        self,
+        head: RequestHead,
+        started: PendingProduce,
+        amendment: Amendment<ProduceResponse>,
+    ) -> Reply {
         match started.finish(&self.context).await {
-            Ok(Some(response)) => self.respond(head, ResponseKind::Produce(response), None),
-            Ok(None) => {
+            Ok(Some(response)) => self.respond(head, amendment.apply(response).into(), None),
+            Ok(None) if amendment.is_empty() => {
                 self.done(head);
                 Reply::Nothing
             }
+            Ok(None) => Reply::Close(DENIED_WITHOUT_ACKS.to_owned()),
             Err(error) => Reply::Close(format!("an append with acks=0 failed: {error}")),
         }
     }
@@ -234,6 +338,10 @@ impl RequestTask {
         let coordinators = (&self.groups, &cx.transactions);
         Some(match request {
             RequestKind::ApiVersions(it) => api_versions::handle(version, &it).into(),
+            RequestKind::SaslHandshake(it) => authentication::late_handshake(cx, &it).into(),
+            RequestKind::SaslAuthenticate(it) => {
+                authentication::late_token(cx, &self.session, &it.auth_bytes).into()
+            }
             RequestKind::Metadata(it) => metadata::handle(cx, version, &it).await.into(),
             RequestKind::ListOffsets(it) => list_offsets::handle(cx, version, &it).await.into(),
             RequestKind::InitProducerId(it) => {
@@ -275,7 +383,11 @@ impl RequestTask {
             | RequestKind::DescribeGroups(_)
             | RequestKind::ListGroups(_)
             | RequestKind::DeleteGroups(_) => {
-                let client = (client_id, self.client.ip());
+                let client = GroupClient {
+                    id: client_id,
+                    host: self.session.client.ip(),
+                    acl_client: self.requester.as_ref().map(|requester| &requester.client),
+                };
                 self.groups.handle(version, client, request).await?
             }
             _ => administer(cx, version, request).await?,
@@ -327,6 +439,7 @@ impl RequestTask {
         }
     }
 }
+
 /// Handles the requests of admin clients. `None` for any other request.
 async fn administer(
     cx: &HandlerContext,
@@ -367,13 +480,12 @@ async fn administer(
         RequestKind::AlterUserScramCredentials(it) => {
             scram_credentials::alter(&cx.cluster, &it).await.into()
         }
-        RequestKind::SaslHandshake(_) | RequestKind::SaslAuthenticate(_) => {
-            authentication::out_of_turn(&request)
-        }
-        RequestKind::DescribeAcls(_) => acls::describe().into(),
-        RequestKind::CreateAcls(request) => acls::create(&request).into(),
-        RequestKind::DeleteAcls(request) => acls::delete(&request).into(),
-        RequestKind::DescribeClientQuotas(_) => describe_client_quotas::handle().into(),
+        RequestKind::DescribeAcls(it) => acls::describe(&cx.cluster, it).await.into(),
+        RequestKind::CreateAcls(it) => acls::create(&cx.cluster, &it).await.into(),
+        RequestKind::DeleteAcls(it) => acls::delete(&cx.cluster, &it).await.into(),
+        RequestKind::DescribeClientQuotas(_) => missing_features::describe_quotas().into(),
+        RequestKind::AlterClientQuotas(it) => missing_features::alter_quotas(cx, &it).into(),
+        RequestKind::ShareGroupHeartbeat(_) => missing_features::share_group_heartbeat(cx).into(),
         RequestKind::GetTelemetrySubscriptions(it) => telemetry::subscriptions(&it).into(),
         RequestKind::PushTelemetry(it) => telemetry::push(&it).into(),
         _ => return None,

@@ -1,7 +1,7 @@
 //! The Kafka port of a node: connections, requests, and one handler file per API.
 //!
 //! ```text
-//! listener ─▶ connection (frames, order, limits) ─▶ dispatch ─▶ handlers ─▶ cluster, groups
+//! listener ─▶ authentication ─▶ connection (frames, order, limits) ─▶ dispatch ─▶ authorization ─▶ handlers
 //! ```
 //! A connection gets its responses in request order, and its appends reach a partition in arrival
 //! order. [`limits`] bounds the memory for data from clients.
@@ -11,14 +11,17 @@
 
 mod append_order;
 mod authentication;
+mod authorization;
 mod connection;
 mod dispatch;
 mod frame_buffer;
 mod handlers;
 mod limits;
 mod peer_requests;
+mod refusal_log;
 mod response_queue;
 mod server;
+mod session;
 mod stats;
 
 use std::sync::{Arc, Mutex};
@@ -112,6 +115,7 @@ impl Broker {
             cluster: self.cluster.clone(),
             transactions: self.transactions.clone(),
             stats: Arc::clone(&self.stats),
+            refusals: Arc::default(),
             outgoing: MemoryBudget::new(limits.budget_bytes),
             fetch_sessions: Arc::new(Mutex::new(FetchSessions::new(rand::random()))),
             shutdown: shutdown.clone(),

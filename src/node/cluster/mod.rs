@@ -3,6 +3,7 @@
 //! Reads use local state and do not wait for a quorum; only [`Cluster::read_barrier`] does. Changes
 //! of metadata are sent to the metadata leader.
 
+mod acl_lease;
 mod alter_topics;
 mod changes;
 mod failover;
@@ -25,6 +26,7 @@ mod topic_update;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, RwLock};
+use std::time::Instant;
 
 pub(crate) use alter_topics::NewPartitions;
 pub(crate) use changes::{CreateMode, too_many_partitions};
@@ -113,6 +115,8 @@ pub(crate) struct Cluster {
     pub producer_ids: Arc<Mutex<Range<i64>>>,
     pub initializer_queue: Arc<initializer::InitializerQueue>,
     pub fence_timer: Arc<Mutex<FenceTimer>>,
+    /// Until when this node may apply the ACLs that it knows. See [`acl_lease`].
+    pub acl_lease_end: Arc<Mutex<Option<Instant>>>,
     /// The Raft groups that have no leader and whose replica on this node may have lost entries.
     /// The value lists the voters that must report the ends of their logs before the replica can
     /// recover.

@@ -24,4 +24,5 @@ mod limits;
 mod records;
 mod shard;
 
+pub(crate) use api::GroupClient;
 pub(crate) use coordinators::GroupCoordinators;

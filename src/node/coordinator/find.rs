@@ -1,6 +1,6 @@
 //! FindCoordinator (10): its responses at every version.
 
-use chronik_model::NodeId;
+use chronik_model::{NodeId, Settings};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorResponse};
@@ -8,15 +8,13 @@ use kafka_protocol::protocol::StrBytes;
 
 /// The first FindCoordinator version whose requests can ask for several keys.
 pub(crate) const BATCHED: i16 = 4;
-/// Every node of a cluster listens on this address.
-const HOST: &str = "127.0.0.1";
 
 /// Builds the entry of a FindCoordinator response that names `node` as the coordinator. `port` is the Kafka port at
 /// which clients reach that node.
-pub(crate) fn coordinator(node: NodeId, port: u16) -> Coordinator {
+pub(crate) fn coordinator(settings: &Settings, node: NodeId, port: u16) -> Coordinator {
     Coordinator::default()
-        .with_node_id(BrokerId(node.broker_id()))
-        .with_host(StrBytes::from_static_str(HOST))
+        .with_node_id(BrokerId(settings.broker_ids().of(node)))
+        .with_host(settings.advertised_host().to_owned().into())
         .with_port(i32::from(port))
         .with_error_message(None)
 }

@@ -190,7 +190,7 @@ impl<M: StateMachine> HostedCoordinators<M> {
         let cluster = &self.cluster;
         let leader = cluster.advertised_leadership(topic.group(partition)).leader;
         match leader.and_then(|node| Some((node, cluster.spec().kafka_port(node)?))) {
-            Some((node, port)) => coordinator(node, port),
+            Some((node, port)) => coordinator(&cluster.spec().settings, node, port),
             None => error_entry(
                 ResponseError::CoordinatorNotAvailable,
                 "the coordinator's partition has no leader",

@@ -1,9 +1,10 @@
 //! The cluster metadata as an immutable value that readers share.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
+use chronik_model::acl::Acl;
 use chronik_model::configs::{DynamicConfigs, GroupConfigs, TopicConfigs};
 use chronik_model::{GroupId, NodeId, Settings, TopicId, defaults};
 use chronik_protocol::topic::SCHEMAS_TOPIC;
@@ -141,6 +142,8 @@ pub(crate) struct MetadataImage {
     /// By user name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub scram_users: BTreeMap<String, ScramChanges>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub acls: Arc<BTreeSet<Acl>>,
     /// Configs that were set for consumer groups, by group id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub group_configs: BTreeMap<String, BTreeMap<String, String>>,

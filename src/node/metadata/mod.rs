@@ -1,4 +1,4 @@
-//! The metadata group: topics, configs, partition assignment and producer id blocks.
+//! The metadata group: topics, configs, ACLs, partition assignment and producer id blocks.
 //!
 //! Leaders, in-sync replicas and live brokers are *not* part of it. Nodes exchange them by gossip
 //! (`node::leadership`), because they change with every failure and must not wait for a quorum.

@@ -204,6 +204,11 @@ pub(crate) fn trusts_old_metadata() -> bool {
     planted(Bug::CoordinatorWithOldMetadata)
 }
 
+/// Whether the planted bug `old-acls-applied` is enabled. With it, a node does not confirm that its ACLs are current.
+pub(crate) fn applies_old_acls() -> bool {
+    planted(Bug::OldAclsApplied)
+}
+
 /// Returns the result of a heartbeat unchanged, unless the planted bug `fenced-member-accepted` is enabled. That bug
 /// turns `FencedInstanceId` into success.
 pub(crate) fn heartbeat_result(result: Result<(), ResponseError>) -> Result<(), ResponseError> {

@@ -10,41 +10,68 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use chronik_model::security::{OWN_MECHANISM, Security};
+use chronik_model::acl::Principal;
+use chronik_model::security::{ListenerSecurity, OWN_MECHANISM, Secret, Security};
 
 const FOREIGN_HOST: &str = "only requests to localhost, 127.0.0.1 or [::1] are allowed\n";
 const FOREIGN_PAGE: &str = "requests from other web pages are not allowed\n";
 const NO_PASSWORD: &str =
-    "this cluster requires the user and password that `chronik-dev env` prints\n";
+    "this port requires a user and a password from chronik.toml or from `chronik-dev env`\n";
+/// A browser sends credentials only after a refusal. Where a password is optional, this path provokes one.
+const LOGIN_PATH: &str = "/_login";
 
 /// The clients that may use a port. The default allows programs on this machine, and pages that the port itself has served.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
     /// The host names that containers dial. `None` if containers do not use the port.
     pub container_hosts: Option<BTreeSet<String>>,
-    /// If these options require authentication, each request needs Basic credentials (RFC 7617).
-    pub security: Option<Security>,
+    /// The users who can log in with Basic credentials (RFC 7617). Without any, credentials are ignored.
+    accounts: Vec<Account>,
+    requires_login: bool,
+}
+
+#[derive(Debug, Clone)]
+struct Account {
+    name: String,
+    password: Secret,
+    login: Login,
+}
+
+/// The sender of a request. Each allowed request has it as an extension.
+#[derive(Debug, Clone)]
+pub enum Login {
+    /// One of our own commands.
+    SuperUser,
+    /// `User:ANONYMOUS` without credentials.
+    User(Principal),
 }
 
 /// Passes an allowed request on.
 pub(super) async fn check(
     State(access): State<Arc<Access>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     if let Some(reason) = access.refusal(request.headers()) {
         return (StatusCode::FORBIDDEN, reason).into_response();
     }
-    let mut response = if access.is_authenticated(request.headers()) {
-        next.run(request).await
-    } else {
-        let challenge = [(
-            header::WWW_AUTHENTICATE,
-            r#"Basic realm="chronik-dev", charset="UTF-8""#,
-        )];
-        (StatusCode::UNAUTHORIZED, challenge, NO_PASSWORD).into_response()
+    let wants_login = request.uri().path() == LOGIN_PATH && !access.accounts.is_empty();
+    let has_credentials = request.headers().contains_key(header::AUTHORIZATION);
+    let mut response = match access.login(request.headers()) {
+        Some(_) if wants_login && has_credentials => Redirect::to("/_ui").into_response(),
+        Some(login) if !wants_login => {
+            request.extensions_mut().insert(login);
+            next.run(request).await
+        }
+        _ => {
+            let challenge = [(
+                header::WWW_AUTHENTICATE,
+                r#"Basic realm="chronik-dev", charset="UTF-8""#,
+            )];
+            (StatusCode::UNAUTHORIZED, challenge, NO_PASSWORD).into_response()
+        }
     };
     let headers = response.headers_mut();
     headers.insert(
@@ -56,11 +83,40 @@ pub(super) async fn check(
 }
 
 impl Access {
-    /// For a port that shows records: it needs a password if the Kafka port does.
+    /// For a port that shows records: it needs a password if the main listener does.
     pub fn for_records(security: &Security) -> Self {
+        Self::for_records_beside(&security.options.main, security)
+    }
+
+    /// For a port that shows records at the address of `listener`: it needs a password if that or the main listener does.
+    pub fn for_records_beside(listener: &ListenerSecurity, security: &Security) -> Self {
+        let requires_login =
+            listener.has_authentication() || security.options.main.has_authentication();
+        if !requires_login && !security.has_authorizer {
+            return Self::default();
+        }
         Self {
             container_hosts: None,
-            security: Some(security.clone()),
+            accounts: accounts(security.users(), security),
+            requires_login,
+        }
+    }
+
+    /// For the Schema Registry: it needs a password if it has users.
+    pub fn for_registry(security: &Security) -> Self {
+        let users = &security.options.registry_users;
+        if users.is_empty() {
+            return Self::default();
+        }
+        Self {
+            container_hosts: None,
+            accounts: accounts(
+                users
+                    .iter()
+                    .map(|(name, password)| (name.as_str(), password)),
+                security,
+            ),
+            requires_login: true,
         }
     }
 
@@ -84,12 +140,40 @@ impl Access {
         is_loopback(name) || self.container_hosts.as_ref().is_some_and(is_for_containers)
     }
 
-    fn is_authenticated(&self, headers: &HeaderMap) -> bool {
-        self.security
-            .as_ref()
-            .filter(|security| security.options.has_authentication())
-            .is_none_or(|security| has_password(headers, security) == Some(true))
+    /// `None` if the credentials are wrong, or if they are missing and required.
+    fn login(&self, headers: &HeaderMap) -> Option<Login> {
+        let Some(header) = headers
+            .get(header::AUTHORIZATION)
+            .filter(|_| !self.accounts.is_empty())
+        else {
+            return (!self.requires_login).then(|| Login::User(Principal::anonymous()));
+        };
+        let (_scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
+        let credentials = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
+        let (user, password) = credentials.split_once(':')?;
+        self.accounts
+            .iter()
+            .find(|account| account.name == user && account.password.matches(password.as_bytes()))
+            .map(|account| account.login.clone())
     }
+}
+
+/// The accounts of `users`, and that of our own commands.
+fn accounts<'a>(
+    users: impl Iterator<Item = (&'a str, &'a Secret)>,
+    security: &Security,
+) -> Vec<Account> {
+    let own = Account {
+        name: OWN_MECHANISM.to_owned(),
+        password: security.token.clone(),
+        login: Login::SuperUser,
+    };
+    let of_users = users.map(|(name, password)| Account {
+        name: name.to_owned(),
+        password: password.clone(),
+        login: Login::User(Principal::user(name)),
+    });
+    of_users.chain([own]).collect()
 }
 
 fn is_own_page(origin: &str, dialed: &str) -> bool {
@@ -105,23 +189,6 @@ fn host_name(authority: &str) -> &str {
         Some((name, port)) if port.parse::<u16>().is_ok() => name,
         _ => authority,
     }
-}
-
-/// `None` if the credentials are missing or malformed, or name an unknown user.
-fn has_password(headers: &HeaderMap, security: &Security) -> Option<bool> {
-    let (_scheme, encoded) = headers
-        .get(header::AUTHORIZATION)?
-        .to_str()
-        .ok()?
-        .split_once(' ')?;
-    let credentials = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
-    let (user, password) = credentials.split_once(':')?;
-    let expected = if user == OWN_MECHANISM {
-        &security.token
-    } else {
-        security.password_of(user.as_bytes())?
-    };
-    Some(expected.matches(password.as_bytes()))
 }
 
 #[cfg(test)]

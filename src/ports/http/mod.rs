@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
-pub use self::access::Access;
+pub use self::access::{Access, Login};
 pub use self::workers::{WorkerError, WorkerThreads};
 
 /// Time for a client to send a complete request head, counted from the start of the connection or

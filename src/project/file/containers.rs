@@ -1,15 +1,17 @@
 //! The table `[containers]`: the addresses at which services in containers reach the cluster.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use chronik_model::security::SecurityProtocol;
 use chronik_model::{ContainerAddresses, DOCKER_HOST, HostPort};
 use chronik_supervisor::ForwarderDir;
 use serde::Deserialize;
 use toml::Value;
 
-use super::{ProjectFile, text_of};
+use super::{FileKeys, ProjectFile, text_of};
 use crate::Mistake;
 
 #[derive(Default, Deserialize)]
@@ -17,8 +19,35 @@ use crate::Mistake;
 pub(super) struct ContainerKeys {
     listen: Option<Value>,
     forwarder: bool,
-    kafka: Vec<HostPort>,
+    kafka: Vec<KafkaAddress>,
     schema_registry: Vec<HostPort>,
+}
+
+/// `HOST:PORT` for the protocol of the main listener, or `PROTOCOL://HOST:PORT`.
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
+struct KafkaAddress {
+    protocol: Option<SecurityProtocol>,
+    address: HostPort,
+}
+
+impl TryFrom<String> for KafkaAddress {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let (protocol, address) = match text.split_once("://") {
+            Some((name, address)) => {
+                let protocol = SecurityProtocol::named(name)
+                    .ok_or("expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL before ://")?;
+                (Some(protocol), address)
+            }
+            None => (None, text.as_str()),
+        };
+        let address = address
+            .parse::<HostPort>()
+            .map_err(|error| error.to_string())?;
+        Ok(Self { protocol, address })
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -72,6 +101,31 @@ impl FromStr for ContainerInterface {
 }
 
 impl ProjectFile {
+    /// The ports for containers that have a security protocol of their own.
+    pub(super) fn container_protocols(
+        &self,
+        file: &FileKeys,
+    ) -> Result<BTreeMap<u16, SecurityProtocol>, Mistake> {
+        let mut protocols = BTreeMap::new();
+        for dialed in file.containers.iter().flat_map(|keys| &keys.kafka) {
+            if *protocols
+                .entry(dialed.address.port)
+                .or_insert(dialed.protocol)
+                != dialed.protocol
+            {
+                let why = format!(
+                    "port {} has two security protocols; give each protocol its own port",
+                    dialed.address.port
+                );
+                return Err(self.mistake(&["containers", "kafka"], why));
+            }
+        }
+        Ok(protocols
+            .into_iter()
+            .filter_map(|(port, protocol)| Some((port, protocol?)))
+            .collect())
+    }
+
     pub(super) fn containers(&self, keys: &ContainerKeys) -> Result<ProjectContainers, Mistake> {
         let key = ["containers", "listen"];
         let listen = keys
@@ -88,8 +142,13 @@ impl ProjectFile {
                 "the file belongs to another user, so it may not open ports to other machines",
             ));
         }
+        let kafka: Vec<_> = keys
+            .kafka
+            .iter()
+            .map(|dialed| dialed.address.clone())
+            .collect();
         let is_kafka_port =
-            |registry: &HostPort| keys.kafka.iter().any(|kafka| kafka.port == registry.port);
+            |registry: &HostPort| kafka.iter().any(|kafka| kafka.port == registry.port);
         if keys.schema_registry.iter().any(is_kafka_port) {
             return Err(self.mistake(
                 &["containers", "schema_registry"],
@@ -97,11 +156,11 @@ impl ProjectFile {
             ));
         }
         let dialed = ContainerAddresses {
-            kafka: keys.kafka.clone(),
+            kafka,
             schema_registry: keys.schema_registry.clone(),
         };
         let is_forwarded = |address: &HostPort| keys.forwarder && address.host != DOCKER_HOST;
-        if keys.forwarder && !keys.kafka.iter().any(is_forwarded) {
+        if keys.forwarder && !dialed.kafka.iter().any(is_forwarded) {
             return Err(self.mistake(
                 &["containers", "forwarder"],
                 "a forwarder needs its address in the compose network, as in kafka = [\"kafka:29092\"]",

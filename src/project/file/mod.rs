@@ -1,5 +1,6 @@
 //! Reads and checks a project file.
 
+mod acls;
 pub(crate) mod containers;
 mod crash_test;
 mod schemas;
@@ -43,6 +44,7 @@ struct FileKeys {
     containers: Option<containers::ContainerKeys>,
     settings: Table,
     security: security::SecurityKeys,
+    listeners: BTreeMap<String, security::ListenerKeys>,
     schema_registry: Option<Value>,
     schemas: BTreeMap<String, schemas::SchemaKeys>,
     topics: BTreeMap<String, TopicKeys>,
@@ -125,6 +127,7 @@ impl ProjectFile {
             path: Some(self.path.clone()),
             nodes: self.nodes(&keys)?,
             features: self.features(&keys)?,
+            acls: self.acls(keys.security.acls.as_deref().unwrap_or_default())?,
             containers: keys
                 .containers
                 .as_ref()

@@ -38,7 +38,7 @@ impl ProjectFile {
             }
         };
         Ok(Features {
-            security: Some(self.security(&keys.security)?),
+            security: Some(self.security(keys)?),
             registry,
         })
     }

@@ -1,26 +1,101 @@
-//! The table `[security]` of a project file.
+//! The tables `[security]` and `[listeners.NAME]` of a project file.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use chronik_client::tls::{read_authorities, read_identity};
-use chronik_model::security::{Mechanism, Secret, SecurityOptions, TlsIdentity};
+use chronik_model::security::{
+    ListenerSecurity, Mechanism, NamedListener, Secret, SecurityOptions, SecurityProtocol,
+    TlsIdentity,
+};
 use serde::Deserialize;
-use toml::Value;
+use toml::{Spanned, Value};
 
-use super::{ProjectFile, leaves, read_regular, text_of};
+use super::acls::AclKeys;
+use super::{FileKeys, ProjectFile, leaves, read_regular, text_of};
 use crate::Mistake;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "a table")]
 pub(super) struct SecurityKeys {
+    protocol: Option<SecurityProtocol>,
     sasl: Option<Vec<Mechanism>>,
     /// Untyped, because the error about a wrong type would quote a password.
     users: Option<Value>,
+    registry_users: Option<Value>,
+    pub acls: Option<Vec<Spanned<AclKeys>>>,
     tls: bool,
     client_certificates: bool,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
     authority: Option<PathBuf>,
+}
+
+#[derive(Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table such as [listeners.external]"
+)]
+pub(super) struct ListenerKeys {
+    protocol: SecurityProtocol,
+    #[serde(default)]
+    ports: Vec<u16>,
+    sasl: Option<Vec<Mechanism>>,
+    #[serde(default)]
+    client_certificates: bool,
+}
+
+/// A listener with this protocol. With SASL it has `mechanisms`, or else all.
+fn with_protocol(
+    protocol: SecurityProtocol,
+    mechanisms: Option<&Vec<Mechanism>>,
+) -> ListenerSecurity {
+    let mechanisms = mechanisms.filter(|chosen| !chosen.is_empty());
+    ListenerSecurity {
+        mechanisms: if protocol.has_sasl() {
+            mechanisms.map_or_else(|| Mechanism::ALL.into(), Vec::clone)
+        } else {
+            Vec::new()
+        },
+        tls: protocol.has_tls(),
+        client_certificates: false,
+    }
+}
+
+impl SecurityKeys {
+    /// Without the key `protocol`, users turn SASL on, and certificates turn TLS on.
+    fn main_listener(&self) -> ListenerSecurity {
+        let has_users = self
+            .users
+            .as_ref()
+            .and_then(Value::as_table)
+            .is_some_and(|users| !users.is_empty());
+        let has_sasl = self
+            .sasl
+            .as_ref()
+            .map_or(has_users, |mechanisms| !mechanisms.is_empty());
+        let implied = match (
+            has_sasl,
+            self.tls || self.client_certificates || self.authority.is_some(),
+        ) {
+            (false, false) => SecurityProtocol::Plaintext,
+            (false, true) => SecurityProtocol::Ssl,
+            (true, false) => SecurityProtocol::SaslPlaintext,
+            (true, true) => SecurityProtocol::SaslSsl,
+        };
+        let protocol = self.protocol.unwrap_or(implied);
+        ListenerSecurity {
+            client_certificates: self.client_certificates && protocol.has_tls(),
+            ..with_protocol(protocol, self.sasl.as_ref())
+        }
+    }
+
+    fn container_listener(&self, protocol: SecurityProtocol) -> ListenerSecurity {
+        ListenerSecurity {
+            client_certificates: self.client_certificates && protocol == SecurityProtocol::Ssl,
+            ..with_protocol(protocol, None)
+        }
+    }
 }
 
 /// A line of the file for an error message, unless it may have a password.
@@ -32,8 +107,13 @@ pub(super) fn shown_line(text: &str, index: usize) -> &str {
         .filter(|line| line.trim_start().starts_with('['))
         .last()
         .unwrap_or_default();
-    let is_secret = [table, line].concat().contains("security") || line.contains("password");
-    if is_secret {
+    let is_secret = ["security", "listeners", "users", "password"]
+        .iter()
+        .any(|word| table.contains(word) || line.contains(word));
+    let is_acl = ["{ allow", "{ deny"]
+        .iter()
+        .any(|start| line.trim_start().starts_with(start));
+    if is_secret && !is_acl {
         "(not shown, because it may have a password)"
     } else {
         line
@@ -41,41 +121,103 @@ pub(super) fn shown_line(text: &str, index: usize) -> &str {
 }
 
 impl ProjectFile {
-    pub(super) fn security(&self, keys: &SecurityKeys) -> Result<SecurityOptions, Mistake> {
-        let users = self.users(keys)?;
+    pub(super) fn security(&self, file: &FileKeys) -> Result<SecurityOptions, Mistake> {
+        let keys = &file.security;
+        if keys.tls && keys.protocol.is_some_and(|protocol| !protocol.has_tls()) {
+            return Err(self.mistake(
+                &["security", "tls"],
+                "the protocol has no TLS; use SSL or SASL_SSL",
+            ));
+        }
+        let has_mechanisms = keys
+            .sasl
+            .as_ref()
+            .is_some_and(|mechanisms| !mechanisms.is_empty());
+        if has_mechanisms && keys.protocol.is_some_and(|protocol| !protocol.has_sasl()) {
+            return Err(self.mistake(
+                &["security", "sasl"],
+                "the protocol has no SASL; use SASL_PLAINTEXT or SASL_SSL",
+            ));
+        }
+        let users = self.users("users", keys.users.as_ref())?;
         let server = self.server_identity(keys)?;
         let authorities = self.read_pem("authority", keys.authority.as_ref())?;
         if let Some(text) = &authorities {
             read_authorities(text)
                 .map_err(|error| self.mistake(&["security", "authority"], error))?;
         }
-        let default_mechanisms = if users.is_empty() {
-            Vec::new()
-        } else {
-            Mechanism::ALL.into()
-        };
-        let options = SecurityOptions {
-            mechanisms: keys.sasl.clone().unwrap_or(default_mechanisms),
+        let container_ports = self.container_protocols(file)?.into_iter();
+        Ok(SecurityOptions {
+            main: keys.main_listener(),
+            listeners: self.listeners(file)?,
+            container_ports: container_ports
+                .map(|(port, protocol)| (port, keys.container_listener(protocol)))
+                .collect(),
             users,
-            tls: keys.tls || keys.client_certificates || authorities.is_some(),
-            client_certificates: keys.client_certificates,
+            registry_users: self.users("registry_users", keys.registry_users.as_ref())?,
+            has_acls: keys.acls.is_some(),
             server,
             authorities: authorities.unwrap_or_default(),
-        };
-        Ok(if options.is_plaintext() {
-            SecurityOptions::default()
-        } else {
-            options
         })
     }
 
-    fn users(&self, keys: &SecurityKeys) -> Result<Vec<(String, Secret)>, Mistake> {
-        let Some(users) = &keys.users else {
+    fn listeners(&self, file: &FileKeys) -> Result<BTreeMap<String, NamedListener>, Mistake> {
+        let mut taken: BTreeSet<u16> = file
+            .ports
+            .iter()
+            .copied()
+            .chain(file.port_base.map(u16::from))
+            .chain([0])
+            .collect();
+        let mut listeners = BTreeMap::new();
+        for (name, keys) in &file.listeners {
+            let mistake = |key, why| Err(self.mistake(&["listeners", name, key], why));
+            // The name becomes part of environment variables.
+            let is_plain =
+                |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+            if name.is_empty() || !name.bytes().all(is_plain) {
+                return mistake(
+                    "",
+                    "the name of a listener may have only a to z, digits and _",
+                );
+            } else if !keys.ports.iter().all(|port| taken.insert(*port)) {
+                return mistake(
+                    "ports",
+                    "expected ports from 1 to 65535 that no other listener has",
+                );
+            } else if keys.sasl.is_some() && !keys.protocol.has_sasl() {
+                return mistake(
+                    "sasl",
+                    "the protocol has no SASL; use SASL_PLAINTEXT or SASL_SSL",
+                );
+            } else if keys.client_certificates && !keys.protocol.has_tls() {
+                return mistake(
+                    "client_certificates",
+                    "the protocol has no TLS; use SSL or SASL_SSL",
+                );
+            }
+            let security = ListenerSecurity {
+                client_certificates: keys.client_certificates,
+                ..with_protocol(keys.protocol, keys.sasl.as_ref())
+            };
+            listeners.insert(
+                name.clone(),
+                NamedListener {
+                    ports: keys.ports.clone(),
+                    security,
+                },
+            );
+        }
+        Ok(listeners)
+    }
+
+    fn users(&self, key: &str, users: Option<&Value>) -> Result<Vec<(String, Secret)>, Mistake> {
+        let Some(users) = users else {
             return Ok(Vec::new());
         };
         let mistake = || {
             self.mistake(
-                &["security", "users"],
+                &["security", key],
                 r#"expected NAME = "PASSWORD", both not empty and without control characters"#,
             )
         };

@@ -86,20 +86,16 @@ fn add_advertised(
         host: server.service.name.clone(),
         port,
     };
-    let mut usable: Vec<_> = listeners
-        .iter()
-        .filter(|listener| listener.protocol == setup.security.served_protocol())
-        .collect();
+    // The first address is the one that `env` prints, beside the variables of the main listener.
+    let mut usable: Vec<_> = listeners.iter().collect();
+    usable.sort_by_key(|listener| listener.security != setup.security.main);
     let is_on_host = |listener: &Listener<'_>| listener.is_local() || listener.host == DOCKER_HOST;
     let through_host: Vec<_> = usable
         .iter()
         .filter(|listener| {
             listener.host == DOCKER_HOST && server.service.ports.contains_key(&listener.port)
         })
-        .map(|listener| HostPort {
-            host: DOCKER_HOST.into(),
-            port: listener.port,
-        })
+        .copied()
         .collect();
     if usable.iter().any(|listener| !is_on_host(listener)) {
         usable.retain(|listener| !is_on_host(listener));
@@ -116,10 +112,14 @@ fn add_advertised(
         } else {
             own(listener.bound_port)
         };
-        add_once(&mut setup.dialed.kafka, address);
+        add_kafka_address(address, listener, setup);
     }
-    for address in through_host {
-        add_once(&mut setup.dialed.kafka, address);
+    for listener in through_host {
+        let address = HostPort {
+            host: DOCKER_HOST.into(),
+            port: listener.port,
+        };
+        add_kafka_address(address, listener, setup);
     }
     if let Some(port) = server.registry_ports.first() {
         add_once(&mut setup.dialed.schema_registry, own(*port));
@@ -169,12 +169,7 @@ fn add_dialed(
             .iter()
             .find(|listener| listener.bound_port == port)
         {
-            Some(listener) if listener.protocol == setup.security.served_protocol() => {
-                add_once(&mut setup.dialed.kafka, address);
-            }
-            Some(listener) => setup
-                .not_supported
-                .add(&label, &other_protocol(listener, setup)),
+            Some(listener) => add_kafka_address(address, listener, setup),
             None if server.registry_ports.contains(&port) => {
                 add_once(&mut setup.dialed.schema_registry, address);
             }
@@ -190,16 +185,16 @@ fn note_published_ports(
 ) {
     for (on_host, inside) in &server.service.ports {
         let label = format!("localhost:{on_host}");
-        if setup.host_ports().contains(on_host) || setup.registry == RegistryPort::Fixed(*on_host) {
+        if setup.host_ports().contains(on_host)
+            || setup.listener_ports().any(|port| port == *on_host)
+            || setup.registry == RegistryPort::Fixed(*on_host)
+        {
             continue;
         }
         match listeners
             .iter()
             .find(|listener| listener.bound_port == *inside)
         {
-            Some(listener) if listener.protocol != setup.security.served_protocol() => setup
-                .not_supported
-                .add(&label, &other_protocol(listener, setup)),
             Some(listener) if listener.host == DOCKER_HOST => {}
             Some(_) => setup
                 .not_supported
@@ -212,12 +207,9 @@ fn note_published_ports(
     }
 }
 
-fn other_protocol(listener: &Listener<'_>, setup: &ImportedSetup) -> String {
-    format!(
-        "it has {}, but all listeners now have {}",
-        listener.protocol,
-        setup.security.served_protocol()
-    )
+fn add_kafka_address(address: HostPort, listener: &Listener<'_>, setup: &mut ImportedSetup) {
+    setup.security.add_container_port(address.port, listener);
+    add_once(&mut setup.dialed.kafka, address);
 }
 
 fn add_once(addresses: &mut Vec<HostPort>, address: HostPort) {

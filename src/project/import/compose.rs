@@ -38,6 +38,7 @@ pub(super) fn import(mut services: Services, mount: &Path) -> Option<ImportedSet
         .flat_map(|other| other.service.ports.keys().copied());
     setup.avoid_default_ports(&published.collect());
     replacement.add_addresses(&mut setup);
+    setup.has_forwarder = replacement.has_container_clients();
     setup.compose_override = Some(replacement.override_text(&setup.dialed, mount));
     Some(setup)
 }
@@ -149,7 +150,12 @@ impl<'a> Replacement<'a> {
                 .not_needed
                 .add(&label, "each node is also a controller"),
             Role::ZooKeeper => setup.not_needed.add(&label, "there is no ZooKeeper"),
-            Role::TopicJob => setup.not_needed.add(&label, "`up` creates the topics"),
+            Role::TopicJob if classified.script.acls.is_empty() => {
+                setup.not_needed.add(&label, "`up` creates the topics");
+            }
+            Role::TopicJob => setup
+                .not_needed
+                .add(&label, "`up` creates the topics and ACLs"),
             Role::Registry => note_registry_settings(classified, setup),
             Role::Client => unreachable!("a client is not replaced"),
         }
@@ -180,9 +186,13 @@ impl<'a> Replacement<'a> {
         for command in &classified.script.unsupported {
             setup.not_supported.add(
                 &format!("`{command}` in {label}"),
-                "there are no ACLs, and no admin API of Redpanda",
+                "there is no admin API of Redpanda; see [security] for users and ACLs",
             );
         }
+        setup
+            .security
+            .acls
+            .extend(classified.script.acls.iter().cloned());
         for topic in &classified.script.topics {
             setup.add_topic(topic.clone());
         }
@@ -232,6 +242,11 @@ fn warn_of_broker_scripts(broker: &ClassifiedService<'_>, setup: &mut ImportedSe
             "a script of {label} creates topics that were not imported; add them to chronik.toml"
         ));
     }
+    if script.other_programs.contains("kafka-acls") {
+        setup.warnings.insert(format!(
+            "a script of {label} changes ACLs that were not imported; add them to chronik.toml"
+        ));
+    }
     for program in ["kafka-configs", "kafka-console-producer"]
         .into_iter()
         .filter(|program| script.other_programs.contains(*program))
@@ -249,12 +264,16 @@ fn note_registry_settings(registry: &ClassifiedService<'_>, setup: &mut Imported
             setup
                 .not_supported
                 .add(name, "set `compatibility` in [schemas.SUBJECT]");
-        } else if name.contains("AUTHENTICATION")
-            || name.ends_with("LISTENERS") && value.contains("https:")
+        } else if name.ends_with("AUTHENTICATION_METHOD")
+            && value != "NONE"
+            && !setup.security.add_registry_users(&registry.configuration)
         {
-            setup
-                .not_supported
-                .add(name, "the registry has neither TLS nor passwords");
+            setup.not_supported.add(
+                name,
+                "no password in clear text was found; add `registry_users` to [security]",
+            );
+        } else if name.ends_with("LISTENERS") && value.contains("https:") {
+            setup.not_supported.add(name, "the registry has no TLS");
         }
     }
 }

@@ -159,12 +159,20 @@ impl<'a> ComposeFile<'a> {
             let attachment = service.networks.entry(name).or_default();
             attachment.ipv4_address = address.or(attachment.ipv4_address.take());
         }
-        let is_internal = |name: &str| self.root["networks"][name]["internal"] == true;
-        if service.networks.is_empty() {
-            service.is_internal |= is_internal("default");
-        } else {
-            service.is_internal |= service.networks.keys().all(|name| is_internal(name));
+        let mut joined: Vec<_> = service
+            .networks
+            .keys()
+            .map(|name| &self.root["networks"][name])
+            .collect();
+        if joined.is_empty() {
+            joined.push(&self.root["networks"]["default"]);
         }
+        service.is_internal |= joined.iter().all(|network| network["internal"] == true);
+        service.has_shared_network |= joined.iter().any(|network| {
+            network["external"] == true
+                || network["external"].is_object()
+                || network["name"].is_string()
+        });
     }
 
     fn apply_files(&self, keys: &Value, service: &mut ComposeService) {

@@ -17,7 +17,7 @@ use super::service::{ComposeService, NetworkAttachment};
 
 const HEADER: &str = "\
 # Replaces the brokers with small forwarders to the cluster of chronik.toml, and switches off what only they needed.
-# Give it as the last -f of `docker compose`, version 2.24.4 or later.
+# Give it as the last -f of `docker compose`, version 2.26 or later.
 services:
 ";
 /// A forwarder joins this network if none of its own leads to the host.
@@ -53,7 +53,16 @@ impl Replacement<'_> {
     }
 
     fn is_forwarder(&self, server: &ClassifiedService<'_>) -> bool {
-        matches!(server.role, Role::Broker | Role::Registry) && !self.remaining.is_empty()
+        matches!(server.role, Role::Broker | Role::Registry) && self.has_container_clients()
+    }
+
+    /// Whether a container may dial the brokers: a service that remains, or one of another file in a shared network.
+    pub(super) fn has_container_clients(&self) -> bool {
+        !self.remaining.is_empty()
+            || self
+                .replaced
+                .iter()
+                .any(|server| server.service.has_shared_network)
     }
 
     /// The brokers come first.
@@ -129,9 +138,13 @@ impl Replacement<'_> {
         if dropped.is_empty() {
             return Vec::new();
         }
-        let removed = dropped
-            .iter()
-            .map(|name| format!("  {}: !reset null", key(name)));
+        // Compose before 2.29.7 rejects `!reset` for an entry of a list.
+        let removed = dropped.iter().map(|name| {
+            format!(
+                "  {}: {{condition: service_started, required: false}}",
+                key(name)
+            )
+        });
         let added = (self.forwarders().next())
             .filter(|broker| {
                 broker.profiles.is_empty() && !service.depends_on.contains(&broker.name)

@@ -3,23 +3,22 @@
 use std::collections::BTreeMap;
 
 use chronik_model::defaults;
+use chronik_model::security::{ListenerSecurity, Mechanism, SecurityProtocol};
 
 use super::setup::BrokerProperties;
 
-pub(super) const PLAINTEXT: &str = "PLAINTEXT";
 const REGISTRY_PORT: u16 = 8081;
-const SECURED: [&str; 3] = ["SSL", "SASL_SSL", "SASL_PLAINTEXT"];
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Listener<'a> {
-    name: &'a str,
+    pub name: &'a str,
     /// As advertised; it may be empty.
     pub host: &'a str,
     /// As advertised.
     pub port: u16,
     /// The port in the broker's container.
     pub bound_port: u16,
-    pub protocol: &'static str,
+    pub security: ListenerSecurity,
 }
 
 impl Listener<'_> {
@@ -44,7 +43,7 @@ fn parse_listeners(list: &str) -> impl Iterator<Item = Listener<'_>> {
             host,
             port,
             bound_port: port,
-            protocol: PLAINTEXT,
+            security: ListenerSecurity::default(),
         })
     })
 }
@@ -76,10 +75,8 @@ pub(super) fn client_listeners(properties: &BrokerProperties) -> Vec<Listener<'_
             .get(listener.name)
             .unwrap_or(&listener.name)
             .trim();
-        listener.protocol = SECURED
-            .into_iter()
-            .find(|known| protocol.eq_ignore_ascii_case(known))
-            .unwrap_or(PLAINTEXT);
+        let protocol = SecurityProtocol::named(protocol).unwrap_or_default();
+        listener.security = security_of(listener.name, protocol, properties);
     }
     if all.is_empty() {
         let bound_port = get("port").parse().unwrap_or(defaults::PORT_BASE);
@@ -89,10 +86,46 @@ pub(super) fn client_listeners(properties: &BrokerProperties) -> Vec<Listener<'_
             host: get("advertised.host.name"),
             port,
             bound_port,
-            protocol: PLAINTEXT,
+            security: ListenerSecurity::default(),
         });
     }
     all
+}
+
+/// A listener whose SASL mechanisms are all unsupported, or set in an unknown way, gets all that are supported.
+fn security_of(
+    name: &str,
+    protocol: SecurityProtocol,
+    properties: &BrokerProperties,
+) -> ListenerSecurity {
+    // In a variable of an image, an underscore in the name cannot be told from a dot.
+    let own_prefix = format!("listener.name.{}.", name.to_lowercase().replace('_', "."));
+    let get = |key: &str| {
+        let own = properties
+            .iter()
+            .find(|(known, _)| known.replace('_', ".").strip_prefix(&own_prefix) == Some(key));
+        own.map(|(_, value)| value).or(properties.get(key))
+    };
+    let enabled = get("sasl.enabled.mechanisms")
+        .map_or("", String::as_str)
+        .to_uppercase();
+    let mut mechanisms: Vec<_> = enabled
+        .split([',', ';'])
+        .filter_map(|word| Mechanism::named(word.trim()))
+        .collect();
+    mechanisms.sort_unstable();
+    if mechanisms.is_empty() {
+        mechanisms = Mechanism::ALL.into();
+    }
+    mechanisms.retain(|_| protocol.has_sasl());
+    let client_auth = get("ssl.client.auth").or(get("tls.client.auth"));
+    ListenerSecurity {
+        mechanisms,
+        tls: protocol.has_tls(),
+        // Kafka ignores the setting for a listener with SASL.
+        client_certificates: protocol == SecurityProtocol::Ssl
+            && client_auth.is_some_and(|value| value == "required"),
+    }
 }
 
 /// The ports in a list of the Schema Registry's listeners, or else its default port.

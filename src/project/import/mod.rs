@@ -6,10 +6,12 @@
 //!                   redpanda, listener)
 //! ```
 
+mod acls;
 mod addresses;
 mod compose;
 mod compose_file;
 mod compose_override;
+mod identity;
 mod listener;
 mod redpanda;
 mod role;

@@ -1,13 +1,15 @@
-//! Collects the SASL and TLS configuration of imported brokers.
+//! Collects the listeners, users and ACLs of imported brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use chronik_model::security::Mechanism;
+use chronik_model::HostPort;
+use chronik_model::acl::Acl;
+use chronik_model::security::{ListenerSecurity, Mechanism, NamedListener, SecurityProtocol};
 use regex::Regex;
 use serde_json::json;
 
-use super::listener::PLAINTEXT;
+use super::listener::Listener;
 use super::setup::{BrokerProperties, NamesByReason};
 
 /// The prefixes of Kafka's settings, and of the bitnami image's own variables.
@@ -21,17 +23,26 @@ const PREFIXES: [&str; 7] = [
     "tls.",
 ];
 /// `[security]` has no place for a setting with one of these words.
-const UNSUPPORTED: [&str; 4] = ["kerberos", "gssapi", "oauthbearer", ".class"];
+const UNSUPPORTED: [&str; 5] = [
+    "kerberos",
+    "gssapi",
+    "oauthbearer",
+    ".class",
+    "principal.mapping",
+];
 
 #[derive(Debug, Default)]
 pub struct ImportedSecurity {
-    /// Of the first secured listener, such as `SASL_SSL`; empty if there is none.
-    pub protocol: String,
-    /// Whether the host also reaches a listener without SASL and TLS.
-    pub is_optional: bool,
-    mechanisms: BTreeSet<Mechanism>,
-    pub users: BTreeMap<String, String>,
-    client_certificates: bool,
+    /// The security of the first broker's preferred listener for the host.
+    pub(super) main: ListenerSecurity,
+    /// The listeners for the host that differ from the main one, by name.
+    pub(super) listeners: BTreeMap<String, NamedListener>,
+    /// The ports that containers dial, if they differ from the main listener.
+    container_ports: BTreeMap<u16, ListenerSecurity>,
+    users: BTreeMap<String, String>,
+    registry_users: BTreeMap<String, String>,
+    pub(super) has_authorizer: bool,
+    pub(super) acls: BTreeSet<Acl>,
 }
 
 /// Whether `[security]` takes the place of this setting.
@@ -41,7 +52,7 @@ pub(super) fn is_replaced(name: &str) -> bool {
 }
 
 impl ImportedSecurity {
-    /// Takes the mechanisms, the users and the need for client certificates from a broker's settings.
+    /// Takes the users from a broker's settings, and lists its unsupported SASL mechanisms.
     pub fn add_broker(&mut self, properties: &BrokerProperties, not_supported: &mut NamesByReason) {
         let list = |key: &str| {
             properties
@@ -54,13 +65,9 @@ impl ImportedSecurity {
             .extend(list("client.users").zip(list("client.passwords")));
         for (name, value) in properties {
             self.add_users(value);
-            self.client_certificates |= name.ends_with(".client.auth") && value == "required";
             for word in list(name).filter(|_| name.ends_with("sasl.enabled.mechanisms")) {
-                match Mechanism::named(&word.to_uppercase()) {
-                    Some(mechanism) => {
-                        self.mechanisms.insert(mechanism);
-                    }
-                    None => not_supported.add(&word, "the SASL mechanisms are PLAIN and SCRAM"),
+                if Mechanism::named(&word.to_uppercase()).is_none() {
+                    not_supported.add(&word, "the SASL mechanisms are PLAIN and SCRAM");
                 }
             }
         }
@@ -76,52 +83,166 @@ impl ImportedSecurity {
         }
     }
 
-    /// The protocol that all listeners of the imported cluster have.
-    pub(crate) fn served_protocol(&self) -> &str {
-        if self.protocol.is_empty() || self.is_optional {
-            PLAINTEXT
-        } else {
-            &self.protocol
+    /// Finds the lines `NAME: PASSWORD,ROLE` of the Schema Registry's password file. Returns whether it has a user now.
+    pub(super) fn add_registry_users(&mut self, text: &str) -> bool {
+        static USER: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"(?m)^([\w.@-]+) *: *([^\s,:]+) *,[\w, -]+\r?$")
+                .expect("the expression is valid")
+        });
+        for (_, [name, password]) in USER.captures_iter(text).map(|found| found.extract()) {
+            self.registry_users
+                .insert(name.to_owned(), password.to_owned());
+        }
+        !self.registry_users.is_empty()
+    }
+
+    /// Adds the port of one broker to a listener that differs from the main one.
+    pub(super) fn add_listener(&mut self, listener: &Listener<'_>, port: u16) {
+        if self
+            .listeners
+            .values()
+            .any(|known| known.ports.contains(&port))
+        {
+            return;
+        }
+        let name = Some(listener.name)
+            .filter(|name| !name.is_empty())
+            .unwrap_or("other");
+        let name = name
+            .to_lowercase()
+            .replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        let named = self.listeners.entry(name).or_insert_with(|| NamedListener {
+            ports: Vec::new(),
+            security: listener.security.clone(),
+        });
+        named.ports.push(port);
+    }
+
+    /// Notes that containers dial `listener` on this port.
+    pub(super) fn add_container_port(&mut self, port: u16, listener: &Listener<'_>) {
+        if listener.security != self.main {
+            self.container_ports
+                .entry(port)
+                .or_insert_with(|| listener.security.clone());
         }
     }
 
-    /// A line for the list of imported things, without passwords.
-    pub fn summary(&self) -> Option<String> {
-        (!self.protocol.is_empty() && !self.is_optional)
-            .then(|| format!("security protocol {}", self.protocol))
+    /// The address as `[containers]` has it: with its protocol, if that is not the one of the main listener.
+    pub(super) fn container_address(&self, address: &HostPort) -> String {
+        match self.container_ports.get(&address.port) {
+            Some(security) => format!("{}://{address}", security.protocol()),
+            None => address.to_string(),
+        }
     }
 
-    /// The table for the project file. It is a comment if clients need not use it.
-    pub(crate) fn toml_lines(&self) -> Vec<String> {
-        if self.protocol.is_empty() {
-            return Vec::new();
+    /// Whether the project file gets passwords.
+    pub fn has_passwords(&self) -> bool {
+        (self.has_sasl() && !self.users.is_empty()) || !self.registry_users.is_empty()
+    }
+
+    /// Whether a listener has SASL, although no user was found.
+    pub fn lacks_users(&self) -> bool {
+        self.has_sasl() && self.users.is_empty()
+    }
+
+    fn has_sasl(&self) -> bool {
+        let named = self.listeners.values().map(|listener| &listener.security);
+        named
+            .chain(self.container_ports.values())
+            .chain([&self.main])
+            .any(ListenerSecurity::has_sasl)
+    }
+
+    /// The lines for the list of imported things, without passwords.
+    pub(super) fn summary(&self) -> impl Iterator<Item = String> {
+        let protocol = self.main.protocol();
+        let main = (protocol != SecurityProtocol::Plaintext)
+            .then(|| format!("security protocol {protocol}"));
+        let named = self.listeners.iter().map(|(name, listener)| {
+            format!(
+                "listener {name} with {} on {:?}",
+                listener.security.protocol(),
+                listener.ports
+            )
+        });
+        main.into_iter()
+            .chain(named)
+            .chain(
+                self.has_authorizer
+                    .then(|| format!("the authorizer, with {} ACLs", self.acls.len())),
+            )
+            .chain(
+                (!self.registry_users.is_empty())
+                    .then(|| "the users of the Schema Registry".to_owned()),
+            )
+    }
+
+    /// The tables for the project file.
+    pub(super) fn toml_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.has_sasl() || self.main.tls || self.needs_client_certificates() {
+            lines.extend(listener_lines(&self.main));
         }
-        let mut lines = vec!["[security]".to_owned()];
-        if self.protocol.ends_with("SSL") {
-            lines.push("tls = true".into());
-            // Kafka ignores the setting for a listener with SASL.
-            lines.extend(
-                (self.client_certificates && self.protocol == "SSL")
-                    .then(|| "client_certificates = true".into()),
-            );
+        lines.extend(
+            self.needs_client_certificates()
+                .then(|| CLIENT_CERTIFICATES.to_owned()),
+        );
+        if self.has_sasl() {
+            lines.extend(user_lines("users", &self.users));
         }
-        if self.protocol.starts_with("SASL") {
-            let mechanisms = if self.mechanisms.is_empty() {
-                json!(Mechanism::ALL)
-            } else {
-                json!(self.mechanisms)
-            };
-            lines.push(format!("sasl = {mechanisms}"));
+        lines.extend(user_lines("registry_users", &self.registry_users));
+        if self.has_authorizer {
+            lines.push("acls = [".to_owned());
             lines.extend(
-                self.users
+                self.acls
                     .iter()
-                    .map(|(name, password)| format!("users.{} = {}", json!(name), json!(password))),
+                    .map(|acl| format!("    {}", acl.toml_line())),
+            );
+            lines.push("]".to_owned());
+        }
+        if !lines.is_empty() {
+            lines.insert(0, "\n[security]".to_owned());
+        }
+        for (name, listener) in &self.listeners {
+            lines.push(format!(
+                "\n[listeners.{name}]\nports = {:?}",
+                listener.ports
+            ));
+            lines.extend(listener_lines(&listener.security));
+            lines.extend(
+                listener
+                    .security
+                    .client_certificates
+                    .then(|| CLIENT_CERTIFICATES.to_owned()),
             );
         }
-        let comment = if self.is_optional { "# " } else { "" };
-        [String::new()]
-            .into_iter()
-            .chain(lines.iter().map(|line| format!("{comment}{line}")))
-            .collect()
+        lines
     }
+
+    /// One key applies to the main listener, and to the SSL listeners for containers.
+    fn needs_client_certificates(&self) -> bool {
+        self.main.client_certificates
+            || (!self.main.tls
+                && self
+                    .container_ports
+                    .values()
+                    .any(|listener| listener.client_certificates))
+    }
+}
+
+const CLIENT_CERTIFICATES: &str = "client_certificates = true";
+
+fn listener_lines(security: &ListenerSecurity) -> impl Iterator<Item = String> {
+    let mechanisms = security
+        .has_sasl()
+        .then(|| format!("sasl = {}", json!(security.mechanisms)));
+    [format!("protocol = \"{}\"", security.protocol())]
+        .into_iter()
+        .chain(mechanisms)
+}
+
+fn user_lines(key: &str, users: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
+    users
+        .iter()
+        .map(move |(name, password)| format!("{key}.{} = {}", json!(name), json!(password)))
 }

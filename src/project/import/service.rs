@@ -51,6 +51,8 @@ pub(super) struct ComposeService {
     pub networks: BTreeMap<String, NetworkAttachment>,
     /// Whether none of its networks leads to the host.
     pub is_internal: bool,
+    /// Whether one of its networks is external or has a fixed name, so that containers of other files may join it.
+    pub has_shared_network: bool,
     pub profiles: BTreeSet<String>,
     pub warnings: Vec<String>,
 }
@@ -136,6 +138,15 @@ impl ComposeService {
             .collect()
     }
 
+    /// The mounted files that a variable names, as in `-Djava.security.auth.login.config=/etc/kafka/server.jaas`.
+    fn files_named_by_variables(&self) -> impl Iterator<Item = String> {
+        self.environment
+            .values()
+            .flat_map(|value| value.split([' ', '\n', '=', '"']))
+            .filter(|word| word.starts_with('/'))
+            .filter_map(|path| self.read_mounted(Path::new(path))?.ok())
+    }
+
     /// All text in which the service may name the addresses that it dials.
     pub(super) fn configuration(&self) -> String {
         let commands = [&self.entrypoint, &self.command]
@@ -147,6 +158,7 @@ impl ComposeService {
             .mounted_files()
             .into_values()
             .flatten()
+            .chain(self.files_named_by_variables())
             .filter(|text| !is_compose_file(text));
         self.environment
             .values()

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::admin::NewTopic;
 use chronik_model::configs::{ConfigEffect, ConfigError, check_setting, check_topic_config};
-use chronik_model::{ContainerAddresses, DOCKER_HOST, defaults};
+use chronik_model::{ContainerAddresses, DOCKER_HOST, Settings, defaults};
 use chronik_ports::RegistryPort;
 use chronik_protocol::topic::check_name;
 use serde_json::Value;
 
-use super::listener::{Listener, PLAINTEXT, client_listeners};
+use super::identity::ImportedIdentity;
+use super::listener::{Listener, client_listeners};
 use super::security::{ImportedSecurity, is_replaced};
 use super::service::ComposeService;
 use crate::{is_low_replication_factor, prevents_failover};
@@ -33,7 +34,10 @@ pub struct ImportedSetup {
     pub(super) dialed: ContainerAddresses,
     /// The text of a compose file; `None` for a server.properties.
     pub compose_override: Option<String>,
+    /// Whether the override turns the brokers into forwarders, because containers may dial them.
+    pub has_forwarder: bool,
     pub security: ImportedSecurity,
+    identity: ImportedIdentity,
     pub registry: RegistryPort,
     settings: BrokerProperties,
     topics: BTreeMap<String, NewTopic>,
@@ -98,7 +102,7 @@ impl ImportedSetup {
 
     /// The Kafka ports on the host, at most one for each node.
     pub(super) fn host_ports(&self) -> Vec<u16> {
-        let mut seen = BTreeSet::new();
+        let mut seen: BTreeSet<u16> = self.listener_ports().collect();
         self.ports
             .iter()
             .chain(&self.further_ports)
@@ -107,6 +111,14 @@ impl ImportedSetup {
             .filter(|port| (1..=defaults::MAX_KAFKA_PORT).contains(port) && seen.insert(*port))
             .take(self.nodes().into())
             .collect()
+    }
+
+    /// The ports on the host of the listeners that differ from the main one.
+    pub(super) fn listener_ports(&self) -> impl Iterator<Item = u16> {
+        self.security
+            .listeners
+            .values()
+            .flat_map(|listener| listener.ports.iter().copied())
     }
 
     /// Without `ports`, the cluster takes its default ports, which containers may publish. With one, the others are random.
@@ -122,7 +134,12 @@ impl ImportedSetup {
 
     /// Gives up the Kafka ports that a remaining service publishes, such as a proxy.
     pub(super) fn leave_ports_to(&mut self, service: &ComposeService) {
-        for ports in [&mut self.ports, &mut self.further_ports] {
+        let of_listeners = self
+            .security
+            .listeners
+            .values_mut()
+            .map(|listener| &mut listener.ports);
+        for ports in of_listeners.chain([&mut self.ports, &mut self.further_ports]) {
             for port in ports.extract_if(.., |port| service.ports.contains_key(port)) {
                 self.not_supported.add(
                     &format!("localhost:{port}"),
@@ -144,7 +161,16 @@ impl ImportedSetup {
         self.add_host_ports(properties, to_host_port);
         self.security
             .add_broker(properties, &mut self.not_supported);
+        self.identity.add_broker(properties, &mut self.warnings);
         for (name, value) in properties {
+            if ImportedIdentity::KEYS.contains(&name.as_str()) {
+                continue;
+            }
+            if name == Settings::AUTHORIZER {
+                self.security.has_authorizer |=
+                    self.is_applied(name, check_setting(name, value)) && !value.is_empty();
+                continue;
+            }
             if is_replaced(name) {
                 self.not_needed
                     .add(name, "[security] replaces it, with generated certificates");
@@ -202,12 +228,17 @@ impl ImportedSetup {
     /// and topic.
     pub fn summary_lines(&self) -> Vec<String> {
         let topics = self.topics.keys().map(|name| format!("topic {name}"));
-        let dialed = self.dialed.all().filter(|_| !self.in_containers.is_empty());
+        let dialed = self.dialed.all().filter(|_| self.has_forwarder);
         self.cluster_keys()
-            .chain(dialed.map(|address| format!("{address} for containers")))
+            .chain(dialed.map(|address| {
+                format!(
+                    "{} for containers",
+                    self.security.container_address(address)
+                )
+            }))
             .chain(
-                self.settings
-                    .iter()
+                self.all_settings()
+                    .into_iter()
                     .map(|(name, value)| format!("{name} = {value}")),
             )
             .chain(self.security.summary())
@@ -226,7 +257,11 @@ impl ImportedSetup {
         lines.extend(self.container_lines());
         lines.extend(self.security.toml_lines());
         lines.push("\n[settings]".into());
-        lines.extend(self.settings.iter().map(|(name, value)| entry(name, value)));
+        lines.extend(
+            self.all_settings()
+                .iter()
+                .map(|(name, value)| entry(name, value)),
+        );
         for (name, topic) in &self.topics {
             let quote = if name.contains('.') { "\"" } else { "" };
             lines.push(format!("\n[topics.{quote}{name}{quote}]"));
@@ -250,20 +285,22 @@ impl ImportedSetup {
         lines.join("\n") + "\n"
     }
 
+    fn all_settings(&self) -> BrokerProperties {
+        let mut all = self.identity.settings();
+        all.extend(self.settings.clone());
+        all
+    }
+
     fn container_lines(&self) -> Vec<String> {
         if self.compose_override.is_none() {
             return Vec::new();
         }
         let mut lines = vec!["\n[containers]".to_owned()];
-        if self.in_containers.is_empty() {
-            lines.push(
-                "listen = false  # no service of the compose file stays in a container".into(),
-            );
+        lines.push(if self.has_forwarder {
+            "forwarder = true  # these addresses exist only in the compose network".into()
         } else {
-            lines.push(
-                "forwarder = true  # these addresses exist only in the compose network".into(),
-            );
-        }
+            "listen = false  # no service of the compose file stays in a container".into()
+        });
         let lists = [
             ("kafka", &self.dialed.kafka),
             ("schema_registry", &self.dialed.schema_registry),
@@ -272,7 +309,10 @@ impl ImportedSetup {
             .into_iter()
             .filter(|(_, addresses)| !addresses.is_empty())
         {
-            let texts: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+            let texts: Vec<_> = addresses
+                .iter()
+                .map(|address| self.security.container_address(address))
+                .collect();
             lines.push(format!("{key} = {texts:?}"));
         }
         lines
@@ -316,7 +356,7 @@ impl ImportedSetup {
         false
     }
 
-    /// Takes the ports at which programs on the host reach a broker, and the protocol of its best listener.
+    /// Takes the ports at which programs on the host reach a broker. The first broker's best listener is the main one.
     fn add_host_ports(
         &mut self,
         properties: &BrokerProperties,
@@ -336,23 +376,22 @@ impl ImportedSetup {
             (
                 !is_published,
                 !listener.is_local(),
-                listener.protocol != PLAINTEXT,
+                listener.security.protocol(),
                 listener.bound_port != defaults::PORT_BASE,
             )
         });
-        let secured = listeners
-            .iter()
-            .position(|listener| listener.protocol != PLAINTEXT);
-        if let Some(index) = secured.filter(|_| self.brokers == 1) {
-            self.security.protocol = listeners[index].protocol.into();
-            self.security.is_optional = index > 0;
-            if index > 0 {
-                let warning = "a node has one listener, and the plaintext one is taken; \
-                               [security] is in the file as a comment";
-                self.warnings.insert(warning.into());
+        if self.brokers == 1 {
+            self.security.main = listeners[0].security.clone();
+            self.identity.is_on_localhost = listeners[0].host == "localhost";
+        }
+        for other in listeners
+            .extract_if(.., |listener| listener.security != self.security.main)
+            .collect::<Vec<_>>()
+        {
+            if let Some(port) = port_of(&other).filter(|_| other.host != DOCKER_HOST) {
+                self.security.add_listener(&other, port);
             }
         }
-        listeners.retain(|listener| listener.protocol == self.security.served_protocol());
         self.ports.extend(listeners.first().and_then(port_of));
         for listener in listeners.iter().filter(|listener| listener.is_local()) {
             self.further_ports.extend(

@@ -208,11 +208,94 @@ fn zookeeper_stays_if_another_service_dials_it() {
 }
 
 #[test]
-fn a_dialed_listener_with_another_security_protocol_is_named() {
+fn a_dialed_listener_keeps_its_security_protocol() {
     let rest = "      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: IN:SSL,OUT:PLAINTEXT\n  shop: {command: shop kafka:29092}";
     assert_imports(
         &[("compose.yml", &format!("{KAFKA}{rest}"))],
-        &["kafka:29092 for service shop (it has SSL"],
+        &[r#"kafka = ["SSL://kafka:29092"]"#],
+    );
+}
+
+#[test]
+fn each_listener_for_the_host_keeps_its_protocol_and_mechanisms() {
+    let text = "
+services:
+  kafka:
+    image: apache/kafka
+    ports: ['9092-9093:9092-9093']
+    environment:
+      KAFKA_ADVERTISED_LISTENERS: HOST_SASL://localhost:9092,OPEN://localhost:9093
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST_SASL:SASL_SSL,OPEN:PLAINTEXT
+      KAFKA_LISTENER_NAME_HOST_SASL_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
+      KAFKA_SASL_ENABLED_MECHANISMS: PLAIN";
+    let listener = "[listeners.host_sasl]\nports = [9092]\nprotocol = \"SASL_SSL\"\nsasl = [\"SCRAM-SHA-512\"]";
+    assert_imports(
+        &[("compose.yml", text)],
+        &[
+            "ports = [9093]\n",
+            "[security]\nprotocol = \"PLAINTEXT\"",
+            listener,
+        ],
+    );
+}
+
+#[test]
+fn users_are_found_in_a_file_that_a_variable_names() {
+    let rest = "      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: IN:PLAINTEXT,OUT:SASL_PLAINTEXT
+      KAFKA_OPTS: -Xmx1G -Djava.security.auth.login.config=/opt/security/server.jaas
+    volumes: ['./security:/opt/security']";
+    assert_imports(
+        &[
+            ("compose.yml", &format!("{KAFKA}{rest}")),
+            ("security/server.jaas", r#"user_alice="sesame";"#),
+        ],
+        &[r#"users."alice" = "sesame""#],
+    );
+}
+
+#[test]
+fn the_authorizer_is_taken_over_with_the_acls_that_a_script_adds() {
+    let rest = "      KAFKA_AUTHORIZER_CLASS_NAME: kafka.security.authorizer.AclAuthorizer
+      KAFKA_SUPER_USERS: User:admin
+  job:
+    image: apache/kafka
+    command: kafka-acls --add --allow-principal User:a --consumer --topic pay --group g --resource-pattern-type prefixed";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &[
+            r#"{ allow = "User:a", operations = ["Read"], topic = "pay", prefixed = true },"#,
+            r#"{ allow = "User:a", operations = ["Read"], group = "g", prefixed = true },"#,
+            r#""super.users" = "User:admin""#,
+            "job:\n    profiles",
+        ],
+    );
+}
+
+#[test]
+fn the_ids_the_host_and_the_answer_of_a_broker_with_zookeeper_are_taken_over() {
+    let rest =
+        "      KAFKA_BROKER_ID: 0\n      CLUSTER_ID: abc\n      KAFKA_ZOOKEEPER_CONNECT: zk:2181";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &[
+            r#""broker.ids" = 0"#,
+            r#""cluster.id" = "abc""#,
+            r#""advertised.host.name" = "localhost""#,
+            r#""auto.create.topics.error" = "LEADER_NOT_AVAILABLE""#,
+            "otherwise behaves as Kafka 4",
+        ],
+    );
+}
+
+#[test]
+fn the_users_of_the_registry_come_from_its_password_file() {
+    let rest = "  schemas: {image: cp-schema-registry, volumes: ['./users:/etc/users'], environment: [SCHEMA_REGISTRY_AUTHENTICATION_METHOD=BASIC]}";
+    assert_imports(
+        &[
+            ("compose.yml", &format!("{KAFKA}{rest}")),
+            ("users", "fred: letmein,user\n"),
+        ],
+        &[r#"registry_users."fred" = "letmein""#],
     );
 }
 
@@ -240,8 +323,21 @@ fn a_service_that_waited_for_a_replaced_job_waits_for_the_forwarder() {
     let rest = "  job: {image: apache/kafka, command: kafka-topics --create --topic a}\n  shop: {depends_on: [job]}";
     assert_imports(
         &[("compose.yml", &format!("{KAFKA}{rest}"))],
-        &["job: !reset null\n      kafka: {condition: service_healthy}"],
+        &[
+            "job: {condition: service_started, required: false}\n      kafka: {condition: service_healthy}",
+        ],
     );
+}
+
+#[test]
+fn a_broker_in_a_network_that_other_files_share_keeps_its_forwarder() {
+    for network in ["{external: true}", "{name: kafka-network}"] {
+        let file = format!("{KAFKA}networks: {{default: {network}}}");
+        assert_imports(
+            &[("compose.yml", &file)],
+            &["forwarder = true", "image: alpine/socat"],
+        );
+    }
 }
 
 #[test]

@@ -1,10 +1,12 @@
-//! Finds the topics that a service creates, and decides whether it does anything else.
+//! Finds the topics and ACLs that a service creates, and decides whether it does anything else.
 
 use std::collections::BTreeSet;
 
 use chronik_client::admin::NewTopic;
+use chronik_model::acl::Acl;
 use chronik_protocol::topic::check_name;
 
+use super::acls::added_acls;
 use super::shell::{ShellCommand, words};
 use super::variables::{Variables, assignment};
 
@@ -56,6 +58,7 @@ const RPK_FLAGS: [&str; 5] = [
 #[derive(Debug, Default)]
 pub(super) struct TopicScript {
     pub topics: Vec<NewTopic>,
+    pub acls: Vec<Acl>,
     /// Whether it also creates topics whose names or settings are computed at run time.
     pub has_unknown_topics: bool,
     /// Whether a creation fails if the topic exists.
@@ -78,9 +81,11 @@ impl TopicScript {
                     script.add(command, command.values(&["--topic"]).take(1).collect());
                 }
                 "kafka-topics" if command.has("--list") || command.has("--describe") => {}
-                "kafka-acls" => {
-                    script.unsupported.insert(command.program.clone());
-                }
+                "kafka-acls" if command.has("--list") => {}
+                "kafka-acls" => match added_acls(command) {
+                    Some(acls) => script.acls.extend(acls),
+                    None => drop(script.other_programs.insert(command.program.clone())),
+                },
                 "rpk" => script.add_rpk(command),
                 program if WITHOUT_EFFECT.contains(&program) => {}
                 program => {
@@ -94,7 +99,7 @@ impl TopicScript {
 
     /// Whether `up` does all that the script does.
     pub(super) fn is_replaceable(&self) -> bool {
-        (!self.topics.is_empty() || !self.unsupported.is_empty())
+        (!self.topics.is_empty() || !self.acls.is_empty() || !self.unsupported.is_empty())
             && !self.has_unknown_topics
             && self.other_programs.is_empty()
     }

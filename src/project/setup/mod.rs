@@ -1,5 +1,6 @@
 //! Brings the topics of a running cluster to the state of a project file.
 
+mod acls;
 mod error;
 
 use std::cell::Cell;
@@ -36,6 +37,7 @@ pub struct ProjectSetup<'a> {
     project: &'a Project,
     brokers: BrokerAddresses,
     registry: Option<RegistryClient>,
+    has_authorizer: bool,
     engine: Engine,
     dir: ClusterDir,
     state: ProjectState,
@@ -67,11 +69,12 @@ impl<'a> ProjectSetup<'a> {
         Ok(Self {
             state: ProjectState {
                 file: project.path.clone(),
-                seeds: BTreeMap::new(),
+                ..ProjectState::default()
             },
             project,
             brokers: BrokerAddresses::direct(&spec.ports.nodes, &BrokerProfile::of(&spec)),
-            registry: RegistryClient::of(&spec.ports.nodes),
+            registry: RegistryClient::of(&spec.ports.nodes, &spec.security),
+            has_authorizer: spec.security.has_authorizer,
             engine: spec.engine,
             dir,
             warnings: Vec::new(),
@@ -80,7 +83,7 @@ impl<'a> ProjectSetup<'a> {
         })
     }
 
-    /// Adds the topics, partitions, configs and seed records that the project file declares and the cluster lacks.
+    /// Adds the ACLs, topics, partitions, configs and seed records that the project file declares and the cluster lacks.
     /// Returns a warning for each remaining difference between the file and the cluster. Fails if the brokers reject a
     /// change or do not answer.
     pub async fn apply(mut self) -> Result<Vec<SetupWarning>, SetupError> {
@@ -95,7 +98,9 @@ impl<'a> ProjectSetup<'a> {
             ));
         }
         self.state.seeds = previous.seeds;
+        self.state.acls = previous.acls;
         self.dir.save_project_state(&self.state)?;
+        self.set_acls().await?;
         let before = self
             .run_admin("list the topics", async |admin| Ok(admin.view.clone()))
             .await?;
@@ -103,7 +108,7 @@ impl<'a> ProjectSetup<'a> {
     }
 
     /// Resets the cluster to the state that the project file describes. Aborts open transactions, deletes all topics,
-    /// consumer groups and dynamic configs, and then recreates the project's topics and seed records.
+    /// consumer groups, dynamic configs and ACLs, and then recreates the project's ACLs, topics and seed records.
     ///
     /// Returns warnings for the user. Fails if the brokers reject a change or do not respond.
     pub async fn reset(mut self) -> Result<Vec<SetupWarning>, SetupError> {
@@ -137,12 +142,13 @@ impl<'a> ProjectSetup<'a> {
                 "group {group:?} had members; a consumer that still runs may keep its old position"
             ));
         }
-        if let Some(registry) = self.registry {
+        if let Some(registry) = &self.registry {
             registry
                 .reset()
                 .await
                 .map_err(|error| incomplete(error.into()))?;
         }
+        self.set_acls().await.map_err(incomplete)?;
         let added = self.add_missing(&[]).await;
         added.map_err(incomplete)
     }
@@ -191,7 +197,7 @@ impl<'a> ProjectSetup<'a> {
 
     async fn register_schemas(&mut self) -> Result<(), SetupError> {
         for schema in &self.project.schemas {
-            let registry = self.registry.ok_or(SetupError::RegistryOff)?;
+            let registry = self.registry.as_ref().ok_or(SetupError::RegistryOff)?;
             let registered = async {
                 if let Some(level) = schema.compatibility {
                     registry.set_compatibility(&schema.subject, level).await?;
@@ -390,7 +396,7 @@ impl<'a> ProjectSetup<'a> {
     ) -> Result<(), SetupError> {
         let mut seeds = BTreeMap::new();
         for topic in attempts.keys() {
-            let encoder = Encoder::of_topic(self.registry, topic).await?;
+            let encoder = Encoder::of_topic(self.registry.as_ref(), topic).await?;
             seeds.insert(*topic, self.project.seeds[*topic].encoded(&encoder)?);
         }
         self.dir.save_project_state(&self.state)?;

@@ -236,6 +236,20 @@ pub(super) const ADMIN_APIS: &[SupportedApi] = &[
               entity:[]{entity_type:string entity_name?:string}
               values:[]{key:string value:float64}}",
         ),
+    // Offered only so that a client gets an error which says that there are no quotas.
+    row(ApiKey::AlterClientQuotas, 0, 1)
+        .request(
+            "entries:[]{
+              entity:[]{entity_type:string entity_name?:string}
+              ops:[]{key:string value:float64 remove:bool}}
+            validate_only:bool",
+        )
+        .response(
+            "throttle_time_ms:int32
+            entries:[]{
+              error_code:int16 error_message?:string
+              entity:[]{entity_type:string entity_name?:string}}",
+        ),
     row(ApiKey::DescribeUserScramCredentials, 0, 0)
         .request("users?:[]{name:string}")
         .response(

@@ -169,6 +169,17 @@ pub(super) const CLIENT_APIS: &[SupportedApi] = &[
             member_epoch:int32 heartbeat_interval_ms:int32
             assignment?:{topic_partitions:[]{topic_id:uuid partitions:[]int32}}",
         ),
+    // Offered only so that a client gets an error. Otherwise librdkafka waits in silence for a broker that offers it.
+    row(ApiKey::ShareGroupHeartbeat, 1, 1)
+        .request(
+            "group_id:string member_id:string member_epoch:int32 rack_id?:string
+            subscribed_topic_names?:[]string",
+        )
+        .response(
+            "throttle_time_ms:int32 error_code:int16 error_message?:string member_id?:string
+            member_epoch:int32 heartbeat_interval_ms:int32
+            assignment?:{topic_partitions:[]{topic_id:uuid partitions:[]int32}}",
+        ),
     row(ApiKey::SaslHandshake, 0, 1)
         .request("mechanism:string")
         .response("error_code:int16 mechanisms:[]string"),

@@ -11,6 +11,7 @@ mod error;
 mod guard;
 mod head;
 mod length;
+mod old_versions;
 mod request;
 mod response;
 mod response_parts;
@@ -19,6 +20,7 @@ mod tests;
 
 pub use error::FrameError;
 pub use head::{RequestHead, is_transactional, peek};
+pub use old_versions::refuse_old_version;
 pub use request::{Request, decode_request, encode_request};
 pub use response::{decode_response, encode_response};
 pub use response_parts::encode_response_parts;

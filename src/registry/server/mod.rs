@@ -71,10 +71,8 @@ pub fn start(
         .name("schema-registry".into())
         .stack_size(STACK_BYTES)
         .spawn(move || runtime.block_on(work(store, requests)))?;
-    let access = Access {
-        container_hosts: Some(spec.container_hosts()).filter(|hosts| !hosts.is_empty()),
-        ..Access::default()
-    };
+    let mut access = Access::for_registry(&spec.security);
+    access.container_hosts = Some(spec.container_hosts()).filter(|hosts| !hosts.is_empty());
     let routes = Router::new().fallback(respond).with_state(queue);
     Ok(Some(http::serve(listeners, routes, access)))
 }

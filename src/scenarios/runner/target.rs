@@ -243,7 +243,7 @@ impl TargetCluster {
         let metrics = with(Capability::Metrics)
             .filter_map(|(node, ports)| Some((node, local(ports.metrics?))));
         let search = with(Capability::Search).filter_map(|(node, ports)| {
-            Some((node, HttpServer::search(ports.search?, &spec.security)))
+            Some((node, HttpServer::of_cluster(ports.search?, &spec.security)))
         });
         Ok(Self {
             brokers: brokers(kafka),

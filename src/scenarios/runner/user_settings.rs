@@ -86,6 +86,7 @@ fn conflict(key: &str, value: &str) -> Option<&'static str> {
         "group.coordinator.rebalance.protocols" if !value.contains("consumer") => {
             return Some("chaos has groups of both protocols");
         }
+        Settings::AUTHORIZER if value.is_empty() => return Some("chaos changes ACLs"),
         "delete.topic.enable" if value == "false" => return Some("scenarios delete topics"),
         _ => return rejection(key, value),
     };
@@ -207,6 +208,7 @@ mod tests {
             ("log.cleaner.enable", "false", "true"),
             ("log.cleaner.min.compaction.lag.ms", "60000", "0"),
             ("delete.topic.enable", "false", "true"),
+            (Settings::AUTHORIZER, "", Settings::STANDARD_AUTHORIZER),
         ];
         for (key, conflicting, harmless) in cases {
             assert!(conflict(key, conflicting).is_some(), "{key}");

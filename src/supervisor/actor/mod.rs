@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::BrokerProfile;
-use chronik_model::{ClientListener, ClusterSpec, Limit, NodeId, defaults};
+use chronik_model::{ClientListener, ClusterSpec, Limit, NodeId, Refusal, defaults};
 use chronik_ports::PortLease;
 use node_entry::NodeEntry;
 use readiness::ClusterStart;
@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep_until};
 use self::context::ControlContext;
 use super::api::{
     ActiveFault, ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError,
-    Fault, FaultId, LaunchRequest, NodeView, ReachedLimit, StartPhase,
+    Fault, FaultId, LaunchRequest, NodeView, ReachedLimit, RecentRefusal, StartPhase,
 };
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::process::spawn::Spawner;
@@ -98,6 +98,7 @@ pub(crate) struct Supervisor {
     faults: Vec<ActiveFault>,
     last_fault: FaultId,
     limits: Vec<ReachedLimit>,
+    refusals: Vec<RecentRefusal>,
     /// `None` once the cluster is ready or is stopping.
     start: Option<ClusterStart>,
     /// The result of the supervisor. Set once the cluster is stopping.
@@ -150,6 +151,7 @@ impl Supervisor {
             faults: Vec::new(),
             last_fault: FaultId(0),
             limits: Vec::new(),
+            refusals: Vec::new(),
             began: started_at,
             phases: Vec::new(),
             took: None,
@@ -273,6 +275,29 @@ impl Supervisor {
         }
     }
 
+    /// A temporary cluster keeps its refusals to the end, because `run` lists them then.
+    fn on_refusal(&mut self, refusal: Refusal) {
+        self.clients.recorder().lock().record_refusal(&refusal);
+        let now = Instant::now();
+        let shown_until = (!self.spec.ephemeral).then(|| now + defaults::LIMIT_SHOWN_FOR);
+        self.refusals.retain(|known| known.is_shown(now));
+        if let Some(known) = self
+            .refusals
+            .iter_mut()
+            .find(|known| known.refusal == refusal)
+        {
+            known.shown_until = shown_until;
+        } else if self.refusals.len() < defaults::MAX_SHOWN_REFUSALS {
+            self.emit(ClusterEvent::Refused {
+                refusal: refusal.clone(),
+            });
+            self.refusals.push(RecentRefusal {
+                refusal,
+                shown_until,
+            });
+        }
+    }
+
     /// The relays for clients, if all clients pass through them, not only those in containers.
     fn client_links(&self) -> Option<&ClientRelays> {
         self.spec.client_links.as_ref().map(|_| &self.clients)
@@ -323,6 +348,7 @@ impl Supervisor {
             leaderless_partitions: Vec::new(),
             retries: Vec::new(),
             limits: self.limits.clone(),
+            refusals: self.refusals.clone(),
             losses: Vec::new(),
             direct: self.spec.direct,
             ephemeral: self.spec.ephemeral,

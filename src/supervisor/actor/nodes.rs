@@ -177,7 +177,7 @@ impl Supervisor {
             advertised_port: Some(self.spec.port_in_metadata(node)),
             peers: peers.map(peer).collect(),
             data_dir: self.claimed.dir().node_data(node),
-            settings: self.spec.settings.clone(),
+            settings: self.spec.node_settings(),
             security: self.spec.security.clone(),
         }
     }
@@ -189,6 +189,7 @@ impl Supervisor {
         match event {
             NodeEvent::Report(NodeReport::Notice { text }) => self.notice(format!("{id}: {text}")),
             NodeEvent::Report(NodeReport::LimitReached { limit }) => self.on_limit(Some(id), limit),
+            NodeEvent::Report(NodeReport::Refused { refusal }) => self.on_refusal(refusal),
             NodeEvent::Report(report) => self.on_report(id, report),
             // A paused or stopping node fails its polls, as expected.
             NodeEvent::Polled(state) => {

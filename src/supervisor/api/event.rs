@@ -6,7 +6,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use chronik_model::NodeId;
+use chronik_model::{NodeId, Refusal};
 use serde::{Deserialize, Serialize};
 
 use super::error::ControlError;
@@ -67,6 +67,10 @@ pub enum ClusterEvent {
     /// Information for the user that is not an error.
     Notice {
         text: String,
+    },
+    /// A node has refused a request. The same refusal is not repeated while the status shows it.
+    Refused {
+        refusal: Refusal,
     },
     /// The awaited nodes have completed a phase.
     PhasePassed {

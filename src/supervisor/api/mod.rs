@@ -29,5 +29,5 @@ pub use selector::Selector;
 pub(crate) use selector::SelectorContext;
 pub use status::{
     ActiveFault, ClusterState, ClusterStatus, CompletedPhase, NodePartitionStats, NodeState,
-    NodeView, ReachedLimit,
+    NodeView, ReachedLimit, RecentRefusal,
 };

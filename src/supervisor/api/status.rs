@@ -7,7 +7,9 @@ use std::fmt;
 
 use chronik_client::LeaderlessPartition;
 use chronik_client::status::StatusPort;
-use chronik_model::{ClusterId, LastingRetry, Limit, LostRecords, NodeId, NodePorts, ReplicaRole};
+use chronik_model::{
+    ClusterId, LastingRetry, Limit, LostRecords, NodeId, NodePorts, Refusal, ReplicaRole,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -118,6 +120,9 @@ pub struct ClusterStatus {
     /// The limits that have refused something lately; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<ReachedLimit>,
+    /// The requests that were refused lately, because of an ACL or a missing feature; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<RecentRefusal>,
     /// Partitions that have lost records; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<LostRecords>,
@@ -230,6 +235,21 @@ impl fmt::Display for ReachedLimit {
     }
 }
 
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct RecentRefusal {
+    pub refusal: Refusal,
+    /// When the status stops showing it; `None` for never. Only the supervisor knows that.
+    #[serde(skip)]
+    pub shown_until: Option<Instant>,
+}
+
+impl RecentRefusal {
+    pub(crate) fn is_shown(&self, now: Instant) -> bool {
+        self.shown_until.is_none_or(|end| now < end)
+    }
+}
+
 impl ClusterStatus {
     /// Whether a fault between nodes is active that does not end by itself.
     pub fn has_lasting_link_fault(&self) -> bool {
@@ -243,10 +263,11 @@ impl ClusterStatus {
         format!("http://127.0.0.1:{}/_ui", self.page_port)
     }
 
-    /// Updates the remaining time of each fault and drops old limits, because the status may have been published a while
+    /// Updates the remaining time of each fault and drops old limits and refusals, because the status may have been published a while
     /// ago.
     pub(crate) fn update_remaining_times(&mut self, now: Instant) {
         self.limits.retain(|limit| limit.shown_until > Some(now));
+        self.refusals.retain(|refusal| refusal.is_shown(now));
         for fault in &mut self.faults {
             let left = fault.ends_at.map(|at| at.saturating_duration_since(now));
             fault.ends_in_ms = left.map(|left| left.as_secs_f64() * 1e3);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_model::Refusal;
 use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,9 @@ pub struct Traffic {
     pub unread_connections: u64,
     /// The requests of an unsupported version for which a node has closed the connection, such as `CreateTopics v1`.
     pub refused_requests: BTreeSet<String>,
+    /// The requests that our own nodes have refused, because of an ACL or a missing feature.
+    #[serde(default)]
+    pub refusals: Vec<Refusal>,
     /// Whether `reset` has discarded earlier traffic.
     pub was_cleared: bool,
     /// When the recording reached its size limit and stopped.

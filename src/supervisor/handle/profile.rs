@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_client::BrokerProfile;
 use chronik_client::profiles::IdentityCheck;
-use chronik_model::{Capability, ClusterSpec};
+use chronik_model::{Capability, ClusterSpec, Settings};
 use futures::FutureExt;
 
 use super::cluster_handle::ClusterHandle;
@@ -18,11 +18,12 @@ impl ClusterHandle {
     }
 }
 
-/// Another engine may report no cluster id, or one of its own. Then the supervisor confirms that the
+/// Another engine may report no cluster id, or one of its own, and many clusters may have the same chosen id. Then the supervisor confirms that the
 /// node's process runs: it would have exited without its port.
 fn identity(spec: ClusterSpec, supervisor: ClusterHandle) -> IdentityCheck {
     let id = spec.id;
-    let reports_id = spec.engine.has(Capability::ClusterId);
+    let reports_id =
+        spec.engine.has(Capability::ClusterId) && spec.settings.get(Settings::CLUSTER_ID).is_none();
     Arc::new(move |addr, reported| {
         let supervisor = supervisor.clone();
         let node = spec.node_ids().find(|node| {

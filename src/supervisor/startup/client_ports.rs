@@ -4,37 +4,39 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use chronik_model::defaults::{FIRST_FORWARDED_PORT, PORT_STRIDE, WILDCARD_PORT_OFFSET};
+use chronik_model::security::{ListenerSecurity, SecurityOptions, SecurityProtocol};
 use chronik_model::{ClientListener, ClusterSpec, PortPlan, Service};
 use chronik_ports::{BindError, PortLease};
 
 use crate::api::LaunchRequest;
-use crate::state_dir::forwarder_dir::{ForwarderDir, ForwarderLockError};
+use crate::state_dir::forwarder_dir::ForwarderDir;
 
 /// The distance from a node's Raft port to the first port after those of its services.
 const SPARE_PORT_OFFSET: u16 = Service::Registry as u16 + 1 - Service::Raft as u16;
 
-/// Gives `spec` the listeners of the request, and returns notices for the user. Fails if a port is taken, or an address
-/// is not local.
+/// Gives `spec` the listeners of the request and of `security`, and returns notices for the user. Fails if a port is taken,
+/// or an address is not local.
 pub(super) fn reserve(
     spec: &mut ClusterSpec,
     request: &LaunchRequest,
+    security: &SecurityOptions,
     lease: &mut PortLease,
 ) -> Result<Vec<String>, BindError> {
     let mut notices = Vec::new();
+    reserve_named(spec, security, lease)?;
     if request.containers.is_empty() && !spec.containers.is_empty() {
         notices.push("the cluster no longer listens for containers".into());
     }
-    spec.containers.clear();
-    for mut listener in request.containers.iter().cloned() {
-        if let Err(error) = lock_forwarder(&listener, lease) {
-            notices.push(format!(
-                "{} does not lead to this cluster, because {error}",
-                listener.bootstrap()
-            ));
-            continue;
-        }
-        notices.extend(drop_occupied_addresses(&mut listener, &spec.ports));
-        spec.containers.push(listener);
+    spec.containers.clone_from(&request.containers);
+    notices.extend(lock_forwarder(&mut spec.containers, lease));
+    for listener in &mut spec.containers {
+        notices.extend(drop_occupied_addresses(listener, &spec.ports));
+        let own = listener
+            .dialed
+            .kafka
+            .first()
+            .and_then(|address| security.container_ports.get(&address.port));
+        listener.security = own.unwrap_or(&security.main).clone();
     }
     let mut taken = reserve_dialed_ports(spec, lease)?;
     for index in 0..spec.containers.len() {
@@ -42,20 +44,86 @@ pub(super) fn reserve(
         let listener = &mut spec.containers[index];
         if listener.forwarder.is_some() {
             listener.dialed.schema_registry = registry;
-            reserve_behind_forwarder(listener, lease)?;
         } else {
             reserve_direct(listener, &mut taken, lease)?;
         }
-        notices.push(describe(listener));
     }
+    reserve_behind_forwarder(&mut spec.containers, lease)?;
+    notices.extend(spec.containers.iter().map(describe));
+    notices.extend(spec.listeners.iter().map(|(name, listener)| {
+        format!(
+            "the listener {name} has {} on {}",
+            listener.security.protocol(),
+            listener.loopback_bootstrap()
+        )
+    }));
     spec.client_links = request
         .client_links
-        .then(|| client_links(spec, request, lease))
+        .then(|| client_links(spec, request, &security.main, lease))
         .transpose()?;
     Ok(notices)
 }
 
-/// The ports that a new cluster with this many nodes must leave to its listeners for containers.
+/// Reserves the ports of the further listeners on this machine.
+fn reserve_named(
+    spec: &mut ClusterSpec,
+    security: &SecurityOptions,
+    lease: &mut PortLease,
+) -> Result<(), BindError> {
+    let stored = std::mem::take(&mut spec.listeners);
+    // The fixed ports come first, so that no other port can take their place.
+    let fixed_ports: BTreeSet<u16> = security
+        .listeners
+        .values()
+        .flat_map(|named| named.ports.iter().take(spec.node_count()))
+        .copied()
+        .collect();
+    for port in &fixed_ports {
+        lease.reserve_relay(Ipv4Addr::LOCALHOST, *port)?;
+    }
+    for (name, named) in &security.listeners {
+        let before = stored.get(name);
+        // A node keeps its port if it can, because running clients remember it.
+        let is_free = |port: &u16| !fixed_ports.contains(port) && !spec.ports.contains(*port);
+        let mut choose = |fixed: Option<&u16>, before: Option<u16>| match fixed {
+            Some(port) => Ok(*port),
+            None => lease
+                .reserve_relay(Ipv4Addr::LOCALHOST, before.filter(is_free).unwrap_or(0))
+                .or_else(|_taken| lease.reserve_relay(Ipv4Addr::LOCALHOST, 0)),
+        };
+        let mut listener = loopback_listener(spec, &named.security);
+        // As on the main listener, the first port of a list that is shorter than the cluster is the bootstrap port.
+        let is_short = named.ports.len() < spec.node_count();
+        if spec.node_count() > 1 {
+            listener.bootstrap_port = Some(choose(
+                named.ports.first().filter(|_| is_short),
+                before.and_then(|old| old.bootstrap_port),
+            )?);
+        }
+        for position in 0..spec.node_count() {
+            let fixed = named
+                .ports
+                .get(position)
+                .filter(|_| position > 0 || !is_short);
+            listener.ports.push(choose(
+                fixed,
+                before.and_then(|old| old.ports.get(position).copied()),
+            )?);
+        }
+        spec.listeners.insert(name.clone(), listener);
+    }
+    Ok(())
+}
+
+fn loopback_listener(spec: &ClusterSpec, security: &ListenerSecurity) -> ClientListener {
+    ClientListener {
+        host: spec.node_settings().advertised_host().to_owned(),
+        security: security.clone(),
+        ..ClientListener::new(Ipv4Addr::LOCALHOST)
+    }
+}
+
+/// The ports that a new cluster with this many nodes must leave to its further listeners.
 pub(super) fn needed_on_loopback(request: &LaunchRequest, nodes: usize) -> Vec<u16> {
     let dialed = request
         .containers
@@ -66,15 +134,22 @@ pub(super) fn needed_on_loopback(request: &LaunchRequest, nodes: usize) -> Vec<u
     let of_nodes = request
         .published_bases()
         .flat_map(|base| published_node_ports(base, nodes));
-    dialed.chain(of_nodes).collect()
+    let named = request
+        .features
+        .security
+        .iter()
+        .flat_map(|security| security.listeners.values());
+    let of_named = named.flat_map(|listener| listener.ports.iter().copied());
+    dialed.chain(of_nodes).chain(of_named).collect()
 }
 
 fn client_links(
     spec: &mut ClusterSpec,
     request: &LaunchRequest,
+    security: &ListenerSecurity,
     lease: &mut PortLease,
 ) -> Result<ClientListener, BindError> {
-    let mut relays = ClientListener::new(Ipv4Addr::LOCALHOST);
+    let mut relays = loopback_listener(spec, security);
     relays.can_be_bypassed = request.direct_clients;
     relays.bootstrap_port = spec.ports.forwarded_port();
     for node in &mut spec.ports.nodes {
@@ -88,15 +163,26 @@ fn client_links(
     Ok(relays)
 }
 
-/// The ports of a compose network lead to one cluster at a time, so they are leased like those of this machine.
-fn lock_forwarder(
-    listener: &ClientListener,
-    lease: &mut PortLease,
-) -> Result<(), ForwarderLockError> {
-    if let Some(forwarder) = &listener.forwarder {
-        lease.hold_lock(ForwarderDir::new(&forwarder.directory).lock()?);
+/// The ports of a compose network lead to one cluster at a time, so they are leased like those of this machine. If that
+/// fails, this removes the listeners behind the forwarder, and returns a notice.
+fn lock_forwarder(listeners: &mut Vec<ClientListener>, lease: &mut PortLease) -> Option<String> {
+    let first = listeners
+        .iter()
+        .find(|listener| listener.forwarder.is_some())?;
+    match ForwarderDir::new(&first.forwarder.as_ref()?.directory).lock() {
+        Ok(file) => {
+            lease.hold_lock(file);
+            None
+        }
+        Err(error) => {
+            let notice = format!(
+                "{} does not lead to this cluster, because {error}",
+                first.bootstrap()
+            );
+            listeners.retain(|listener| listener.forwarder.is_none());
+            Some(notice)
+        }
     }
-    Ok(())
 }
 
 /// Docker Desktop forwards containers to loopback, where a port cannot advertise one host to them and another to local
@@ -181,22 +267,35 @@ fn reserve_direct(
 }
 
 /// The kernel chooses all ports on this machine, so they cannot clash. The ports in the compose network are always the same.
+///
+/// Each security protocol has its own listener, and all of them share one gateway.
 fn reserve_behind_forwarder(
-    listener: &mut ClientListener,
+    listeners: &mut [ClientListener],
     lease: &mut PortLease,
 ) -> Result<(), BindError> {
     let nodes = lease.plan().nodes.len();
-    listener.bootstrap_port = Some(lease.reserve_relay(listener.address, 0)?);
-    listener.ports = (0..nodes)
-        .map(|_| lease.reserve_relay(listener.address, 0))
-        .collect::<Result<_, _>>()?;
-    if let Some(forwarder) = &mut listener.forwarder {
-        let port = lease.reserve_relay(*forwarder.gateway.ip(), 0)?;
+    let dialed: BTreeSet<u16> = listeners
+        .iter()
+        .filter(|listener| listener.forwarder.is_some())
+        .flat_map(|listener| listener.dialed.all())
+        .map(|address| address.port)
+        .collect();
+    let mut free_ports = (FIRST_FORWARDED_PORT..).filter(|port| !dialed.contains(port));
+    let mut gateway_port = None;
+    for listener in listeners {
+        let Some(forwarder) = &mut listener.forwarder else {
+            continue;
+        };
+        let port = match gateway_port {
+            Some(port) => port,
+            None => *gateway_port.insert(lease.reserve_relay(*forwarder.gateway.ip(), 0)?),
+        };
         forwarder.gateway.set_port(port);
-        forwarder.node_ports = (FIRST_FORWARDED_PORT..)
-            .filter(|port| listener.dialed.all().all(|address| address.port != *port))
-            .take(nodes)
-            .collect();
+        forwarder.node_ports = free_ports.by_ref().take(nodes).collect();
+        listener.bootstrap_port = Some(lease.reserve_relay(listener.address, 0)?);
+        listener.ports = (0..nodes)
+            .map(|_| lease.reserve_relay(listener.address, 0))
+            .collect::<Result<_, _>>()?;
     }
     Ok(())
 }
@@ -213,7 +312,10 @@ fn includes_loopback(ip: Ipv4Addr) -> bool {
 }
 
 fn describe(listener: &ClientListener) -> String {
-    let bootstrap = listener.bootstrap();
+    let bootstrap = match listener.security.protocol() {
+        SecurityProtocol::Plaintext => listener.bootstrap(),
+        protocol => format!("{} with {protocol}", listener.bootstrap()),
+    };
     if !listener.address.is_unspecified() {
         return format!("containers connect to {bootstrap}");
     }

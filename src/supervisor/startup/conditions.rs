@@ -70,7 +70,9 @@ impl ObservedState {
     pub(crate) fn apply_report(&mut self, report: NodeReport) {
         match report {
             // A notice does not change the state. The supervisor forwards it to the user.
-            NodeReport::Notice { .. } | NodeReport::LimitReached { .. } => {}
+            NodeReport::Notice { .. }
+            | NodeReport::LimitReached { .. }
+            | NodeReport::Refused { .. } => {}
             NodeReport::Bound => self.bound = true,
             NodeReport::Linked { peers } => self.linked = peers.into_iter().collect(),
             NodeReport::MetadataLeader { leader, term } => {

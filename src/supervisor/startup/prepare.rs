@@ -4,6 +4,7 @@
 //! A stored cluster keeps its nodes, and its ports unless it is stopped and the request names others.
 //! A request that contradicts it is rejected.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use chronik_model::defaults::{
@@ -177,7 +178,12 @@ pub(super) fn next_ports(
     request: &LaunchRequest,
 ) -> Result<PortPlan, StartError> {
     let of_later_nodes = spec.ports.nodes[1..].iter().map(|node| node.kafka);
-    let has_kafka_ports = std::iter::once(spec.ports.bootstrap)
+    let first = if request.kafka_ports_on_loopback().len() >= spec.node_count() {
+        spec.ports.nodes[0].kafka
+    } else {
+        spec.ports.bootstrap
+    };
+    let has_kafka_ports = std::iter::once(first)
         .chain(of_later_nodes)
         .zip(request.kafka_ports_on_loopback())
         .all(|(stored, asked)| stored == *asked);
@@ -234,7 +240,15 @@ async fn prepare_spec(
     }
     spec.direct =
         many || request.links == LinkMode::Direct || spec.engine.why_no_relays().is_some();
-    notices.extend(client_ports::reserve(&mut spec, request, &mut lease)?);
+    let options = request
+        .features
+        .security
+        .as_ref()
+        .unwrap_or(&spec.security.options)
+        .clone();
+    notices.extend(client_ports::reserve(
+        &mut spec, request, &options, &mut lease,
+    )?);
     if !spec.engine.has(Capability::ReservedPorts) {
         let doing = "release the ports to the engine";
         lease
@@ -242,11 +256,7 @@ async fn prepare_spec(
             .map_err(|source| StartError::System { doing, source })?;
     }
     notices.extend(open_ports(&spec));
-    notices.extend(security::apply(
-        &mut spec,
-        request.features.security.as_ref(),
-        dir,
-    )?);
+    notices.extend(security::apply(&mut spec, options, dir)?);
     if dir.load_spec()?.as_ref() != Some(&spec) {
         dir.save_spec(&spec)?;
     }
@@ -387,6 +397,7 @@ fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {
         direct: false,
         client_links: None,
         containers: Vec::new(),
+        listeners: BTreeMap::new(),
         security: Security::default(),
         engine: request.engine.clone().unwrap_or_default(),
         ephemeral: request.home == DataLocation::Ephemeral,

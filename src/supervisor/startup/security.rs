@@ -2,10 +2,12 @@
 
 use std::io;
 
+use chronik_model::acl::Principal;
 use chronik_model::security::{
-    GeneratedCertificates, OWN_SERVER_NAME, Secret, Security, SecurityOptions, TlsIdentity,
+    GeneratedCertificates, OWN_SERVER_NAME, Secret, Security, SecurityOptions, SecurityProtocol,
+    TlsIdentity,
 };
-use chronik_model::{ClusterId, ClusterSpec};
+use chronik_model::{ClusterId, ClusterSpec, Settings};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -23,28 +25,39 @@ const HOSTS: [&str; 5] = [
     "host.docker.internal",
 ];
 
-/// Gives a cluster these options; `None` keeps its stored ones. Secrets and certificates survive a restart, because
+/// Gives a cluster these options. Secrets and certificates survive a restart, because
 /// clients may have copies. Returns a notice if a stored cluster has lost a protection.
 ///
 /// Fails if a key cannot be generated, or a file cannot be written.
 pub(super) fn apply(
     spec: &mut ClusterSpec,
-    options: Option<&SecurityOptions>,
+    options: SecurityOptions,
     dir: &ClusterDir,
 ) -> Result<Option<String>, StartError> {
     let stored = std::mem::take(&mut spec.security);
-    let options = options.unwrap_or(&stored.options).clone();
-    let before = stored.options.protocol();
-    let now = options.protocol();
-    let notice = (!stored.is_off() && before != now)
-        .then(|| format!("the security protocol changes from {before} to {now}"));
-    if options.is_plaintext() {
+    let has_authorizer = options.has_acls || spec.node_settings().has_authorizer();
+    let before = stored.options.main.protocol();
+    let now = options.main.protocol();
+    let notice = if stored.has_authorizer && !has_authorizer {
+        Some("ACLs no longer apply, so every client may do everything".to_owned())
+    } else {
+        (before != SecurityProtocol::Plaintext && before != now)
+            .then(|| format!("the security protocol changes from {before} to {now}"))
+    };
+    if options.is_off() && !has_authorizer {
+        spec.security.options = options;
         return Ok(notice);
     }
     let mut hosts = Vec::from(HOSTS.map(String::from));
     hosts.extend(spec.container_hosts());
+    hosts.extend(
+        spec.settings
+            .get(Settings::ADVERTISED_HOST)
+            .filter(|host| !HOSTS.contains(&host.as_str()))
+            .cloned(),
+    );
     let certificates = match stored.certificates {
-        _ if !options.tls => None,
+        _ if !options.all_listeners().any(|listener| listener.tls) => None,
         Some(kept) if hosts.iter().all(|host| kept.hosts.contains(host)) => Some(kept),
         _ => Some(
             generate(spec.id, hosts).map_err(|error| StartError::System {
@@ -60,10 +73,15 @@ pub(super) fn apply(
             secret
         }
     };
+    let super_users = (options.users.iter().map(|(name, _)| name.clone()))
+        .filter(|name| has_authorizer && spec.settings.is_super_user(&Principal::user(name)))
+        .collect();
     spec.security = Security {
+        super_users,
         options,
         token: kept(stored.token),
         generated_password: kept(stored.generated_password),
+        has_authorizer,
         certificates,
         directory: dir.security(),
     };
@@ -105,9 +123,9 @@ fn generate(cluster: ClusterId, hosts: Vec<String>) -> Result<GeneratedCertifica
 /// The name and the content of each file.
 fn client_files(security: &Security) -> Vec<(&'static str, String)> {
     let librdkafka = security
-        .librdkafka_settings()
+        .librdkafka_settings(&security.options.main)
         .into_iter()
-        .map(|setting| [setting.name, "=", &setting.value, "\n"].concat());
+        .map(|(name, value)| [name, "=", &value, "\n"].concat());
     let java = security
         .java_settings()
         .into_iter()

@@ -1,10 +1,11 @@
 //! Stores which project file a cluster belongs to, and which of its topics are seeded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::PathBuf;
 
+use chronik_model::acl::Acl;
 use chronik_model::{SyncMode, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,9 @@ pub struct ProjectState {
     pub file: Option<PathBuf>,
     /// By the name of the topic.
     pub seeds: BTreeMap<String, SeedState>,
+    /// The ACLs that came from the file, so that they can be deleted when the file no longer has them.
+    #[serde(default)]
+    pub acls: BTreeSet<Acl>,
 }
 
 /// It is stored before the first record is sent. The sequence numbers of its producer in the log then show how far an

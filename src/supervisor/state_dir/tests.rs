@@ -25,6 +25,7 @@ fn spec(ephemeral: bool) -> ClusterSpec {
         name: "dev".into(),
         id: ClusterId::random(),
         secret: "s".into(),
+        listeners: std::collections::BTreeMap::new(),
         security: chronik_model::security::Security::default(),
         ports: PortPlan {
             bootstrap: 1,

@@ -116,6 +116,11 @@ impl ComposeProject {
         }
     }
 
+    /// The filter of `docker ps` for all containers of the project.
+    pub(super) fn filter(&self) -> String {
+        project_filter(&self.config)
+    }
+
     /// The filters of `docker ps` for the containers that `up` has made for a service.
     pub(super) fn service_filters(&self, service: &str) -> [String; 3] {
         [

@@ -26,6 +26,7 @@ pub(super) struct ServiceConfig {
     environment: BTreeMap<String, Option<String>>,
     labels: BTreeMap<String, String>,
     networks: BTreeMap<String, serde_json::Value>,
+    network_mode: Option<String>,
     /// These are read only to compare two configurations.
     #[serde(flatten)]
     other_keys: BTreeMap<String, serde_json::Value>,
@@ -90,6 +91,16 @@ impl ComposeConfig {
             .iter()
             .filter_map(|(name, value)| Some((name.clone(), value.as_ref()?.replace("$$", "$"))))
             .collect()
+    }
+
+    /// The names of the networks, and the values of `network_mode`, of all services.
+    pub(super) fn all_networks(&self) -> Vec<String> {
+        let names = self.networks.values().map(|network| network.name.clone());
+        let modes = self
+            .services
+            .values()
+            .filter_map(|service| service.network_mode.clone());
+        names.chain(modes).collect()
     }
 
     pub(super) fn networks_of(&self, service: &str) -> Vec<&NetworkConfig> {

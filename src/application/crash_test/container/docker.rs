@@ -1,6 +1,7 @@
 //! Runs Docker's command line, which knows how to reach the user's engine.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
@@ -36,12 +37,25 @@ pub(super) struct Container {
     pub state: ContainerState,
     pub config: ContainerConfig,
     pub network_settings: NetworkSettings,
+    #[serde(default)]
+    pub mounts: Vec<ContainerMount>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct ContainerMount {
+    source: PathBuf,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct ContainerState {
     pub running: bool,
+    #[serde(default)]
+    pub paused: bool,
+    /// The time of the last start, in the words of the engine.
+    #[serde(default)]
+    pub started_at: String,
     pub pid: u32,
     pub exit_code: i32,
     /// Why the engine could not start the container; otherwise empty.
@@ -187,6 +201,19 @@ impl Container {
 
     pub(super) fn label(&self, name: &str) -> Option<&str> {
         self.config.labels.as_ref()?.get(name).map(String::as_str)
+    }
+
+    /// Whether it mounts this directory of the host.
+    pub(super) fn mounts(&self, directory: &Path) -> bool {
+        let directory = directory.canonicalize().ok();
+        self.mounts.iter().any(|mount| {
+            // Docker Desktop names the files of the host as its virtual machine sees them.
+            let source = mount
+                .source
+                .strip_prefix("/host_mnt")
+                .unwrap_or(&mount.source);
+            directory.is_some() && Path::new("/").join(source).canonicalize().ok() == directory
+        })
     }
 
     /// Whether its variables or its arguments contain `text`.

@@ -14,6 +14,7 @@ mod command;
 mod compose;
 mod compose_config;
 mod docker;
+mod forwarders;
 mod host_view;
 mod launcher;
 mod options;
@@ -25,7 +26,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_model::{ClientListener, ClusterSpec, DOCKER_HOST, without_passwords};
+use chronik_model::{ClientListener, ClusterSpec, DOCKER_HOST, HostPort, without_passwords};
 use chronik_supervisor::ExitWatcher;
 
 pub use self::command::ContainerCommand;
@@ -57,6 +58,14 @@ pub enum ContainerError {
     OldBroker(String),
     #[error("the forwarders of the compose network do not lead to the cluster of the test")]
     NotForwarded,
+    #[error(
+        "the forwarder {0} belongs to another directory, and would lead the service to the cluster of that directory"
+    )]
+    ForeignForwarder(String),
+    #[error(
+        "a forwarder was stopped during the test, which cut the service off from the cluster, so there is no verdict"
+    )]
+    ForwarderStopped,
     #[error("the compose service {service} {reason}")]
     NotReady {
         service: String,
@@ -102,6 +111,8 @@ impl ContainerError {
 #[derive(Debug)]
 pub struct ProjectForwarder {
     pub override_file: PathBuf,
+    /// The directory that the forwarders of this project mount.
+    pub directory: PathBuf,
     /// The files that Compose reads without `-f`.
     pub default_files: Vec<PathBuf>,
     /// Each is a `HOST:PORT` that leads to the cluster.
@@ -113,6 +124,8 @@ pub struct ContainerService {
     command: ContainerCommand,
     /// `None` for `docker run`.
     project: Option<ComposeProject>,
+    /// See [`ProjectForwarder::directory`].
+    forwarder_directory: Option<PathBuf>,
     /// The variables that the compose file and the options set. Those of the image are not known.
     environment: BTreeMap<String, String>,
 }
@@ -145,6 +158,7 @@ impl ContainerService {
         Ok(Self {
             command,
             project,
+            forwarder_directory: forwarder.map(|forwarder| forwarder.directory.clone()),
             environment,
         })
     }
@@ -194,6 +208,7 @@ impl ContainerService {
     /// Builds the image if the command says so, and starts what the service depends on. Fails if the container could not
     /// reach the cluster, or a service does not become ready.
     pub async fn start_dependencies(&self, spec: &ClusterSpec) -> Result<HostView, ContainerError> {
+        self.check_forwarders(spec).await?;
         let interface = self.listener(spec)?.interface();
         let docker = &self.command.docker;
         if let Some(project) = &self.project {
@@ -205,13 +220,7 @@ impl ContainerService {
             }
             project.start_dependencies(docker).await?;
         }
-        let networks = match self.compose_networks() {
-            Some(networks) => networks
-                .iter()
-                .map(|network| network.name.clone())
-                .collect(),
-            None => self.command.networks(),
-        };
+        let networks = self.networks();
         let mut neighbors = Vec::new();
         for network in &networks {
             let filters = [format!("network={network}"), "status=running".into()];
@@ -232,16 +241,31 @@ impl ContainerService {
     }
 
     /// The listener through which the container reaches the cluster. A service of an imported compose file uses its
-    /// forwarder. Any other container gets the listener that advertises no name of the project.
+    /// forwarder, on the listener that its variables name, because each has its own security protocol. Any other container
+    /// gets the listener that advertises no name of the project.
     pub(super) fn listener<'a>(
         &self,
         spec: &'a ClusterSpec,
     ) -> Result<&'a ClientListener, ContainerError> {
-        spec.containers
+        let is_named = |address: &HostPort| {
+            self.environment
+                .values()
+                .flat_map(|value| value.split([',', '/', ' ', '=']))
+                .any(|word| word == address.to_string())
+        };
+        let mut usable = spec
+            .containers
             .iter()
-            .filter(|listener| listener.forwarder.is_some() == self.has_forwarder())
-            .min_by_key(|listener| listener.dialed.kafka.len())
-            .ok_or(ContainerError::NotForwarded)
+            .filter(|listener| listener.forwarder.is_some() == self.has_forwarder());
+        let chosen = if self.has_forwarder() {
+            usable
+                .clone()
+                .find(|listener| listener.dialed.kafka.iter().any(is_named))
+                .or(usable.next())
+        } else {
+            usable.min_by_key(|listener| listener.dialed.kafka.len())
+        };
+        chosen.ok_or(ContainerError::NotForwarded)
     }
 
     /// The command that creates the container of an instance. See [`ContainerCommand::run_arguments`].
@@ -251,6 +275,17 @@ impl ContainerService {
             .as_ref()
             .map_or(&self.command.docker.0, |project| &project.compose);
         prefix.words(self.command.run_arguments(number, added))
+    }
+
+    /// The names of the networks that the container joins.
+    fn networks(&self) -> Vec<String> {
+        match self.compose_networks() {
+            Some(networks) => networks
+                .iter()
+                .map(|network| network.name.clone())
+                .collect(),
+            None => self.command.networks(),
+        }
     }
 
     fn compose_networks(&self) -> Option<Vec<&NetworkConfig>> {

@@ -101,7 +101,7 @@ impl Environment for RunningCluster<'_> {
         let producer = Producer::open(settings, self.reader.limit)
             .await
             .map_err(Unmet::observed)?;
-        let encoder = Encoder::of_topic(self.reader.registry, topic)
+        let encoder = Encoder::of_topic(self.reader.registry.as_ref(), topic)
             .await
             .map_err(Unmet::observed)?;
         let partitions = producer.partition_count();

@@ -14,7 +14,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(crate) struct FeedCommand {
     text: String,
-    variables: Vec<(&'static str, String)>,
+    variables: Vec<(String, String)>,
     /// The last number of the runs that have ended.
     last: u64,
     running: Option<FeedRun>,
@@ -29,7 +29,7 @@ struct FeedRun {
 }
 
 impl FeedCommand {
-    pub(crate) fn new(text: String, variables: Vec<(&'static str, String)>) -> Self {
+    pub(crate) fn new(text: String, variables: Vec<(String, String)>) -> Self {
         Self {
             text,
             variables,
@@ -72,8 +72,8 @@ impl FeedCommand {
         let text = self.text.clone();
         let mut variables = self.variables.clone();
         variables.extend([
-            ("FEED_FIRST", (self.last + 1).to_string()),
-            ("FEED_COUNT", count.to_string()),
+            ("FEED_FIRST".to_owned(), (self.last + 1).to_string()),
+            ("FEED_COUNT".to_owned(), count.to_string()),
         ]);
         let result = async move { run_command(&text, &variables).await }.boxed_local();
         FeedRun { count, result }

@@ -9,7 +9,7 @@ use regex::Regex;
 use super::{parse, words};
 
 /// A command line that is not in backticks ends before one of these words.
-const PROSE: &str = "assigns|creates|deletes|did|executable|file|has|looks|or|prints|reads|scenarios|shows|starts|that|writes";
+const PROSE: &str = "assigns|creates|deletes|did|does|executable|file|has|looks|or|prints|reads|scenarios|shows|starts|that|writes";
 /// These name a command, and are not meant to be typed.
 const MENTIONS: [&str; 5] = [
     "topic alter [OPTIONS]",

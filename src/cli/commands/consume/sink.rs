@@ -57,7 +57,7 @@ impl<'a> Sink<'a> {
             left: args.max.unwrap_or(all),
             limited: envelope && args.max.is_none(),
             read: 0,
-            decoder: Decoder::new(target.registry.filter(|_| !args.raw)),
+            decoder: Decoder::new(target.registry.clone().filter(|_| !args.raw)),
         }
     }
 

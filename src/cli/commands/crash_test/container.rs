@@ -69,6 +69,7 @@ fn forwarder(project: &Project) -> Option<ProjectForwarder> {
         .find(|files| !files.is_empty());
     Some(ProjectForwarder {
         override_file: containers.forwarder_directory.with_file_name(OVERRIDE_FILE),
+        directory: containers.forwarder_directory.clone(),
         default_files: default_files.unwrap_or_default(),
         addresses: containers
             .forwarded
@@ -88,7 +89,8 @@ fn hint(error: &ContainerError) -> String {
         ContainerError::NotForwarded => "if the project's own cluster runs, stop it with `chronik-dev down`; otherwise see the warning above, and `forwarder` in chronik.toml".into(),
         ContainerError::NotReady { service, .. } => format!("`docker compose logs {service}` may say why; `chronik-dev doctor` checks whether containers reach this machine"),
         ContainerError::NotStarted(_) | ContainerError::Command { .. } => "check that Docker runs, and that your command works without the test".into(),
-        ContainerError::Removed => "repeat the test, and leave its containers alone".into(),
+        ContainerError::ForeignForwarder(name) => format!("`docker stop {name}`, or use another network; with Compose, `export COMPOSE_PROJECT_NAME=shop-test` gives this directory its own"),
+        ContainerError::Removed | ContainerError::ForwarderStopped => "repeat the test, and leave its containers alone".into(),
         ContainerError::InternalNetwork => "add the service to a network without `internal: true`".into(),
         ContainerError::NoHost(_) => "name a variable with a URL or HOST:PORT, or set two variables such as DB_HOST and DB_PORT".into(),
     }

@@ -28,16 +28,31 @@ pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic
         other => other,
     };
     let Some(hint) = hint(&error, log) else {
-        return Failure::new(Exit::Unknown, "UNKNOWN", error.to_string());
+        return with_refusals(
+            Failure::new(Exit::Unknown, "UNKNOWN", error.to_string()),
+            traffic,
+        );
     };
-    let failure =
-        Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string()).hint(hint);
+    let failure = Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string());
+    // A refusal is the likely cause, and the usual hint would then mislead.
+    let failure = if traffic.refusals.is_empty() {
+        failure.hint(hint)
+    } else {
+        with_refusals(failure, traffic)
+    };
     // A service that has fetched records has overcome the refusals at its start.
     let has_fetched = traffic.fetches.iter().any(|fetch| fetch.records > 0);
     refusals(traffic)
         .filter(|_| !has_fetched)
         .chain(log_excerpt(log))
         .fold(failure, Failure::fact)
+}
+
+fn with_refusals(failure: Failure, traffic: &Traffic) -> Failure {
+    traffic.refusals.iter().fold(failure, |failure, refusal| {
+        let remedies = refusal.remedies().into_iter().map(|remedy| escape(&remedy));
+        remedies.fold(failure.fact(escape(&refusal.to_string())), Failure::hint)
+    })
 }
 
 fn still_connected(error: &CrashTestError) -> Failure {
@@ -138,6 +153,7 @@ fn refusals(traffic: &Traffic) -> impl Iterator<Item = String> {
     traffic
         .refused_requests
         .iter()
+        .filter(|_| traffic.refusals.is_empty())
         .map(|name| format!("the broker refused {name}: it does not support that version"))
         .chain(errors)
 }

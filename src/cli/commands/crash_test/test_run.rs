@@ -136,9 +136,13 @@ async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport
         container: test_run.container.as_ref(),
     };
     printer.print_progress("starting the service");
-    let report = match CrashTest::prepare(plan, service, &handle, &spec).await {
-        Ok(test) => run_rounds(printer, test).await,
-        Err(error) => Err(error),
+    let rounds = Box::pin(async {
+        let test = CrashTest::prepare(plan, service, &handle, &spec).await?;
+        run_rounds(printer, test).await
+    });
+    let report = match &test_run.container {
+        Some(container) => container.while_forwarded(rounds).await?,
+        None => rounds.await,
     };
     let mut report = match report {
         Ok(report) => report,

@@ -12,13 +12,15 @@ use chronik_model::defaults::{
 use chronik_platform::MAX_SOCKET_PATH;
 use chronik_ports::Family;
 use chronik_supervisor::{
-    ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, find, list, lock_abandoned,
+    ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, escape, find, list,
+    lock_abandoned,
 };
 use nix::sys::resource::{Resource, getrlimit};
 
 use super::disk;
 use crate::cli::output::advice::{command, for_port};
 use crate::cli::output::render::first_few;
+use crate::cli::output::render::tables::SHOWN_REFUSALS;
 
 /// Number of files that the supervisor has open to reserve the ports of one node: lock files and
 /// sockets.
@@ -170,9 +172,23 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
         Finding::good("limits", format!("in cluster {cluster}, {reached}"))
             .with_problem(Severity::Poor, reached.limit.remedy())
     });
+    let refusals = status
+        .refusals
+        .iter()
+        .rev()
+        .take(SHOWN_REFUSALS)
+        .map(|recent| {
+            let refusal = &recent.refusal;
+            Finding::good(
+                "refusals",
+                format!("in cluster {cluster}, {}", escape(&refusal.to_string())),
+            )
+            .with_problem(Severity::Poor, escape(&refusal.remedies().join(" ")))
+        });
     died.chain(leaderless)
         .chain(retries)
         .chain(limits)
+        .chain(refusals)
         .collect()
 }
 

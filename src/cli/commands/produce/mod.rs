@@ -89,7 +89,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 async fn send(printer: &Printer, args: &Args, target: &Target) -> CommandResult {
     let producer = open(printer, args, target).await?;
-    let registry = target.registry.filter(|_| !args.record.raw);
+    let registry = target.registry.as_ref().filter(|_| !args.record.raw);
     let encoder = Encoder::of_topic(registry, &args.topic).await?;
     let sending = ProduceRun::new(args, producer, encoder);
     let mut sending = sending.map_err(|message| target.no_partition(&args.topic, message))?;

@@ -37,10 +37,10 @@ pub(super) fn check(request: &LaunchRequest, project: &Project) -> Result<(), Fa
 fn missing_features(asked: &Features, spec: &ClusterSpec) -> Vec<String> {
     let mut missing = Vec::new();
     if let Some(security) = &asked.security {
-        if security.has_sasl() && !spec.security.options.has_sasl() {
+        if security.main.has_sasl() && !spec.security.options.main.has_sasl() {
             missing.push(String::from("--sasl"));
         }
-        if security.tls && !spec.security.options.tls {
+        if security.main.tls && !spec.security.options.main.tls {
             missing.push(String::from("--tls"));
         }
     }

@@ -416,6 +416,7 @@ mod tests {
     #[test]
     fn the_summary_line_that_the_up_command_prints_has_a_stable_format() {
         let status = ClusterStatus {
+            refusals: Vec::new(),
             engine: None,
             container_bootstrap: None,
             cluster: "dev".into(),

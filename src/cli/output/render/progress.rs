@@ -10,7 +10,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use chronik_model::NodeId;
+use chronik_model::{NodeId, Refusal};
 use chronik_supervisor::{ClusterEvent, escape, last_line};
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 
@@ -173,6 +173,7 @@ pub(crate) fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
                 format_count(*nodes as u64, "node")
             )
         }
+        ClusterEvent::Refused { refusal } => refusal_text(refusal, style),
         ClusterEvent::Notice { text } => format!("{} {text}", style.yellow("note:")),
         ClusterEvent::PhasePassed { phase } => {
             format!("all nodes: {} (+{:.0} ms)", phase.name, phase.ms)
@@ -281,6 +282,23 @@ pub(crate) fn spinner() -> ProgressBar {
     let bar = ProgressBar::new_spinner().with_style(style);
     bar.set_draw_target(ProgressDrawTarget::stderr());
     bar
+}
+
+/// A refused request and its remedies, on several lines. The names come from clients, so control characters are escaped.
+pub(crate) fn refusal_text(refusal: &Refusal, style: Style) -> String {
+    let remedies = refusal
+        .remedies()
+        .into_iter()
+        .map(|remedy| format!("  {}", escape(&remedy)));
+    let first = format!(
+        "{} {}",
+        style.yellow("refused:"),
+        escape(&refusal.to_string())
+    );
+    std::iter::once(first)
+        .chain(remedies)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 #[cfg(test)]

@@ -9,6 +9,9 @@ use serde_json::Value;
 use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
 
+/// `status` and `doctor` show this many of the newest refusals.
+pub(crate) const SHOWN_REFUSALS: usize = 3;
+
 /// More lines would push the table of nodes off the screen.
 const MAX_LISTED_LOSSES: usize = 10;
 
@@ -70,6 +73,8 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
         )
     });
     parts.extend(limits);
+    let refusals = status.refusals.iter().rev().take(SHOWN_REFUSALS);
+    parts.extend(refusals.map(|recent| super::progress::refusal_text(&recent.refusal, style)));
     let retries = status
         .retries
         .iter()

@@ -6,6 +6,7 @@ mod records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_model::acl::Principal;
 use chronik_model::{NodeId, NodePorts};
 use chronik_protocol::topic::SCHEMAS_TOPIC;
 use futures::future::try_join_all;
@@ -45,6 +46,16 @@ impl BrokerAddresses {
                 .map(|ports| profile.on_loopback(ports.kafka))
                 .collect(),
         )
+    }
+
+    /// The same brokers, for requests to which the ACLs of `principal` apply.
+    #[must_use]
+    pub fn acting_as(mut self, principal: &Principal) -> Self {
+        let (Self::Bootstrap(all) | Self::Direct(all)) = &mut self;
+        for broker in all {
+            *broker = broker.acting_as(principal);
+        }
+        self
     }
 
     pub fn all(&self) -> &[BrokerAddress] {

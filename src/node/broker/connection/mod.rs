@@ -11,6 +11,7 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ use super::append_order::AppendOrder;
 use super::frame_buffer::{FrameBuffer, FrameTooLarge};
 use super::limits::{Limits, MemoryBudget, MemoryPermit};
 use super::response_queue::{EncodedResponse, ResponseQueue};
+use super::session::Session;
 
 /// Whether a request may run concurrently with other requests of its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,9 +54,8 @@ pub(super) trait FrameHandler: Send + Sync + 'static {
     fn admit<'a>(
         &'a self,
         socket: &'a mut TcpStream,
-    ) -> BoxFuture<'a, Result<Stream<'a>, CloseReason>> {
-        Box::pin(async { Ok(Box::new(socket) as Stream<'a>) })
-    }
+        client: SocketAddr,
+    ) -> BoxFuture<'a, Result<(Stream<'a>, Session), CloseReason>>;
 
     /// Whether a frame that begins with these bytes is a request.
     fn is_request(&self, head: [u8; 4]) -> bool;
@@ -68,7 +69,7 @@ pub(super) trait FrameHandler: Send + Sync + 'static {
     /// error closes the connection.
     fn start(
         &self,
-        client: SocketAddr,
+        session: &Arc<Session>,
         frame: Bytes,
         order: &mut AppendOrder,
     ) -> Result<BoxFuture<'static, Reply>, CloseReason>;
@@ -109,15 +110,14 @@ pub(super) async fn run<S: FrameHandler>(
     context: &ConnectionContext<S>,
 ) -> CloseReason {
     let admitted = tokio::select! {
-        admitted = context.service.admit(stream) => admitted,
+        admitted = context.service.admit(stream, client) => admitted,
         () = context.shutdown.cancelled() => Err(CloseReason::ByShutdown),
         () = sleep_until(Instant::now() + context.limits.idle) => Err(CloseReason::Late("no handshake")),
     };
-    let (reader, writer) = match admitted {
-        Ok(stream) => tokio::io::split(stream),
+    let connection = match admitted {
+        Ok((stream, session)) => Connection::new(stream, session, context),
         Err(ended) => return ended,
     };
-    let connection = Connection::new(reader, writer, client, context);
     match connection.serve().await {
         Ok(ended) | Err(ended) => ended,
     }
@@ -149,7 +149,7 @@ enum MemoryRequest {
 struct Connection<'a, S> {
     reader: ReadHalf<Stream<'a>>,
     writer: WriteHalf<Stream<'a>>,
-    client: SocketAddr,
+    session: Arc<Session>,
     shared: &'a ConnectionContext<S>,
     frames: FrameBuffer,
     memory: MemoryRequest,
@@ -172,17 +172,13 @@ struct ConnectionTimers {
 }
 
 impl<'a, S: FrameHandler> Connection<'a, S> {
-    fn new(
-        reader: ReadHalf<Stream<'a>>,
-        writer: WriteHalf<Stream<'a>>,
-        client: SocketAddr,
-        shared: &'a ConnectionContext<S>,
-    ) -> Self {
+    fn new(stream: Stream<'a>, session: Session, shared: &'a ConnectionContext<S>) -> Self {
+        let (reader, writer) = tokio::io::split(stream);
         let now = Instant::now();
         Self {
             reader,
             writer,
-            client,
+            session: Arc::new(session),
             shared,
             frames: FrameBuffer::new(shared.limits.frame_bytes),
             memory: MemoryRequest::None,
@@ -301,7 +297,7 @@ impl<'a, S: FrameHandler> Connection<'a, S> {
         let reply = self
             .shared
             .service
-            .start(self.client, frame, &mut self.order)?;
+            .start(&self.session, frame, &mut self.order)?;
         self.has_valid_request = true;
         self.pipelining = pipelining;
         self.in_flight.push_back(InFlightRequest {

@@ -103,15 +103,13 @@ pub(super) fn check_replicas(
     partition: i32,
     ids: &[BrokerId],
 ) -> Result<Vec<NodeId>, ApiError> {
-    let nodes = spec.node_ids();
-    let known = |id: &BrokerId| NodeId::from_broker_id(id.0).filter(|node| nodes.contains(node));
-    let replicas: Option<Vec<NodeId>> = ids.iter().map(known).collect();
+    let replicas: Option<Vec<NodeId>> = ids.iter().map(|id| spec.node_of_broker(id.0)).collect();
     match replicas {
         Some(found) if !found.is_empty() && duplicates(found.iter()).is_empty() => Ok(found),
         _ => {
             let message = format!(
-                "partition {partition}: replicas must be different broker ids from 1 to {}",
-                nodes.len()
+                "partition {partition}: replicas must be different ones of the brokers {}",
+                spec.broker_id_list()
             );
             Err(ApiError::new(
                 ResponseError::InvalidReplicaAssignment,
@@ -122,7 +120,7 @@ pub(super) fn check_replicas(
 }
 
 /// Returned if the client did not ask for its allowed operations.
-const NOT_REQUESTED: i32 = i32::MIN;
+pub(crate) const NOT_REQUESTED: i32 = i32::MIN;
 const CREATE: i32 = 1 << 5;
 const ALTER: i32 = 1 << 7;
 const DESCRIBE: i32 = 1 << 8;
@@ -135,8 +133,8 @@ const DELETE: i32 = 1 << 6;
 const CLUSTER_ACTION: i32 = 1 << 9;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
-/// Returns the bit field of the cluster operations that a client may perform (KIP-430). All are allowed, because this
-/// broker has no authorizer. Returns `i32::MIN` if the client has not `requested` the field.
+/// Returns the bit field of the cluster operations (KIP-430). The authorization clears those that the
+/// client may not perform. Returns `i32::MIN` if the client has not `requested` the field.
 pub(super) fn cluster_operations(requested: bool) -> i32 {
     if requested {
         COMMON | CLUSTER_ACTION | IDEMPOTENT_WRITE
@@ -145,8 +143,7 @@ pub(super) fn cluster_operations(requested: bool) -> i32 {
     }
 }
 
-/// Returns the bit field of the operations that a client may perform on a topic (KIP-430). All are allowed, because
-/// there is no authorizer. Returns `i32::MIN` if the client did not request the field.
+/// Returns the bit field of the operations on a topic, as [`cluster_operations`] does for the cluster.
 pub(super) fn topic_operations(is_requested: bool) -> i32 {
     if is_requested {
         COMMON | READ | WRITE | DELETE

@@ -61,7 +61,8 @@ pub(crate) async fn handle(
         let answers = vec![Err(error); requested.len()];
         return respond(version, requested, answers);
     }
-    let found = find_all(&cx.cluster.image(), &requested);
+    let image = cx.cluster.image();
+    let found = find_all(&image, &requested);
     // An earlier request may have deleted the topic, and may have timed out.
     let is_named = |old: &TopicImage| {
         let is_same = |topic: &RequestedTopic| {
@@ -96,7 +97,16 @@ pub(crate) async fn handle(
             }
         })
         .collect();
-    respond(version, requested, answers)
+    respond(version, with_names(&image, requested), answers)
+}
+
+/// The response also has the name of a topic that is deleted by its id.
+fn with_names(image: &MetadataImage, mut requested: Vec<RequestedTopic>) -> Vec<RequestedTopic> {
+    for topic in requested.iter_mut().filter(|topic| topic.name.is_none()) {
+        let known = image.topic_by_id(TopicId(topic.id));
+        topic.name = known.map(|known| TopicName(text(&known.name)));
+    }
+    requested
 }
 
 fn requested(version: i16, request: &DeleteTopicsRequest) -> Vec<RequestedTopic> {

@@ -34,7 +34,7 @@ fn respond(view: &ClusterView<'_>, request: &DescribeClusterRequest) -> Describe
             .with_port(endpoint.port)
     });
     DescribeClusterResponse::default()
-        .with_cluster_id(text(view.spec.cluster_id.to_string()))
+        .with_cluster_id(view.cluster_id())
         .with_controller_id(view.controller())
         .with_brokers(brokers.collect())
         .with_cluster_authorized_operations(cluster_operations(

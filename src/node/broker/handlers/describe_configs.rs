@@ -184,10 +184,12 @@ pub(crate) fn find_broker(spec: &NodeSpec, name: &str) -> Result<NodeId, ApiErro
     if name.is_empty() {
         return Ok(ALL_BROKERS);
     }
-    let nodes = spec.node_ids();
-    let node = name.parse().ok().and_then(NodeId::from_broker_id);
-    node.filter(|node| nodes.contains(node)).ok_or_else(|| {
-        let message = format!("there is no broker {name:?}: use 1 to {}", nodes.len());
+    let node = name.parse().ok().and_then(|id| spec.node_of_broker(id));
+    node.ok_or_else(|| {
+        let message = format!(
+            "there is no broker {name:?}: use one of {}",
+            spec.broker_id_list()
+        );
         ApiError::new(ResponseError::InvalidRequest, message)
     })
 }
@@ -241,12 +243,12 @@ impl RequestedParts {
                 let port = endpoint.port;
                 format!(
                     "{}://{}:{port}",
-                    view.spec.security.options.protocol(),
+                    view.spec.security.options.main.protocol(),
                     &*host
                 )
             })
             .unwrap_or_default();
-        let id = node.broker_id().to_string();
+        let id = view.broker_id(node).0.to_string();
         [
             (
                 "advertised.listeners",

@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_quorum_response::{
 };
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
 
-use super::view::{ClusterView, broker_id};
+use super::view::ClusterView;
 use super::{HandlerContext, text};
 use crate::cluster::{QuorumState, VoterState};
 
@@ -67,10 +67,10 @@ fn describe(view: &ClusterView<'_>, version: i16, quorum: &QuorumState) -> Descr
     let voters = quorum
         .voters
         .iter()
-        .map(|voter| replica(voter, quorum.log_end));
+        .map(|voter| replica(view, voter, quorum.log_end));
     let partition = PartitionData::default()
         .with_error_message(None)
-        .with_leader_id(broker_id(quorum.leader))
+        .with_leader_id(view.broker_id(quorum.leader))
         .with_leader_epoch(quorum.term as i32)
         .with_high_watermark(quorum.high_watermark)
         .with_current_voters(voters.collect());
@@ -88,9 +88,9 @@ fn describe(view: &ClusterView<'_>, version: i16, quorum: &QuorumState) -> Descr
         .with_nodes(nodes.collect())
 }
 
-fn replica(voter: &VoterState, log_end: i64) -> ReplicaState {
+fn replica(view: &ClusterView<'_>, voter: &VoterState, log_end: i64) -> ReplicaState {
     let replica = ReplicaState::default()
-        .with_replica_id(broker_id(voter.node))
+        .with_replica_id(view.broker_id(voter.node))
         .with_log_end_offset(voter.log_end)
         .with_last_fetch_timestamp(voter.last_ping_ms);
     if voter.log_end < log_end {

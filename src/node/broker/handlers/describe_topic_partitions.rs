@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::checks::topic_operations;
-use super::view::{ClusterView, broker_id};
+use super::view::ClusterView;
 use super::{HandlerContext, text};
 use crate::metadata::TopicImage;
 
@@ -119,8 +119,8 @@ fn partitions(
             .with_isr_nodes(leader.isr)
             .with_eligible_leader_replicas(Some(Vec::new()))
             .with_last_known_elr(Some(Vec::new()))
-            .with_offline_replicas(offline.map(broker_id).collect())
-            .with_replica_nodes(replicas.map(broker_id).collect())
+            .with_offline_replicas(view.broker_ids(offline))
+            .with_replica_nodes(view.broker_ids(replicas))
     });
     described.collect()
 }

@@ -8,8 +8,8 @@ use crate::coordinator::find::{BATCHED, error_entry, response};
 use crate::transactions::TransactionCoordinators;
 
 /// The key types of a FindCoordinator request.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+pub(crate) const GROUP: i8 = 0;
+pub(crate) const TRANSACTION: i8 = 1;
 
 /// Handles FindCoordinator: returns the coordinator, or an error code, for each consumer group id or transactional id.
 /// A request can name several ids (KIP-699). Creates `__consumer_offsets` or `__transaction_state` if it is needed and

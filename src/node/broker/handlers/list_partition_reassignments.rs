@@ -7,11 +7,12 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use kafka_protocol::messages::{
-    BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
 
+use super::view::ClusterView;
 use super::{HandlerContext, text};
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::{PartitionImage, TopicImage};
 
 /// Handles ListPartitionReassignments (KIP-455): lists the replica moves in progress. If this node cannot reach a
 /// majority, it responds from its local metadata, which may be stale.
@@ -21,11 +22,11 @@ pub(crate) async fn handle(
 ) -> ListPartitionReassignmentsResponse {
     // Without a majority, local state is the best available answer.
     let _ = cx.cluster.read_barrier().await;
-    respond(&cx.cluster.image(), request)
+    respond(&ClusterView::of(&cx.cluster), request)
 }
 
 fn respond(
-    image: &MetadataImage,
+    view: &ClusterView<'_>,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
     let is_requested = |topic: &TopicImage, index: i32| {
@@ -36,13 +37,13 @@ fn respond(
                 .any(|requested| requested.partition_indexes.contains(&index))
         })
     };
-    let topics = image.topics.values().filter_map(|topic| {
+    let topics = view.image.topics.values().filter_map(|topic| {
         let moving: Vec<_> = (0..)
             .zip(&topic.partitions)
             .filter(|(index, partition)| {
                 partition.reassignment.is_active() && is_requested(topic, *index)
             })
-            .map(|(index, partition)| ongoing(index, partition))
+            .map(|(index, partition)| ongoing(view, index, partition))
             .collect();
         let name = TopicName(text(&*topic.name));
         let response = OngoingTopicReassignment::default().with_name(name);
@@ -53,13 +54,12 @@ fn respond(
         .with_topics(topics.collect())
 }
 
-fn ongoing(index: i32, partition: &PartitionImage) -> OngoingPartitionReassignment {
-    let ids = |nodes: &[NodeId]| {
-        nodes
-            .iter()
-            .map(|node| BrokerId(node.broker_id()))
-            .collect()
-    };
+fn ongoing(
+    view: &ClusterView<'_>,
+    index: i32,
+    partition: &PartitionImage,
+) -> OngoingPartitionReassignment {
+    let ids = |nodes: &[NodeId]| view.broker_ids(nodes.iter().copied());
     OngoingPartitionReassignment::default()
         .with_partition_index(index)
         .with_replicas(ids(&partition.replicas))
@@ -70,7 +70,7 @@ fn ongoing(index: i32, partition: &PartitionImage) -> OngoingPartitionReassignme
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
-    use kafka_protocol::messages::{ApiKey, ResponseKind};
+    use kafka_protocol::messages::{ApiKey, BrokerId, ResponseKind};
 
     use super::super::fixture::{Fixture, encodes_at_all_versions};
     use super::*;
@@ -104,21 +104,22 @@ mod tests {
     fn the_response_can_be_encoded_in_every_api_version() {
         encodes_at_all_versions(ApiKey::ListPartitionReassignments, |_| {
             let all = ListPartitionReassignmentsRequest::default().with_topics(None);
-            let response = respond(&moving().image, &all);
+            let response = respond(&moving().view(), &all);
             vec![ResponseKind::ListPartitionReassignments(response)]
         });
     }
 
     #[test]
     fn only_ongoing_reassignments_are_listed() {
-        let image = moving().image;
-        let listed = respond(&image, &request(&[0, 1, 7]));
+        let fixture = moving();
+        let view = fixture.view();
+        let listed = respond(&view, &request(&[0, 1, 7]));
         let moving = &listed.topics[0].partitions[..];
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         assert_eq!((moving.len(), moving[0].partition_index), (1, 1));
         assert_eq!(moving[0].replicas, ids(&[3, 2, 1]));
         assert_eq!(moving[0].adding_replicas, ids(&[3]));
         assert_eq!(moving[0].removing_replicas, ids(&[1]));
-        assert!(respond(&image, &request(&[0])).topics.is_empty());
+        assert!(respond(&view, &request(&[0])).topics.is_empty());
     }
 }

@@ -17,7 +17,7 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 
 use super::checks::{check_new_name, cluster_operations, topic_operations};
-use super::view::{ClusterView, broker_id};
+use super::view::ClusterView;
 use super::{HandlerContext, text};
 use crate::cluster::{ApiError, CreateMode, NewTopic};
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
@@ -115,7 +115,7 @@ async fn create(cx: &HandlerContext, names: BTreeSet<String>) -> Created {
         .map(|answer| {
             answer.map_or_else(
                 |error| retriable(&error),
-                |_| ResponseError::UnknownTopicOrPartition,
+                |_| cx.cluster.spec().settings.auto_create_error(),
             )
         });
     created.extend(wanted.into_iter().zip(answers));
@@ -167,7 +167,7 @@ fn respond(
     });
     let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())
-        .with_cluster_id(Some(text(view.spec.cluster_id.to_string())))
+        .with_cluster_id(Some(view.cluster_id()))
         .with_controller_id(view.controller())
         .with_topics(topics.answer(request, created));
     if CLUSTER_OPERATIONS.contains(&version) {
@@ -231,7 +231,8 @@ impl TopicResponseBuilder<'_> {
             return self.found(topic);
         }
         let no_name = (self.version < NULL_NAMES).then(TopicName::default);
-        self.error(ResponseError::UnknownTopicId)
+        MetadataResponseTopic::default()
+            .with_error_code(ResponseError::UnknownTopicId.code())
             .with_name(no_name)
             .with_topic_id(requested.topic_id)
     }
@@ -277,8 +278,8 @@ impl TopicResponseBuilder<'_> {
             .with_leader_id(leader.leader)
             .with_leader_epoch(leader.epoch)
             .with_isr_nodes(leader.isr)
-            .with_offline_replicas(offline.map(broker_id).collect())
-            .with_replica_nodes(replicas.map(broker_id).collect())
+            .with_offline_replicas(self.view.broker_ids(offline))
+            .with_replica_nodes(self.view.broker_ids(replicas))
     }
 }
 

@@ -9,13 +9,12 @@ pub(super) mod alter_configs;
 pub(super) mod alter_partition_reassignments;
 pub(super) mod api_versions;
 mod bugs;
-mod checks;
+pub(super) mod checks;
 mod confirmed_leaders;
 pub(super) mod create_partitions;
 pub(super) mod create_topics;
 pub(super) mod delete_records;
 pub(super) mod delete_topics;
-pub(super) mod describe_client_quotas;
 pub(super) mod describe_cluster;
 pub(super) mod describe_configs;
 pub(super) mod describe_log_dirs;
@@ -31,6 +30,7 @@ pub(super) mod list_config_resources;
 pub(super) mod list_offsets;
 pub(super) mod list_partition_reassignments;
 pub(super) mod metadata;
+pub(super) mod missing_features;
 pub(super) mod offset_for_leader_epoch;
 pub(super) mod produce;
 pub(super) mod scram_credentials;
@@ -48,6 +48,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::limits::MemoryBudget;
+use super::refusal_log::RefusalLog;
 use super::stats::BrokerStats;
 use crate::cluster::Cluster;
 use crate::transactions::TransactionCoordinators;
@@ -58,6 +59,7 @@ pub(super) struct HandlerContext {
     pub cluster: Cluster,
     pub transactions: TransactionCoordinators,
     pub stats: Arc<BrokerStats>,
+    pub refusals: Arc<RefusalLog>,
     /// Memory for records that are being sent to consumers, over all connections.
     pub outgoing: MemoryBudget,
     pub fetch_sessions: Arc<Mutex<fetch::FetchSessions>>,
@@ -72,6 +74,6 @@ fn bounded_timeout(timeout_ms: i32) -> Duration {
     Duration::from_millis(millis).min(LONGEST)
 }
 
-fn text(message: impl Into<String>) -> kafka_protocol::protocol::StrBytes {
+pub(super) fn text(message: impl Into<String>) -> kafka_protocol::protocol::StrBytes {
     kafka_protocol::protocol::StrBytes::from_string(message.into())
 }

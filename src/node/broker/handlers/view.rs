@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_model::{GroupId, NodeId, NodeSpec};
+use chronik_model::{BrokerIds, GroupId, NodeId, NodeSpec};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
@@ -10,8 +10,6 @@ use kafka_protocol::protocol::StrBytes;
 use crate::cluster::{Cluster, Leadership};
 use crate::metadata::{MetadataImage, TopicImage};
 
-/// The advertised address, whichever loopback address the client has used.
-const HOST: &str = "127.0.0.1";
 /// Kafka's id for "no broker".
 const NO_BROKER: BrokerId = BrokerId(-1);
 
@@ -21,6 +19,7 @@ pub(super) struct ClusterView<'a> {
     /// The nodes that are not known to be down.
     pub live: Vec<NodeId>,
     recently_failed: Vec<NodeId>,
+    broker_ids: BrokerIds,
     controller: Option<NodeId>,
     leadership: Box<dyn Fn(GroupId) -> Leadership + Send + 'a>,
 }
@@ -73,6 +72,7 @@ impl<'a> ClusterView<'a> {
             image,
             live,
             recently_failed: Vec::new(),
+            broker_ids: spec.settings.broker_ids(),
             controller,
             leadership,
         }
@@ -100,7 +100,22 @@ impl<'a> ClusterView<'a> {
     pub(super) fn controller(&self) -> BrokerId {
         self.controller
             .filter(|node| self.is_live(*node))
-            .map_or(NO_BROKER, broker_id)
+            .map_or(NO_BROKER, |node| self.broker_id(node))
+    }
+
+    pub(super) fn broker_id(&self, node: NodeId) -> BrokerId {
+        BrokerId(self.broker_ids.of(node))
+    }
+
+    pub(super) fn broker_ids(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<BrokerId> {
+        nodes.into_iter().map(|node| self.broker_id(node)).collect()
+    }
+
+    pub(super) fn cluster_id(&self) -> StrBytes {
+        self.spec
+            .settings
+            .advertised_cluster_id(self.spec.cluster_id)
+            .into()
     }
 
     /// Whether a node is not known to be down.
@@ -118,9 +133,9 @@ impl<'a> ClusterView<'a> {
             .retain(|node| topic.partitions[index as usize].replicas.contains(node));
         let leader = leadership.leader.filter(|node| self.is_live(*node));
         LeaderView {
-            leader: leader.map_or(NO_BROKER, broker_id),
+            leader: leader.map_or(NO_BROKER, |node| self.broker_id(node)),
             epoch: leadership.epoch,
-            isr: leadership.isr.into_iter().map(broker_id).collect(),
+            isr: self.broker_ids(leadership.isr),
             error: leader
                 .is_none()
                 .then_some(ResponseError::LeaderNotAvailable),
@@ -128,16 +143,12 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-pub(super) fn broker_id(node: NodeId) -> BrokerId {
-    BrokerId(node.broker_id())
-}
-
 /// The broker id, host and Kafka port of `node`; `None` if it is not in the cluster.
 pub(super) fn endpoint(spec: &NodeSpec, node: NodeId) -> Option<Endpoint> {
     let port = spec.kafka_port(node)?;
     Some(Endpoint {
-        id: broker_id(node),
-        host: StrBytes::from_static_str(HOST),
+        id: BrokerId(spec.settings.broker_ids().of(node)),
+        host: spec.settings.advertised_host().to_owned().into(),
         port: i32::from(port),
     })
 }

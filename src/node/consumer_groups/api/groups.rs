@@ -22,9 +22,9 @@ use crate::coordinator::StateLog;
 
 /// The first version of DescribeGroups with an error for a group that does not exist.
 const NOT_FOUND_ERROR: i16 = 6;
-/// Kafka's bits for the operations READ, DELETE and DESCRIBE. Every client may perform them,
-/// because there is no authorizer.
-pub(super) const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8;
+/// Kafka's bits for the operations READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS. The broker's authorization
+/// clears those that a client may not perform.
+pub(super) const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 /// Returns the state and members of each requested consumer group (DescribeGroups). A group that cannot be described
 /// gets an error code in the response.
@@ -40,7 +40,7 @@ pub(super) async fn describe<L: StateLog>(
             let mut described = try_describe(find_coordinator, version, &id)
                 .await
                 .unwrap_or_else(|error| DescribedGroup::default().with_error_code(error.code()));
-            if with_operations {
+            if with_operations && described.error_code == 0 {
                 described.authorized_operations = ALL_OPERATIONS;
             }
             described.with_group_id(id)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::Settings;
+use chronik_model::acl::AclClient;
 use chronik_model::defaults::MAX_GROUP_MEMBERS;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -38,6 +39,8 @@ const NAME: usize = 255;
 pub(super) struct JoinContext<'a> {
     pub client_id: &'a str,
     pub client_host: &'a str,
+    /// `None` if no ACLs apply to the client.
+    pub acl_client: Option<&'a AclClient>,
     pub settings: &'a Settings,
     pub image: &'a MetadataImage,
 }

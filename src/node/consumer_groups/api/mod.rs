@@ -14,6 +14,7 @@ mod tests;
 
 use std::net::IpAddr;
 
+use chronik_model::acl::AclClient;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     RequestKind, ResponseKind, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
@@ -31,6 +32,15 @@ enum MetadataState {
     /// A read barrier has succeeded, or the request does not depend on topics.
     Usable,
     Unconfirmed,
+}
+
+/// The sender of a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GroupClient<'a> {
+    pub id: &'a str,
+    pub host: IpAddr,
+    /// `None` if no ACLs apply to it.
+    pub acl_client: Option<&'a AclClient>,
 }
 
 impl GroupCoordinators {
@@ -90,11 +100,11 @@ impl GroupCoordinators {
     }
 
     /// Passes a consumer group request, such as JoinGroup or OffsetCommit, to the group's coordinator and returns the
-    /// response. Returns `None` for any other request. `client_id` and `host` identify the client that sent it.
+    /// response. Returns `None` for any other request.
     pub(crate) async fn handle(
         &self,
         version: i16,
-        (client_id, host): (&str, IpAddr),
+        client: GroupClient<'_>,
         request: RequestKind,
     ) -> Option<ResponseKind> {
         let metadata = match request {
@@ -111,9 +121,10 @@ impl GroupCoordinators {
         };
         let image = self.hosted.cluster.image();
         let context = JoinContext {
-            client_id,
+            client_id: client.id,
+            acl_client: client.acl_client,
             // As Java writes an address without a name.
-            client_host: &format!("/{host}"),
+            client_host: &format!("/{}", client.host),
             settings: &self.hosted.cluster.spec().settings,
             image: &image,
         };

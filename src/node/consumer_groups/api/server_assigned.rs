@@ -185,6 +185,7 @@ fn read_heartbeat(
         rack: request.rack_id.as_deref().map(String::from),
         client_id: truncated(context.client_id, limits::MEMBER_ID).to_owned(),
         client_host: context.client_host.to_owned(),
+        acl_client: context.acl_client.cloned(),
         rebalance_timeout: millis(request.rebalance_timeout_ms),
         names: request
             .subscribed_topic_names
@@ -270,7 +271,7 @@ fn described_group(group: &ServerAssignedGroup) -> DescribedGroup {
                     .collect(),
             )
             .with_subscribed_topic_regex(Some(text(&member.subscription.pattern)))
-            .with_assignment(described_assignment(group, &member.assigned))
+            .with_assignment(described_assignment(group, &member.owned()))
             .with_target_assignment(described_assignment(group, &member.target))
             .with_member_type(member.classic_protocols.is_none().into())
     });

@@ -1,7 +1,9 @@
 //! Metadata commands: the changes that nodes propose, how they are applied, and their results.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use chronik_model::acl::Acl;
 use chronik_model::{GroupId, MetadataOutcome, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +43,12 @@ pub(crate) enum Command {
     AlterScramUser {
         user: String,
         changes: ScramChanges,
+    },
+    CreateAcls {
+        acls: Vec<Acl>,
+    },
+    DeleteAcls {
+        acls: Vec<Acl>,
     },
     /// Adds partitions to a topic.
     CreatePartitions {
@@ -100,6 +108,8 @@ impl Command {
                 alter_configs(&mut image.broker_configs, broker, change, index)
             }
             Self::AlterScramUser { user, changes } => alter_user(image, user, changes, index),
+            Self::CreateAcls { acls } => create_acls(image, acls, index),
+            Self::DeleteAcls { acls } => delete_acls(image, &acls, index),
             Self::AlterGroupConfigs { group, change } => {
                 alter_configs(&mut image.group_configs, group, change, index)
             }
@@ -156,6 +166,18 @@ fn alter_user(
     index: u64,
 ) -> MetadataOutcome {
     image.scram_users.entry(user).or_default().extend(changes);
+    MetadataOutcome::ConfigsAltered { index }
+}
+
+fn create_acls(image: &mut MetadataImage, acls: Vec<Acl>, index: u64) -> MetadataOutcome {
+    Arc::make_mut(&mut image.acls).extend(acls);
+    MetadataOutcome::ConfigsAltered { index }
+}
+
+fn delete_acls(image: &mut MetadataImage, acls: &[Acl], index: u64) -> MetadataOutcome {
+    for acl in acls {
+        Arc::make_mut(&mut image.acls).remove(acl);
+    }
     MetadataOutcome::ConfigsAltered { index }
 }
 

@@ -5,12 +5,13 @@
 //! static, a cooperative and a KIP-848 group run beside many idle consumers,
 //! [`Operator`]s trigger compaction, retention and deletions, and replicas move to other
 //! nodes, also those of the internal topics. They are back before the next round. The internal topics are compacted
-//! every few seconds.
+//! every few seconds, and the ACLs change.
 //!
 //! Within a round only safety is checked, because too few complete nodes may be left to make progress.
 //! After each round all replicas must become complete, and writes must be acked, before the next round
 //! may damage another disk.
 
+mod acls;
 mod moves;
 mod other_engines;
 mod round;
@@ -18,10 +19,11 @@ mod schemas;
 
 use std::time::Duration;
 
+use acls::AclWriter;
 use chronik_client::producer::Acks;
-use chronik_model::{Capability, NodeId};
+use chronik_model::{Capability, NodeId, Settings};
 use chronik_supervisor::{DiskFault, Fault, LinkFault, has_all_kinds};
-use futures::future::{join, join_all, try_join_all};
+use futures::future::{join, join_all, join3, try_join_all};
 use moves::TimedMove;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -56,6 +58,7 @@ pub const SCENARIO: Scenario = Scenario {
         SMALL_SEGMENTS,
         ("log.retention.check.interval.ms", "1000"),
         ("group.consumer.session.timeout.ms", "6000"),
+        (Settings::AUTHORIZER, Settings::STANDARD_AUTHORIZER),
     ],
     clients: &[
         (ClientKind::PlainProducer, 0),
@@ -89,6 +92,7 @@ const CUT_FOLLOWER: &str =
     "a follower without a link to its leader has no new records for its read_committed consumer";
 const OVERLAPPING_FAULTS: &str =
     "the faults of a round overlap, and may leave no majority with complete logs";
+const MOVE_EXPECTATION: &str = "replicas move during faults";
 const MOVING: &str = "replicas move: the node of a read_committed consumer may have none, \
     and a transaction waits for each of its partitions and coordinators in turn";
 
@@ -111,9 +115,10 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         .map(|removal| Operator::new(&run.context, &run.prefix, removal, run.plan.seed));
     verify(run, &mut operators).await?;
     let mut schemas = schemas::SchemaWriter::start(run).await?;
+    let mut acls = AclWriter::start(run).await?;
     run.begin_initial_phase().await?;
     let [.., deleting] = &mut operators;
-    create_again_behind_cut(run, deleting, &invoices).await?;
+    create_again_behind_cut(run, deleting, &mut acls, &invoices).await?;
 
     let nodes = run.nodes();
     let began = run.now();
@@ -133,8 +138,9 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         let round = ChaosRound::random(&mut rng, &nodes);
         let moves = moves::plan_random_moves(&mut rng, &nodes, &original, round.copies_from);
         let moving = run.allow_stalls(MOVING).restrict_to(&transactional);
-        let operations = join(
+        let operations = join3(
             schemas.run(),
+            acls.run(),
             join_all(operators.iter_mut().map(Operator::run)),
         );
         has_moved |= Box::pin(run_round(run, &round, &moves, operations)).await?;
@@ -152,13 +158,11 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     }
 
     if !has_moved {
-        run.record_unchecked(
-            "replicas move during faults",
-            String::from("no broker listed a move"),
-        );
+        run.record_unchecked(MOVE_EXPECTATION, String::from("no broker listed a move"));
     }
     verify_removals(run, &mut operators).await?;
     schemas.verify(run).await?;
+    acls.verify(run).await?;
     idle.wake(run.progress_timeout()).await?;
     run.finish().await?;
     run.read_committed_records(&invoices).await
@@ -256,6 +260,7 @@ async fn verify(run: &ScenarioRun, operators: &mut [Operator]) -> Result<(), Sce
 async fn create_again_behind_cut(
     run: &mut ScenarioRun,
     operator: &mut Operator,
+    acls: &mut AclWriter,
     invoices: &LoadTopic,
 ) -> Result<(), ScenarioError> {
     let leader = run.metadata_leader().await?;
@@ -282,9 +287,13 @@ async fn create_again_behind_cut(
             to: node,
         }))
         .await?;
-    operator
-        .recreate_topic_via(leader, run.progress_timeout())
-        .await?;
+    // The node behind the cut must not answer with its old ACLs, so no answer is the right one.
+    let (created, _unanswered) = join(
+        operator.recreate_topic_via(leader, run.progress_timeout()),
+        acls.change_and_check(leader),
+    )
+    .await;
+    created?;
     run.wait_for_acks("load while the link is cut").await?;
     run.end_fault(cut).await?;
     run.blocked = None;

@@ -27,8 +27,17 @@ impl SchemaWriter {
     pub(super) async fn start(run: &mut ScenarioRun) -> Result<Self, ScenarioError> {
         let status = run.nemesis()?.handle()?.quick_status().await?;
         let ports: Vec<_> = status.nodes.iter().map(|node| node.ports).collect();
+        let security = run
+            .nemesis()?
+            .handle()?
+            .dir()
+            .load_spec()
+            .ok()
+            .flatten()
+            .map(|spec| spec.security)
+            .unwrap_or_default();
         let mut writer = Self {
-            registry: RegistryClient::of(&ports).expect("the scenario needs a registry"),
+            registry: RegistryClient::of(&ports, &security).expect("the scenario needs a registry"),
             brokers: BrokerAddresses::direct(
                 &ports,
                 run.cluster.brokers[&status.nodes[0].id].profile(),

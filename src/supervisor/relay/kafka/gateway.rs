@@ -41,31 +41,22 @@ struct ConnectRequest {
 }
 
 impl Gateway {
-    /// Tells the forwarders of `listener` the way to this gateway. Fails if their directory cannot be written.
-    pub(super) fn announce(
-        spec: &ClusterSpec,
-        listener: &ClientListener,
-        forwarder: &Forwarder,
-    ) -> io::Result<Self> {
-        let dialed = &listener.dialed;
-        let bootstrap = dialed
-            .kafka
+    /// Tells the forwarders the way to this gateway. Fails if their directory cannot be written.
+    pub(super) fn announce(spec: &ClusterSpec, forwarder: &Forwarder) -> io::Result<Self> {
+        let targets: BTreeMap<_, _> = spec
+            .containers
             .iter()
-            .filter_map(|address| Some((address.port, listener.bootstrap_port?)));
-        let registry = dialed
-            .schema_registry
-            .iter()
-            .filter_map(|address| Some((address.port, spec.ports.nodes[0].registry?)));
-        let nodes = forwarder
-            .node_ports
-            .iter()
-            .copied()
-            .zip(listener.ports.iter().copied());
-        let targets: BTreeMap<_, _> = registry.chain(bootstrap).chain(nodes).collect();
+            .flat_map(|listener| targets_of(listener, spec))
+            .collect();
 
         // The health check of a forwarder uses the first port, so that one must work while any node runs.
+        let is_bootstrap = |target| {
+            spec.containers
+                .iter()
+                .any(|listener| listener.bootstrap_port == Some(target))
+        };
         let mut ports: Vec<_> = targets.keys().copied().collect();
-        ports.sort_by_key(|port| Some(targets[port]) != listener.bootstrap_port);
+        ports.sort_by_key(|port| !is_bootstrap(targets[port]));
         let directory = ForwarderDir::new(&forwarder.directory);
         directory.write_route(forwarder, &ports)?;
         Ok(Self { directory, targets })
@@ -90,6 +81,28 @@ impl Gateway {
         }
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.ok()
     }
+}
+
+/// The part of [`Gateway::targets`] that belongs to one listener.
+fn targets_of(listener: &ClientListener, spec: &ClusterSpec) -> BTreeMap<u16, u16> {
+    let Some(forwarder) = &listener.forwarder else {
+        return BTreeMap::new();
+    };
+    let dialed = &listener.dialed;
+    let bootstrap = dialed
+        .kafka
+        .iter()
+        .filter_map(|address| Some((address.port, listener.bootstrap_port?)));
+    let registry = dialed
+        .schema_registry
+        .iter()
+        .filter_map(|address| Some((address.port, spec.ports.nodes[0].registry?)));
+    let nodes = forwarder
+        .node_ports
+        .iter()
+        .copied()
+        .zip(listener.ports.iter().copied());
+    registry.chain(bootstrap).chain(nodes).collect()
 }
 
 async fn read_request(client: &mut TcpStream) -> io::Result<ConnectRequest> {

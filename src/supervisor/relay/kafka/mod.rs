@@ -27,6 +27,7 @@ use std::sync::Arc;
 
 use chronik_client::tls::Transport;
 use chronik_client::{BrokerAddress, BrokerProfile};
+use chronik_model::security::Security;
 use chronik_model::{ClientListener, ClusterSpec, Limit, NodeId};
 use chronik_platform::open_file_limit;
 use chronik_ports::{
@@ -49,7 +50,7 @@ use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
 pub(crate) struct ClientRelays {
     listeners: Vec<ClientListener>,
     brokers: Vec<BrokerAddress>,
-    transport: Transport,
+    security: Security,
     slots: Arc<Semaphore>,
     faults: watch::Sender<Vec<ActiveClientFault>>,
     late_requests: LateRequests,
@@ -90,6 +91,7 @@ impl ClientRelays {
         let listeners: Vec<_> = spec
             .client_links
             .iter()
+            .chain(spec.listeners.values())
             .chain(&spec.containers)
             .cloned()
             .collect();
@@ -102,7 +104,7 @@ impl ClientRelays {
                 .iter()
                 .map(|ports| profile.on_loopback(ports.kafka))
                 .collect(),
-            transport: Transport::of(&spec.security),
+            security: spec.security.clone(),
             slots: connection_slots(),
             faults: watch::Sender::default(),
             late_requests: LateRequests::default(),
@@ -120,28 +122,30 @@ impl ClientRelays {
             gateways: JoinSet::new(),
             runtime: RelayRuntime::open("client-relays")?,
         };
-        relays.open_gateways(spec)?;
+        relays.open_gateway(spec)?;
         Ok(relays)
     }
 
-    fn open_gateways(&mut self, spec: &ClusterSpec) -> io::Result<()> {
+    fn open_gateway(&mut self, spec: &ClusterSpec) -> io::Result<()> {
+        let Some(forwarder) = spec
+            .containers
+            .iter()
+            .find_map(|listener| listener.forwarder.as_ref())
+        else {
+            return Ok(());
+        };
         let _entered = self.runtime.handle().enter();
-        for listener in &spec.containers {
-            let Some(forwarder) = &listener.forwarder else {
-                continue;
-            };
-            let socket = bind_address(forwarder.gateway.into()).map_err(io::Error::other)?;
-            let gateway = Arc::new(Gateway::announce(spec, listener, forwarder)?);
-            self.gateways.spawn(serve(
-                vec![socket],
-                Arc::clone(&self.slots),
-                move |client| {
-                    let gateway = Arc::clone(&gateway);
-                    // The client sees the error too, and reconnects.
-                    async move { drop(gateway.forward(client).await) }
-                },
-            ));
-        }
+        let socket = bind_address(forwarder.gateway.into()).map_err(io::Error::other)?;
+        let gateway = Arc::new(Gateway::announce(spec, forwarder)?);
+        self.gateways.spawn(serve(
+            vec![socket],
+            Arc::clone(&self.slots),
+            move |client| {
+                let gateway = Arc::clone(&gateway);
+                // The client sees the error too, and reconnects.
+                async move { drop(gateway.forward(client).await) }
+            },
+        ));
         Ok(())
     }
 
@@ -184,7 +188,8 @@ impl ClientRelays {
             kafka_port,
             brokers: self.brokers.clone(),
             listener: listener.clone(),
-            transport: self.transport.clone(),
+            transport: Transport::of(&self.security, &listener.security),
+            token: (!self.security.is_off()).then(|| self.security.token.clone()),
             faults: self.faults.clone(),
             late_requests: self.late_requests.clone(),
             recorder: self.recorder(),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use chronik_client::producer::now_ms;
-use chronik_model::NodeId;
+use chronik_model::{NodeId, Refusal, defaults};
 
 use super::deleted_topics::TopicCopy;
 use crate::FaultApi;
@@ -105,6 +105,17 @@ impl TrafficRecorder {
         self.copied_bytes = 0;
         self.fetched.clear();
         self.committed.clear();
+    }
+
+    /// Adds a request that a node has refused, unless the recording has the same refusal already.
+    pub(crate) fn record_refusal(&mut self, refusal: &Refusal) {
+        let known = &mut self.traffic.refusals;
+        let alike = known
+            .iter()
+            .filter(|other| other.is_error() == refusal.is_error());
+        if alike.count() < defaults::MAX_SHOWN_REFUSALS && !known.contains(refusal) {
+            known.push(refusal.clone());
+        }
     }
 
     /// Returns a copy of the client traffic recorded so far, stamped with the current time.

@@ -1,7 +1,7 @@
 //! The changes that a relay makes to messages: error responses, addresses, API versions and the size of fetches.
 
 use bytes::Bytes;
-use chronik_model::{ClientListener, NodeId};
+use chronik_model::{BrokerIds, ClientListener};
 use chronik_protocol::api::supported_api;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
@@ -232,10 +232,14 @@ pub(super) fn fail_response(
 /// Rewrites a Kafka response so that the client keeps connecting through the relays. Replaces broker addresses with the
 /// relay addresses in `listener`, and caps the advertised API versions at those that a relay can decode. Returns
 /// whether the response was rewritten.
-pub(super) fn advertise_relays(response: &mut ResponseKind, listener: &ClientListener) -> bool {
+pub(super) fn advertise_relays(
+    response: &mut ResponseKind,
+    listener: &ClientListener,
+    ids: &BrokerIds,
+) -> bool {
     let mut changed = false;
     let mut set = |id: BrokerId, host: &mut StrBytes, port: &mut i32| {
-        let node = NodeId::from_broker_id(id.0);
+        let node = ids.node(id.0);
         if let Some(relay) = node.and_then(|node| listener.advertised_port(node)) {
             *host = listener.host.clone().into();
             *port = relay.into();

@@ -75,6 +75,7 @@ pub(crate) fn linked(mut node: NodeStatus, with: &[u64]) -> NodeStatus {
 /// The supervisor's status of a ready cluster of three nodes.
 pub(crate) fn cluster() -> ClusterStatus {
     ClusterStatus {
+        refusals: Vec::new(),
         cluster: "dev".into(),
         state: ClusterState::Ready,
         cluster_id: ClusterId(uuid::Uuid::nil()),

@@ -362,7 +362,8 @@ fn tone(event: &ClusterEvent) -> Tone {
         ClusterEvent::NodeNotReady { .. }
         | ClusterEvent::NodePaused { .. }
         | ClusterEvent::LeaderChanged { leader: None, .. }
-        | ClusterEvent::Notice { .. } => Tone::Doubt,
+        | ClusterEvent::Notice { .. }
+        | ClusterEvent::Refused { .. } => Tone::Doubt,
         ClusterEvent::FaultsChanged { faults } if !faults.is_empty() => Tone::Doubt,
         ClusterEvent::NodeReady { .. } | ClusterEvent::Ready { .. } => Tone::Good,
         ClusterEvent::PhasePassed { .. } | ClusterEvent::NodeWaits { .. } => Tone::Quiet,

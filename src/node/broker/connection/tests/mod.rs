@@ -72,6 +72,15 @@ impl Drop for Notifies {
 }
 
 impl FrameHandler for Echo {
+    fn admit<'a>(
+        &'a self,
+        socket: &'a mut TcpStream,
+        client: SocketAddr,
+    ) -> BoxFuture<'a, Result<(Stream<'a>, Session), CloseReason>> {
+        let session = Session::new(client, chronik_model::acl::Principal::anonymous());
+        Box::pin(async { Ok((Box::new(socket) as Stream<'a>, session)) })
+    }
+
     fn is_request(&self, head: [u8; 4]) -> bool {
         head[0] != GARBAGE
     }
@@ -85,7 +94,7 @@ impl FrameHandler for Echo {
 
     fn start(
         &self,
-        _client: SocketAddr,
+        _session: &Arc<Session>,
         frame: Bytes,
         _order: &mut AppendOrder,
     ) -> Result<BoxFuture<'static, Reply>, CloseReason> {

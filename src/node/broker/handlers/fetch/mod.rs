@@ -54,49 +54,65 @@ type PartitionResult = Result<FetchPartitionData, ResponseError>;
 /// The replica on this node, or the error for the client.
 type Replica = Result<Arc<Partition>, ResponseError>;
 
-/// Handles Fetch: returns the records of the requested partitions, or error codes. An incremental fetch (KIP-227) gets
-/// only the partitions that have changed.
-///
-/// The returned permit reserves memory for the response; keep it until the response is sent. It is `None` if nothing
-/// was reserved, as for a rejected request.
-pub(crate) async fn handle(
+/// A request that names all of its partitions, also those that an earlier request of its session has named.
+pub(crate) struct CompleteFetch {
+    pub request: FetchRequest,
+    session: Option<SessionEpoch>,
+}
+
+/// Checks a Fetch request, and opens or continues its session (KIP-227). Fails with the response for an invalid request.
+pub(crate) fn begin(
     cx: &HandlerContext,
     version: i16,
     mut request: FetchRequest,
-) -> (FetchResponse, Option<MemoryPermit>) {
-    let session = match begin(cx, version, &mut request) {
-        Ok(session) => session,
-        Err(error) => return (respond::error_response(version, &request, error), None),
-    };
-    let closing = session.map(|session| {
-        let sessions = cx.fetch_sessions.lock().expect("no holder panics");
-        sessions.close_token(session.id)
-    });
-    let (mut response, memory) = fetch(cx, version, &request, &closing.unwrap_or_default()).await;
-    let finished = session.map_or(Ok(()), |session| {
+) -> Result<CompleteFetch, Box<FetchResponse>> {
+    let session = if !is_from_consumer(version, &request) {
+        Err(ResponseError::ClusterAuthorizationFailed)
+    } else if (request.session_id, request.session_epoch) == (0, NO_SESSION) {
+        Ok(None)
+    } else {
         let mut sessions = cx.fetch_sessions.lock().expect("no holder panics");
-        sessions.finish(session, &mut response)
-    });
-    match finished {
-        Ok(()) => (response, memory),
-        Err(error) => (respond::error_response(version, &request, error), None),
+        sessions.begin(version, &mut request, Instant::now().into_std())
+    };
+    match session {
+        Ok(session) => Ok(CompleteFetch { request, session }),
+        Err(error) => Err(respond::error_response(version, &request, error).into()),
     }
 }
 
-/// Checks a request. If it belongs to a session, it names all partitions of the session afterwards.
-fn begin(
-    cx: &HandlerContext,
-    version: i16,
-    request: &mut FetchRequest,
-) -> Result<Option<SessionEpoch>, ResponseError> {
-    if !is_from_consumer(version, request) {
-        return Err(ResponseError::ClusterAuthorizationFailed);
+impl CompleteFetch {
+    /// Returns the records of the requested partitions, or error codes.
+    ///
+    /// The returned permit reserves memory for the response; keep it until the response is sent. It is `None` if nothing
+    /// was reserved.
+    pub(crate) async fn read(
+        &self,
+        cx: &HandlerContext,
+        version: i16,
+    ) -> (FetchResponse, Option<MemoryPermit>) {
+        let closing = self.session.map(|session| {
+            let sessions = cx.fetch_sessions.lock().expect("no holder panics");
+            sessions.close_token(session.id)
+        });
+        fetch(cx, version, &self.request, &closing.unwrap_or_default()).await
     }
-    if (request.session_id, request.session_epoch) == (0, NO_SESSION) {
-        return Ok(None);
+
+    /// For an incremental fetch, leaves only the partitions in `response` that have changed.
+    pub(crate) fn finish(
+        self,
+        cx: &HandlerContext,
+        version: i16,
+        mut response: FetchResponse,
+    ) -> FetchResponse {
+        let finished = self.session.map_or(Ok(()), |session| {
+            let mut sessions = cx.fetch_sessions.lock().expect("no holder panics");
+            sessions.finish(session, &mut response)
+        });
+        match finished {
+            Ok(()) => response,
+            Err(error) => respond::error_response(version, &self.request, error),
+        }
     }
-    let mut sessions = cx.fetch_sessions.lock().expect("no holder panics");
-    sessions.begin(version, request, Instant::now().into_std())
 }
 
 /// Reads the requested partitions. If there is too little to read, waits for more records, up to

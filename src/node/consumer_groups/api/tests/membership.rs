@@ -16,6 +16,7 @@ use crate::consumer_groups::limits;
 
 pub(super) fn client() -> JoinContext<'static> {
     JoinContext {
+        acl_client: None,
         image: Box::leak(Box::default()),
         settings: const { &chronik_model::Settings::DEFAULTS },
         client_id: "tester",

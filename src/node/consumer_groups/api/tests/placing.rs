@@ -9,7 +9,7 @@ use crate::coordinator::find::{coordinator, error_entry, response};
 #[test]
 fn the_find_coordinator_response_has_the_node_id_host_and_port_in_every_api_version() {
     for version in versions(ApiKey::FindCoordinator) {
-        let found = coordinator(NodeId(2), 9192);
+        let found = coordinator(&chronik_model::Settings::DEFAULTS, NodeId(2), 9192);
         let response = response(version, vec![text("g")], vec![found]);
         let body = ResponseKind::FindCoordinator(response);
         let ResponseKind::FindCoordinator(read) =

@@ -68,6 +68,7 @@ async fn a_replaced_coordinator_does_not_reject_a_member_of_its_successor() {
 async fn a_replaced_coordinator_does_not_repeat_its_old_assignment() {
     let stage = Stage::leading();
     let context = JoinContext {
+        acl_client: None,
         image: &offsets::image(),
         ..client()
     };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use chronik_model::acl::AclClient;
 use kafka_protocol::ResponseError;
 
 use super::{AssignedMember, Assignor, Partitions, ServerAssignedGroup, Subscription};
@@ -31,6 +32,8 @@ pub(crate) struct Heartbeat {
     pub rack: Option<String>,
     pub client_id: String,
     pub client_host: String,
+    /// `None` if no ACLs apply to the client.
+    pub acl_client: Option<AclClient>,
     pub rebalance_timeout: Option<Duration>,
     pub names: Option<BTreeSet<String>>,
     pub pattern: Option<String>,
@@ -138,9 +141,11 @@ impl ServerAssignedGroup {
         } else {
             member.subscription.clone()
         };
+        let pattern = request.pattern.unwrap_or(before.pattern);
         let subscription = Subscription {
             names: request.names.unwrap_or(before.names),
-            pattern: request.pattern.unwrap_or(before.pattern),
+            acl_client: request.acl_client.filter(|_| !pattern.is_empty()),
+            pattern,
             assignor: request.assignor.or(before.assignor),
         };
         member.rack = request.rack.or(member.rack.take());

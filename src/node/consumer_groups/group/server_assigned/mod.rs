@@ -72,6 +72,11 @@ pub(crate) struct AssignedMember {
 }
 
 impl AssignedMember {
+    /// The assigned partitions, and those that the member still has to release.
+    pub(crate) fn owned(&self) -> Partitions {
+        &self.assigned | &self.revoking
+    }
+
     fn owns(&self, partition: &(TopicId, u32)) -> bool {
         self.assigned.contains(partition) || self.revoking.contains(partition)
     }

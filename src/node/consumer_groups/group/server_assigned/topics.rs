@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use chronik_model::TopicId;
+use chronik_model::acl::{AclClient, Operation, Rights};
 use chronik_protocol::assign::MemberAssignment;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,9 @@ pub(crate) struct Subscription {
     /// A regular expression in the syntax of RE2; empty for none.
     pub pattern: String,
     pub assignor: Option<Assignor>,
+    /// The pattern matches only the topics that this client may describe. `None` without a pattern, or if no ACLs apply.
+    #[serde(default)]
+    pub acl_client: Option<AclClient>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -117,7 +121,7 @@ impl SubscribedTopics {
         for subscription in subscriptions {
             next.matches
                 .entry(subscription.pattern.clone())
-                .or_insert_with_key(|pattern| self.matching(pattern, image));
+                .or_insert_with(|| self.matching(subscription, image));
             let found: Vec<_> = next
                 .names_in(subscription)
                 .filter_map(|name| Some((name.clone(), self.newest(name, image)?)))
@@ -129,7 +133,14 @@ impl SubscribedTopics {
         has_changed
     }
 
-    fn matching(&self, pattern: &str, image: &MetadataImage) -> BTreeSet<String> {
+    /// As in Kafka, the rights of one member decide for all members with the same pattern.
+    fn matching(&self, subscription: &Subscription, image: &MetadataImage) -> BTreeSet<String> {
+        let pattern = &subscription.pattern;
+        let acls = &image.acls;
+        let rights = subscription
+            .acl_client
+            .as_ref()
+            .map(|client| Rights { acls, client });
         let Some(Ok(regex)) = (!pattern.is_empty()).then(|| compile_pattern(pattern)) else {
             return BTreeSet::new();
         };
@@ -138,6 +149,9 @@ impl SubscribedTopics {
             .keys()
             .chain(self.existing.keys())
             .filter(|name| regex.is_match(name.as_bytes()))
+            .filter(|name| {
+                rights.is_none_or(|rights| rights.allows(Operation::Describe.topic(name)))
+            })
             .cloned()
             .collect()
     }

@@ -8,13 +8,16 @@ mod frame_reader;
 mod late_request;
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use chronik_client::BrokerAddress;
+use chronik_client::relay_header::RelayHeader;
 use chronik_client::tls::{Stream, Transport};
+use chronik_model::acl::Principal;
 use chronik_model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
+use chronik_model::security::Secret;
 use chronik_model::{ClientListener, NodeId};
 use chronik_protocol::api::supported_api;
 use chronik_protocol::frame::{self, RequestHead};
@@ -48,7 +51,10 @@ pub(super) struct ClientRoute {
     pub kafka_port: u16,
     /// The nodes' own addresses, node 1 first.
     pub brokers: Vec<BrokerAddress>,
+    /// That of the listener.
     pub transport: Transport,
+    /// For the header of a connection to the node; `None` if the cluster has no security, and expects no header.
+    pub token: Option<Secret>,
     pub listener: ClientListener,
     pub faults: watch::Sender<Vec<ActiveClientFault>>,
     pub late_requests: LateRequests,
@@ -119,16 +125,20 @@ async fn exchange(client: &mut TcpStream, route: ClientRoute) -> io::Result<Opti
         // The node has exited, or has closed the idle connection.
         closed = node.peek(&mut from_node) => return closed.map(|_| None),
     };
-    if first == [TLS_HANDSHAKE] && matches!(route.transport, Transport::Plain) {
+    if first == [TLS_HANDSHAKE] && route.token.is_none() {
         route.note_unread();
         return copy_bidirectional(client, &mut node).await.map(|_| None);
     }
+    let address = client.peer_addr()?;
     // A reset could destroy the alert that tells the client why its handshake has failed.
     let Ok(client) = timeout(FIRST_FRAME_DEADLINE, route.transport.accept(client)).await? else {
         return Ok(None);
     };
-    let (from_client, to_client) = tokio::io::split(client);
-    let (from_node, mut to_node) = tokio::io::split(route.transport.connect(node).await?);
+    route
+        .introduce(address, client.principal, &mut node)
+        .await?;
+    let (from_client, to_client) = tokio::io::split(client.stream);
+    let (from_node, mut to_node) = tokio::io::split(Box::new(node) as Stream<'_>);
     let mut requests = FrameReader::new(from_client);
     // A client may stay quiet after its TLS handshake.
     let first_frame = match route.transport {
@@ -187,6 +197,25 @@ fn reset() -> io::Error {
 }
 
 impl ClientRoute {
+    /// Tells the node who the client is.
+    async fn introduce(
+        &self,
+        client: SocketAddr,
+        principal: Principal,
+        node: &mut TcpStream,
+    ) -> io::Result<()> {
+        let Some(token) = self.token.clone() else {
+            return Ok(());
+        };
+        let header = RelayHeader {
+            token,
+            client,
+            principal,
+            mechanisms: self.listener.security.mechanisms.clone(),
+        };
+        header.write(node).await
+    }
+
     fn note_unread(&self) {
         self.recorder
             .lock()
@@ -392,7 +421,8 @@ impl ClientConnection {
             }
         };
         changed |= self.apply_failure(step, &mut response);
-        changed |= rewrite::advertise_relays(&mut response, &self.route.listener);
+        let ids = &self.route.brokers[0].profile().broker_ids;
+        changed |= rewrite::advertise_relays(&mut response, &self.route.listener, ids);
         if self.apply_lost_response(step, &response) {
             return Err(reset());
         }

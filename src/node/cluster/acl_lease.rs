@@ -1,0 +1,85 @@
+//! Ensures that no node applies old ACLs after a change was acknowledged.
+//!
+//! A node applies its ACLs only within [`LEASE`] after the metadata leader has confirmed them. A change is acknowledged when
+//! each node has applied it, or when that time has passed since the commit. By then, the lease of a node that has missed the
+//! change has ended. All nodes run on one machine, so they share a clock, which also runs while a node is paused.
+
+use std::sync::MutexGuard;
+use std::time::{Duration, Instant};
+
+use chronik_model::{GroupId, MetadataOutcome, NodeId, defaults};
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use super::changes::{leader_timeout_error, unexpected_response};
+use super::topic_update::TopicUpdate;
+use super::{ApiError, Cluster};
+use crate::metadata::Command;
+use crate::planted_bugs;
+
+/// While a node is down, each change of ACLs takes this long. A shorter lease would need more confirmations.
+const LEASE: Duration = Duration::from_secs(1);
+/// Less than the request timeout of Kafka's admin clients.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    /// Whether this node's ACLs include every acknowledged change.
+    pub(crate) fn has_acl_lease(&self) -> bool {
+        self.lock_acl_lease()
+            .is_some_and(|end| Instant::now() < end)
+            || planted_bugs::applies_old_acls()
+    }
+
+    /// Waits until this node's ACLs include every change that was acknowledged before this call. Returns `false` if the
+    /// metadata leader does not confirm that in time.
+    pub(crate) async fn confirm_acls(&self) -> bool {
+        if self.has_acl_lease() {
+            return true;
+        }
+        let asked_at = Instant::now();
+        let is_confirmed = self.confirm_metadata().await
+            || self.confirm_metadata_through_peer().await
+            || self.confirm_metadata_within(defaults::TICK_EVERY).await;
+        if is_confirmed {
+            let mut end = self.lock_acl_lease();
+            *end = (*end).max(Some(asked_at + LEASE));
+        }
+        is_confirmed
+    }
+
+    /// Commits a change of ACLs, and waits until no node can apply the earlier ones. Fails if no metadata leader responds in
+    /// time. The change may then still take effect.
+    pub(crate) async fn change_acls(&self, command: &Command) -> Result<(), ApiError> {
+        let deadline = tokio::time::Instant::now() + COMMIT_TIMEOUT;
+        let outcome = self.propose(command, deadline).await;
+        let MetadataOutcome::ConfigsAltered { index } = outcome.map_err(leader_timeout_error)?
+        else {
+            return Err(unexpected_response());
+        };
+        let nodes = self.spec.node_ids().into_iter();
+        let applied = join_all(nodes.map(|node| self.wait_until_applied_by(node, index)));
+        let _applied_or_expired = timeout(LEASE, applied).await;
+        Ok(())
+    }
+
+    /// Never returns if the node does not answer.
+    async fn wait_until_applied_by(&self, node: NodeId, index: u64) {
+        let update = TopicUpdate {
+            topic: GroupId::METADATA.topic,
+            index,
+            partitions: 0..0,
+        };
+        let has_applied = if node == self.spec.node {
+            self.await_update_here(&update, LEASE).await
+        } else {
+            self.links.ask(node, &update, LEASE).await.is_ok()
+        };
+        if !has_applied {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    fn lock_acl_lease(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.acl_lease_end.lock().expect("no holder panics")
+    }
+}

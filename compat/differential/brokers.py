@@ -3,9 +3,10 @@
 With an authorizer, each has a second listener for the users. The clients of the first one are super users.
 """
 
+import random
 import socket
 from collections import namedtuple
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from cluster import HERE, Cluster
@@ -61,8 +62,11 @@ def accepts(binary, setting):
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
+    """It is below the ephemeral ports, or an outgoing connection could take it before the broker has started."""
+    for port in random.sample(range(20_000, 29_000), 100):
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise AssertionError("no port is free")
 
 
 def add_own_listener(ours):

@@ -92,6 +92,16 @@ def keeps_unsubscribed_partitions(step, ours, kafka):
     return kafka == {**ours, "assignments": {**ours["assignments"], member: (epochs, subscribed)}}
 
 
+def has_other_hosts(step, ours, kafka):
+    def without_hosts(group):
+        return {**group, "members": sorted(str({**member, "client_host": None}) for member in group["members"])}
+
+    if step["operation"] != "request_describe_groups" or not (ours.get("effect") and kafka.get("effect")):
+        return False
+    own, other = (sorted(str(without_hosts(group)) for group in one["response"]["groups"]) for one in (ours, kafka))
+    return own == other
+
+
 DELIBERATE = [
     Deliberate(
         "first-sequence-number",
@@ -209,6 +219,13 @@ DELIBERATE = [
         lambda step, ours, kafka: (
             ours.get("never had a member") and errors(ours, kafka) == ("ILLEGAL_GENERATION", "UNKNOWN_MEMBER_ID")
         ),
+    ),
+    Deliberate(
+        "host-of-a-restarted-member",
+        "After a static member has restarted on another host, DescribeGroups shows the new host. Kafka shows the old "
+        "one.",
+        has_other_hosts,
+        is_lasting=False,
     ),
     Deliberate(
         "malformed-acl",

@@ -35,6 +35,8 @@ class Member:
     requested_topic: str = ""
     # A static member can restart with another subscription, and stay in its generation.
     has_resubscribed: bool = False
+    # How often a static member has joined without a member id.
+    starts: int = 0
 
 
 def member_of(client, name):
@@ -58,6 +60,10 @@ def member_fields(client, name):
 
 def is_waiting(client):
     return any(member.pending for member in client.members.values())
+
+
+def has_restarted_member(client):
+    return any(member.starts > 1 for member in client.members.values())
 
 
 def have_different_leaders(ours, kafka):
@@ -108,6 +114,7 @@ def join_group(client, member, restarts, protocol, topic, session, version):
         return {"error": "skipped"}
     if restarts and member in STATIC:
         state.id = ""
+    state.starts += member in STATIC and not state.id
     subscription = ConsumerProtocolSubscription(version=0, topics=[client.name(topic)], user_data=b"").encode()
     offer = {"protocol_type": "consumer", "protocols": [{"name": protocol, "metadata": subscription}]}
     fields = {**offer, "session_timeout_ms": session, "rebalance_timeout_ms": TIMEOUT_MS}

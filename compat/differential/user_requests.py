@@ -273,7 +273,15 @@ def request_find_coordinator(client, key_type, groups, ids):
     return {"key_type": key_type, "key": keys[0], "coordinator_keys": keys}
 
 
-@request("DescribeGroups", 0, 6, "member_id", groups=GROUPS, operations=mostly(True, False))
+@request(
+    "DescribeGroups",
+    0,
+    6,
+    "member_id",
+    effect=groups.has_restarted_member,
+    groups=GROUPS,
+    operations=mostly(True, False),
+)
 def request_describe_groups(client, groups, operations):
     return {"groups": names(client, groups), "include_authorized_operations": operations}
 

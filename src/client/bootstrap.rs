@@ -164,7 +164,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_client_uses_the_next_bootstrap_broker_if_the_first_one_is_down() {
-        let mut cluster = FakeCluster::start(3).await;
+        let mut cluster = FakeCluster::start(3);
         cluster.kill(1).await;
         let addrs = cluster.addrs();
         let (admin, view) = connect_any(&addrs, SOON).await.unwrap();
@@ -177,9 +177,9 @@ mod tests {
 
     #[tokio::test]
     async fn bootstrap_prefers_a_broker_that_knows_the_controller() {
-        let cut_off = FakeCluster::start(1).await;
+        let cut_off = FakeCluster::start(1);
         cut_off.forget_controller();
-        let healthy = FakeCluster::start(1).await;
+        let healthy = FakeCluster::start(1);
         let addrs = [cut_off.addrs(), healthy.addrs()].concat();
         assert_eq!(
             connect_any(&addrs, SOON).await.unwrap().0.addr(),
@@ -193,7 +193,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unresponsive_broker_does_not_block_bootstrap() {
-        let cluster = FakeCluster::start(3).await;
+        let cluster = FakeCluster::start(3);
         let addrs = cluster.addrs();
         cluster.hang(1);
         // Waiting for the silent broker would exceed the test's timeout.

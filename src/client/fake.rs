@@ -4,7 +4,7 @@
 //! checksums). They do not replicate and do not write to disk.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
@@ -29,7 +29,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -37,6 +37,7 @@ use crate::{BrokerAddress, BrokerProfile};
 
 /// Batches per producer id that a broker remembers, to detect duplicates.
 const REMEMBERED: usize = 5;
+const BACKLOG: u32 = 128;
 
 #[derive(Default)]
 struct Partition {
@@ -77,19 +78,23 @@ pub(crate) struct FakeCluster {
     brokers: BTreeMap<i32, JoinSet<()>>,
     muted: Arc<Mutex<Vec<i32>>>,
     unmuted: Arc<Notify>,
+    /// They keep the port of a killed broker. Otherwise a test that runs at the same time could get that port, and with it
+    /// the requests of this test's clients.
+    reservations: Vec<TcpSocket>,
 }
 
 impl FakeCluster {
     /// Starts in-process fake brokers with the ids 1 to `broker_count`, on free loopback ports.
-    pub(crate) async fn start(broker_count: i32) -> Self {
+    pub(crate) fn start(broker_count: i32) -> Self {
         let mut cluster = Self {
             state: Shared::default(),
             brokers: BTreeMap::new(),
             muted: Arc::default(),
             unmuted: Arc::default(),
+            reservations: Vec::new(),
         };
         for id in 1..=broker_count {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let listener = cluster.bind();
             cluster.state().addrs.push(listener.local_addr().unwrap());
             let mut tasks = JoinSet::new();
             let muted = (Arc::clone(&cluster.muted), Arc::clone(&cluster.unmuted));
@@ -97,6 +102,20 @@ impl FakeCluster {
             cluster.brokers.insert(id, tasks);
         }
         cluster
+    }
+
+    fn bind(&mut self) -> TcpListener {
+        let reservation = TcpSocket::new_v4().unwrap();
+        reservation.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        // After the bind, so that no other socket has this port.
+        reservation.set_reuseport(true).unwrap();
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseport(true).unwrap();
+        socket.bind(reservation.local_addr().unwrap()).unwrap();
+        if chronik_platform::HOLDS_PORTS {
+            self.reservations.push(reservation);
+        }
+        socket.listen(BACKLOG).unwrap()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

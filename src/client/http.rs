@@ -333,9 +333,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_to_a_closed_port_fails_with_a_connect_error() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addr = listener.local_addr().unwrap();
-        drop(listener);
+        // The kernel never assigns this port, so no other test can listen on it.
+        let addr = SocketAddr::from(([127, 0, 0, 1], 1));
         let answer = get(addr, "/", SOON).await;
         assert!(matches!(answer, Err(HttpError::Connect { .. })));
         let answer = get(addr, "not a path", SOON).await;

@@ -26,7 +26,7 @@ fn plan(
 }
 
 async fn run(in_flight: u32, batching: BatchingMode) -> (FakeCluster, BenchReport) {
-    let cluster = FakeCluster::start(3).await;
+    let cluster = FakeCluster::start(3);
     let dir = tempfile::tempdir().unwrap();
     let plan = plan(in_flight, batching, &cluster.addrs(), dir.path());
     let mut bench = Bench::prepare(plan).await.unwrap();

@@ -169,9 +169,8 @@ async fn the_client_reports_an_undecodable_response_body_as_a_malformed_response
 
 #[tokio::test]
 async fn connecting_to_a_port_without_a_listener_fails_with_connection_refused() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addr = listener.local_addr().unwrap();
-    drop(listener);
+    // The kernel never assigns this port, so no other test can listen on it.
+    let addr = ([127, 0, 0, 1], 1).into();
     let refused = Connection::connect(&BrokerProfile::anonymous().at(addr), SOON)
         .await
         .unwrap_err();

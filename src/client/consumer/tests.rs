@@ -50,7 +50,7 @@ async fn read(consumer: &mut Consumer) -> BTreeMap<u32, Vec<i64>> {
 
 #[tokio::test]
 async fn the_consumer_reads_each_partition_up_to_the_end_offset_seen_at_startup() {
-    let cluster = FakeCluster::start(3).await;
+    let cluster = FakeCluster::start(3);
     cluster.create_topic("t", 3);
     for partition in 0..3 {
         write(&cluster, partition, 5).await;
@@ -65,7 +65,7 @@ async fn the_consumer_reads_each_partition_up_to_the_end_offset_seen_at_startup(
 
 #[tokio::test]
 async fn the_consumer_can_start_in_the_middle_of_a_batch() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 2);
     write(&cluster, 1, 5).await;
     let mut settings = settings(&cluster);
@@ -78,7 +78,7 @@ async fn the_consumer_can_start_in_the_middle_of_a_batch() {
 
 #[tokio::test]
 async fn the_consumer_reads_all_records_from_the_new_leader_after_the_old_one_is_killed() {
-    let mut cluster = FakeCluster::start(2).await;
+    let mut cluster = FakeCluster::start(2);
     cluster.create_topic("t", 1);
     write(&cluster, 0, 5).await;
     let mut consumer = Consumer::open(settings(&cluster)).await.unwrap();
@@ -91,7 +91,7 @@ async fn the_consumer_reads_all_records_from_the_new_leader_after_the_old_one_is
 
 #[tokio::test]
 async fn a_starting_consumer_retries_its_offset_lookup_after_a_leader_change() {
-    let mut cluster = FakeCluster::start(3).await;
+    let mut cluster = FakeCluster::start(3);
     cluster.create_topic("t", 3);
     for partition in 0..3 {
         write(&cluster, partition, 5).await;
@@ -116,7 +116,7 @@ async fn a_starting_consumer_retries_its_offset_lookup_after_a_leader_change() {
 
 #[tokio::test]
 async fn opening_a_consumer_times_out_if_a_partition_leader_stays_down() {
-    let mut cluster = FakeCluster::start(2).await;
+    let mut cluster = FakeCluster::start(2);
     cluster.create_topic("t", 2);
     cluster.kill(2).await;
     let mut settings = settings(&cluster);
@@ -128,7 +128,7 @@ async fn opening_a_consumer_times_out_if_a_partition_leader_stays_down() {
 
 #[tokio::test]
 async fn the_consumer_does_not_retry_an_offset_lookup_after_an_authorization_error() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     // TOPIC_AUTHORIZATION_FAILED for the first request, then no error.
     cluster.refuse_offsets("t", 0, &[29]);
@@ -139,7 +139,7 @@ async fn the_consumer_does_not_retry_an_offset_lookup_after_an_authorization_err
 
 #[tokio::test]
 async fn the_consumer_gives_up_with_an_error_if_the_partition_leader_stays_down() {
-    let mut cluster = FakeCluster::start(2).await;
+    let mut cluster = FakeCluster::start(2);
     cluster.create_topic("t", 1);
     write(&cluster, 0, 5).await;
     let mut settings = settings(&cluster);
@@ -164,7 +164,7 @@ async fn the_consumer_gives_up_with_an_error_if_the_partition_leader_stays_down(
 
 #[tokio::test]
 async fn opening_a_consumer_fails_for_an_unknown_topic_or_partition() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     let missing = Consumer::open(settings(&cluster)).await.err().unwrap();
     assert_eq!(missing.to_string(), "there is no topic \"t\"");
     cluster.create_topic("t", 2);

@@ -96,7 +96,7 @@ fn dense(count: i64) -> Vec<i64> {
 
 #[tokio::test]
 async fn queued_records_form_one_batch_per_partition() {
-    let cluster = FakeCluster::start(3).await;
+    let cluster = FakeCluster::start(3);
     cluster.create_topic("t", 3);
     let mut producer = open(&cluster, |_| ()).await;
     assert_eq!(producer.partition_count(), 3);
@@ -113,7 +113,7 @@ async fn queued_records_form_one_batch_per_partition() {
 
 #[tokio::test]
 async fn the_producer_can_be_configured_to_send_each_record_in_its_own_batch() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 2);
     let mut producer = open(&cluster, |s| s.batching = BatchingMode::OnePerRequest).await;
     push(&mut producer, 0, 12);
@@ -125,7 +125,7 @@ async fn the_producer_can_be_configured_to_send_each_record_in_its_own_batch() {
 
 #[tokio::test]
 async fn the_producer_delivers_a_100_kb_record() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
     let value = vec![b'x'; 100_000];
@@ -142,7 +142,7 @@ async fn the_producer_delivers_a_100_kb_record() {
 
 #[tokio::test]
 async fn records_beyond_the_batch_size_start_a_new_batch() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
     push(&mut producer, 0, 20);
@@ -153,7 +153,7 @@ async fn records_beyond_the_batch_size_start_a_new_batch() {
 
 #[tokio::test]
 async fn a_leader_change_neither_loses_nor_duplicates_records() {
-    let cluster = FakeCluster::start(3).await;
+    let cluster = FakeCluster::start(3);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
     cluster.move_leader("t", 0, 3);
@@ -171,7 +171,7 @@ async fn a_leader_change_neither_loses_nor_duplicates_records() {
 
 #[tokio::test]
 async fn a_batch_retried_after_the_broker_appended_it_keeps_its_original_offset() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
     cluster.append_and_refuse("t", 0, 20);
@@ -183,7 +183,7 @@ async fn a_batch_retried_after_the_broker_appended_it_keeps_its_original_offset(
 
 #[tokio::test]
 async fn the_producer_keeps_records_in_order_when_it_retries_a_rejected_batch() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_batch = 200).await;
     // The first batch is rejected, so that the others have a gap before them.
@@ -201,7 +201,7 @@ async fn the_producer_keeps_records_in_order_when_it_retries_a_rejected_batch() 
 
 #[tokio::test]
 async fn the_producer_retries_and_loses_no_record_when_the_partition_leader_is_killed() {
-    let mut cluster = FakeCluster::start(3).await;
+    let mut cluster = FakeCluster::start(3);
     cluster.create_topic("t", 3);
     let mut producer = open(&cluster, |_| ()).await;
     push(&mut producer, 0, 5);
@@ -238,7 +238,7 @@ impl Outcome {
 
 #[tokio::test]
 async fn the_producer_switches_from_an_unresponsive_leader_to_the_new_one() {
-    let cluster = FakeCluster::start(2).await;
+    let cluster = FakeCluster::start(2);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.attempt_timeout = Duration::from_millis(60)).await;
     push(&mut producer, 0, 1);
@@ -261,7 +261,7 @@ async fn the_producer_switches_from_an_unresponsive_leader_to_the_new_one() {
 
 #[tokio::test]
 async fn the_producer_gives_up_on_a_rejected_batch_if_retries_are_disabled() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.give_up_after = Duration::ZERO).await;
     cluster.reject_next_produces("t", 0, &[19]);
@@ -284,7 +284,7 @@ async fn the_producer_gives_up_on_a_rejected_batch_if_retries_are_disabled() {
 
 #[tokio::test]
 async fn the_producer_reports_out_of_order_sequence_if_the_broker_loses_its_producer_state() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |_| ()).await;
     push(&mut producer, 0, 3);
@@ -298,7 +298,7 @@ async fn the_producer_reports_out_of_order_sequence_if_the_broker_loses_its_prod
 
 #[tokio::test]
 async fn the_producer_gives_up_on_records_for_a_partition_that_has_no_leader() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     cluster.move_leader("t", 0, -1);
     let mut producer = open(&cluster, |s| {
@@ -321,7 +321,7 @@ async fn the_producer_gives_up_on_records_for_a_partition_that_has_no_leader() {
 
 #[tokio::test]
 async fn the_producer_rejects_a_record_that_would_exceed_its_limit_on_unacked_bytes() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     let mut producer = open(&cluster, |s| s.max_unacked = 100).await;
     push(&mut producer, 0, 2);
@@ -340,7 +340,7 @@ async fn the_producer_rejects_a_record_that_would_exceed_its_limit_on_unacked_by
 
 #[tokio::test]
 async fn opening_a_producer_for_an_unknown_topic_fails() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     let settings = ProducerSettings::new(cluster.addrs(), "nope");
     let opened = Producer::open(settings, SOON).await;
     assert!(matches!(opened.err(), Some(OpenError::NoTopic(_))));
@@ -348,7 +348,7 @@ async fn opening_a_producer_for_an_unknown_topic_fails() {
 
 #[tokio::test]
 async fn a_producer_reports_why_it_could_not_get_a_producer_id() {
-    let mut cluster = FakeCluster::start(2).await;
+    let mut cluster = FakeCluster::start(2);
     cluster.create_topic("t", 1);
     cluster.refuse_producer_ids();
     cluster.kill(2).await;
@@ -365,7 +365,7 @@ async fn a_producer_reports_why_it_could_not_get_a_producer_id() {
 #[tokio::test]
 async fn the_producer_splits_and_resends_a_batch_that_the_broker_rejects_as_too_large() {
     for idempotence in [Idempotence::On, Idempotence::Off] {
-        let cluster = FakeCluster::start(1).await;
+        let cluster = FakeCluster::start(1);
         cluster.create_topic("t", 1);
         cluster.limit_batch_size("t", 200);
         let mut producer = open(&cluster, |s| s.idempotence = idempotence).await;
@@ -388,7 +388,7 @@ async fn the_producer_splits_and_resends_a_batch_that_the_broker_rejects_as_too_
 
 #[tokio::test]
 async fn an_oversized_record_fails_without_failing_earlier_records() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     cluster.limit_batch_size("t", 200);
     let mut producer = open(&cluster, |_| ()).await;
@@ -413,7 +413,7 @@ async fn an_oversized_record_fails_without_failing_earlier_records() {
 
 #[tokio::test]
 async fn without_retries_an_oversized_batch_is_not_split() {
-    let cluster = FakeCluster::start(1).await;
+    let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);
     cluster.limit_batch_size("t", 200);
     let mut producer = open(&cluster, |s| s.give_up_after = Duration::ZERO).await;

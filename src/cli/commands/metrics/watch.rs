@@ -149,10 +149,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_unreachable_node_is_reported_with_the_connection_error() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        drop(listener);
-        let nodes = [(NodeId(1), ports(port))];
+        // The kernel never assigns this port, so no other test can listen on it.
+        let nodes = [(NodeId(1), ports(1))];
         let watched = watch(&nodes, Duration::from_millis(10)).await;
         let reason = watched[0].figures.as_ref().unwrap_err();
         assert!(reason.contains("cannot connect"), "{reason}");

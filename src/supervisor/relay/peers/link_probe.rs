@@ -189,7 +189,8 @@ mod tests {
         };
         let (answered, ()) = tokio::join!(check_responds(addr, PREFACE, SOON), greet);
         answered.unwrap();
-        drop(listener);
-        assert!(check_responds(addr, PREFACE, SOON).await.is_err());
+        // The kernel never assigns this port, so no other test can listen on it.
+        let closed = ([127, 0, 0, 1], 1).into();
+        assert!(check_responds(closed, PREFACE, SOON).await.is_err());
     }
 }

@@ -188,12 +188,10 @@ async fn the_relay_forwards_bytes_unchanged_while_delays_are_turned_on_and_off()
 
 #[tokio::test]
 async fn the_relay_resets_the_client_connection_if_the_target_port_is_closed() {
-    let Stage {
-        relay,
-        control: _control,
-        upstream,
-    } = Stage::new().await;
-    drop(upstream);
+    // The kernel never assigns this port, so no other test can listen on it.
+    let closed = ([127, 0, 0, 1], 1).into();
+    let (relay, _control) =
+        Relay::start(([127, 0, 0, 1], 0).into(), closed, &Handle::current()).unwrap();
     let mut client = soon(TcpStream::connect(relay.address())).await.unwrap();
     is_reset(&mut client).await;
 }
